@@ -1,25 +1,16 @@
-//! Says which revision is built, packs the web interface into the program, and links releases so that an idle server takes
+//! Says which revision is built, and links releases so that an idle server takes
 //! little memory (`docs/internals/performance.md`).
 
 use std::env::var;
-use std::path::Path;
 use std::process::Command;
-
-#[path = "build/web_interface.rs"]
-mod web_interface;
 
 /// The first version of the C library that can read packed relocations.
 const PACKED_SINCE: (u32, u32) = (2, 36);
 
 fn main() {
-    // Of folders, cargo looks at everything inside.
-    for path in ["build.rs", "build", "ui/index.html", "ui/assets"] {
-        println!("cargo::rerun-if-changed={path}");
-    }
+    println!("cargo::rerun-if-changed=build.rs");
     revision();
     let value = |key: &str| var(key).unwrap_or_default();
-    let packed = web_interface::pack(Path::new("ui"), Path::new(&value("OUT_DIR")));
-    packed.expect("agent/ui has an index.html and a folder assets");
     let linux = value("CARGO_CFG_TARGET_OS") == "linux" && value("CARGO_CFG_TARGET_ENV") == "gnu";
     // A position-independent program is relocated when it starts. Packed, the list of relocations takes 8 KB instead of half a
     // megabyte, which every process would read. An older C library refuses such a program, hence only where the library that

@@ -16,7 +16,8 @@ use tokio::sync::mpsc;
 use crate::config::{self, Config, Machine, Options};
 use crate::log::{self, Log};
 use crate::node::{self, Node, Phase};
-use crate::{data_dir, dns, http, takeover};
+use crate::{dns, http};
+use agent_data_dir::{self as data_dir, takeover};
 use agent_env::{
     Env, EventLoop, MonitoredDisk, RealDisk, RuntimeThread, Threads, startup, text_file,
 };

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::node::{CacheControl, Node};
 use crate::rpc::{Error, ReadOptions, Reply};
-use crate::traffic::Sample;
+use agent_rpc::traffic::Sample;
 use agent_state::Query;
 use agent_types::Secret;
 

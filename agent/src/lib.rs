@@ -1,58 +1,29 @@
 //! The node of this project: consensus, gossip, state, HTTP API and command line.
 //!
 //! One process is either a *server*, which takes part in Raft and holds the state, or a *client*, which only
-//! gossips and forwards. The modules are in reading order; `docs/internals/architecture.md` draws them.
+//! gossips and forwards. This crate has the daemon, DNS and gRPC; `docs/internals/architecture.md` lists the others.
 
-// From the command line to a running agent.
 pub mod cli;
-pub mod config;
 mod daemon;
-
-// What users call.
 pub mod dns;
 mod grpc;
-pub mod http;
 mod mesh;
 
-// The node behind both, and the requests between nodes.
-pub mod node;
-pub mod rpc;
-
-// What a server decides.
-mod bootstrap;
-pub mod ca;
-mod diagnosis;
-pub mod leader;
-pub mod prepared;
-
-// What every agent does on its machine.
-mod discovery;
-pub mod events;
-pub mod local;
-pub mod service_definition;
-pub mod watch;
-
-// Shared by the above.
-mod connection_limit;
-mod consul_snapshot;
-mod data_dir;
-mod envoy_admin_log;
-mod formats;
-pub mod log;
-pub mod metrics;
-mod pod;
-mod process_group;
-pub mod sockaddr;
-mod takeover;
-pub mod tls;
-mod traffic;
-mod translate;
-
-/// The HTTP client, under the path that programs know.
+// The crates below this one, under the paths that programs know.
+pub use agent_ca as ca;
 pub use agent_client as client;
-
+pub use agent_config as config;
+pub use agent_config::{service_definition, sockaddr, watch};
+pub use agent_http as http;
+pub use agent_leader as leader;
+pub use agent_local as local;
+pub use agent_log as log;
+pub use agent_metrics as metrics;
+pub use agent_node as node;
+pub use agent_node::{prepared, recent_events as events};
+pub use agent_rpc as rpc;
+pub use agent_tls as tls;
 pub use agent_types::version::{AGENT_VERSION, BUILD, PRODUCT, VERSION};
-use agent_types::version::{RELEASE_TAG, UNKNOWN_BUILD_DATE};
 
 /// Revision of the sources: from git, or what `AGENT_REVISION` said to the build. Empty where neither is known.
 pub const REVISION: &str = match option_env!("AGENT_REVISION") {
@@ -64,20 +35,8 @@ pub const REVISION: &str = match option_env!("AGENT_REVISION") {
 /// neither is known.
 pub const BUILD_DATE: &str = match option_env!("AGENT_BUILD_DATE") {
     Some(date) => date,
-    None => UNKNOWN_BUILD_DATE,
+    None => agent_types::version::UNKNOWN_BUILD_DATE,
 };
 
 /// `User-Agent` of requests to S3 and to watch handlers.
 const USER_AGENT: &str = concat!("consulcluster/", env!("CARGO_PKG_VERSION"));
-
-/// This build, for [`cli::main`].
-pub const BINARY: cli::Binary = cli::Binary {
-    revision: REVISION,
-    build_date: BUILD_DATE,
-    daemon: run_daemon,
-};
-
-fn run_daemon(options: config::Options, io: &mut cli::Io<'_>) -> cli::CommandResult {
-    daemon::run(options, io.out, io.env)
-        .map_err(|error| cli::Failure::startup(&error, daemon::permission::remedy(&error)))
-}

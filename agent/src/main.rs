@@ -6,5 +6,5 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    agent::cli::main(std::env::args_os(), &agent::BINARY)
+    agent::cli::main(std::env::args_os())
 }

@@ -29,7 +29,10 @@ fn code(cell: &str) -> impl Iterator<Item = &str> {
 fn source(directory: &Path) -> String {
     let entries = fs::read_dir(directory).expect("a directory");
     let paths = entries.map(|entry| entry.expect("an entry").path());
-    let paths = paths.filter(|path| path.file_stem().is_some_and(|name| name != "tests"));
+    let paths = paths.filter(|path| {
+        path.file_stem()
+            .is_some_and(|name| name != "tests" && name != "ui")
+    });
     let text = |path: &Path| {
         let text = fs::read_to_string(path).unwrap_or_default();
         let code = text.split("\nmod tests {").next().unwrap_or_default();
@@ -101,7 +104,7 @@ fn every_exported_metric_is_documented() {
 fn documented_metrics_are_those_of_the_source() {
     let page = read("reference/metrics.md");
     let documented = documented_metrics(&page);
-    let source = source(&Path::new(ROOT).join("agent/src")).replace("metrics().", "metrics.");
+    let source = source(&Path::new(ROOT).join("agent")).replace("metrics().", "metrics.");
     let recorded = ["count", "add", "counter", "gauge", "sample", "timer"].map(|method| {
         let call = format!("metrics.{method}(\"");
         let after = source.split(&call).skip(1);

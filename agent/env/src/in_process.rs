@@ -2,7 +2,7 @@
 //! TLS settings are.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, FutureExt as _, ready};

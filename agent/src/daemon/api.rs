@@ -18,7 +18,6 @@ use super::StartError;
 use super::reload::Reloader;
 use super::watches::Watches;
 use crate::config::{Config, HttpAddress};
-use crate::connection_limit::{LimitedListener, Protocol};
 use crate::http::{self, Build, InProcess, Parts, Process, Server};
 use crate::log::audit::AuditLog;
 use crate::log::{Log, Monitor};
@@ -26,6 +25,7 @@ use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::tls::{Https, Tls};
 use crate::{BUILD_DATE, REVISION, VERSION, dns, grpc};
+use agent_env::connection_limit::{LimitedListener, Protocol};
 use agent_env::{Env, Listener};
 
 /// Longest time to finish responses after the node has stopped, such as the one to the request that asked for the leave.

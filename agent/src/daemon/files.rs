@@ -1,7 +1,7 @@
 //! What a running agent holds in the file system: the lock of its data directory, a temporary one, and the PID file.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use super::{Error, failed};
 use crate::config::Config;

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use super::{Error, failed};
 use crate::config::Config;
-use crate::data_dir::{self, OWNER, clone::Role};
-pub(super) use crate::pod::of_pod;
+use agent_data_dir::{self as data_dir, OWNER, clone::Role};
 use agent_env::{Env, write_atomic};
+pub(super) use agent_node::pod::of_pod;
 
 /// File in a configuration directory that confirms a move: the former owner, a space, and the new one. It is no
 /// configuration key, because agents of 0.2.0 would refuse that, and may be moved as they are.

@@ -216,7 +216,7 @@ impl Reloader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::agent;
+    use agent_cli::agent;
 
     fn bootstrap(line: &str, found: Option<&str>) -> (Bootstrap, usize) {
         let args: Vec<_> = line.split_whitespace().map(str::to_owned).collect();

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::process_group::{NOTIFY_SOCKET, WATCHDOG_PID, WATCHDOG_USEC};
+use agent_env::process_group::{NOTIFY_SOCKET, WATCHDOG_PID, WATCHDOG_USEC};
 
 /// The variable with the path of the socket. A name that starts with `@` is in Linux's abstract namespace.
 pub(super) const SOCKET: &str = NOTIFY_SOCKET;

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
 use crate::config::Config;
-use crate::data_dir::{RAFT_ASIDE, has_raft, move_raft_aside};
+use agent_data_dir::{RAFT_ASIDE, has_raft, move_raft_aside};
 use agent_env::Env;
 
 /// Environment variable with the ID of the cluster whose `raft/` folder is moved aside.
@@ -84,7 +84,7 @@ fn of_cluster(
 ) -> io::Result<Option<PathBuf>> {
     let wrong = |_| io::Error::other(format!("{VARIABLE} must be a cluster ID, not {cluster:?}"));
     let cluster: Uuid = cluster.parse().map_err(wrong)?;
-    if crate::data_dir::cluster(data_dir) != Some(cluster) {
+    if agent_data_dir::cluster(data_dir) != Some(cluster) {
         return Ok(None);
     }
     move_all(data_dir, keyrings, &unix_ms.to_string()).map(Some)

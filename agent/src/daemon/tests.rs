@@ -13,9 +13,9 @@ use super::service_manager::ServiceManager;
 use super::service_manager::tests::received;
 use super::signals::{Action, Signal, decide};
 use super::{Options, PidFile, TemporaryDataDir, load};
-use crate::cli::agent;
 use crate::config::{Config, Machine};
 use crate::log::Log;
+use agent_cli::agent;
 
 /// Upper bound for a hanging test. No result depends on it.
 const HANG: Duration = Duration::from_secs(60);
@@ -326,11 +326,11 @@ fn files_that_belong_to_the_process_go_with_it() {
 #[test]
 fn a_data_dir_has_one_agent_at_a_time() {
     let dir = tempfile::tempdir().unwrap();
-    let first = crate::data_dir::lock(dir.path(), "stop it").unwrap();
-    let text = crate::data_dir::lock(dir.path(), "stop it")
+    let first = agent_data_dir::lock(dir.path(), "stop it").unwrap();
+    let text = agent_data_dir::lock(dir.path(), "stop it")
         .unwrap_err()
         .to_string();
     assert!(text.contains("is in use by another agent"), "{text}");
     drop(first);
-    crate::data_dir::lock(dir.path(), "stop it").unwrap();
+    agent_data_dir::lock(dir.path(), "stop it").unwrap();
 }

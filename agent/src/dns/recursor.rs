@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use super::server::Transport;
 use super::size::DATAGRAM_MAX;
 use crate::config::Dns;
-use crate::connection_limit::LimitWarning;
+use agent_env::connection_limit::LimitWarning;
 use agent_env::{DescriptorUse, Env};
 
 /// Maximum number of concurrent queries to recursors. Each one uses a socket. Further ones fail with SERVFAIL.

@@ -24,10 +24,10 @@ use super::recursor::Recursors;
 use super::size::{DATAGRAM_MAX, Limits, encode, head, refuse};
 use super::{Api, Reader};
 use crate::config::{Config, Dns};
-use crate::connection_limit::{LimitedListener, Protocol};
 use crate::metrics::{Metrics, Timer};
-use crate::traffic::{Sample, Subject};
+use agent_env::connection_limit::{LimitedListener, Protocol};
 use agent_env::{BoxStream, Datagrams, Env, Listener, Net};
+use agent_rpc::traffic::{Sample, Subject};
 use agent_types::Secret;
 
 /// Maximum number of UDP queries that wait for another server or a recursor. Further ones are dropped, and clients

@@ -55,7 +55,7 @@ impl Api for FakeNode {
         _: &Reader,
         _: std::net::IpAddr,
         _: tokio::time::Instant,
-    ) -> (bool, Option<Box<crate::traffic::Sample>>) {
+    ) -> (bool, Option<Box<agent_rpc::traffic::Sample>>) {
         (true, None)
     }
 

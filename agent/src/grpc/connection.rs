@@ -20,9 +20,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::call::Call;
 use super::{Server, route};
-use crate::connection_limit::refuse;
 use crate::node::Phase;
 use agent_env::BoxStream;
+use agent_env::connection_limit::refuse;
 
 /// What every HTTP/2 client sends first.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

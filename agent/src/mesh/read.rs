@@ -8,13 +8,13 @@ use tokio::time::sleep;
 
 use super::prepared_query::Execution;
 use crate::ca::{self, spiffe};
-use crate::http::HealthView;
 use crate::node::{Error, LeafWatch, Node, ReadOptions, Reply};
 use agent_acl::{Access, ResolvedToken, Resource};
 use agent_env::with_jitter;
 use agent_state::entries::binding::{HTTP_ROUTE, TCP_ROUTE};
 use agent_state::entries::intentions::End;
 use agent_state::filter::{Filter, schema};
+use agent_state::views::HealthView;
 use agent_state::{AclQuery, Answer, CaRoots, GraphQuery, Query, Service, ServiceHealth, entries};
 use agent_xds::{Chain, Fact, Instances, Need, Selection, Source};
 

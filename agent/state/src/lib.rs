@@ -9,5 +9,6 @@ pub mod entries;
 pub mod filter;
 pub mod name;
 mod store;
+pub mod views;
 
 pub use store::*;

@@ -1,6 +1,6 @@
 //! The configuration keys that a running agent takes over at a reload. Pure.
 //!
-//! `agent/src/config/reload.rs` applies them, and a test compares it with this list. The operator restarts no agent when
+//! `agent/config/src/reload.rs` applies them, and a test compares it with this list. The operator restarts no agent when
 //! only such keys change.
 
 /// Key paths in the order of their bytes. A path includes everything below it.

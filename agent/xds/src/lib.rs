@@ -4,6 +4,7 @@
 //! facts it needs. An [`Encoder`] turns them into protobuf. A [`Stream`] decides what to send, and when.
 
 // What goes in.
+pub mod admin_log;
 mod facts;
 mod instances;
 mod model;

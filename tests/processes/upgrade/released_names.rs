@@ -13,7 +13,7 @@ const LIST: &str = "tests/releases/names.txt";
 
 /// Kinds of names that only the code lists, each with its sources. The name must be a string literal there.
 const LITERALS: [(&str, &str); 3] = [
-    ("agent-metric", "agent/src"),
+    ("agent-metric", "agent"),
     ("operator-metric", "operator/src"),
     ("reason", "operator/src"),
 ];
@@ -125,7 +125,10 @@ fn add_paths(names: &mut Names, path: &str, value: &Value, members: fn(&Value) -
 
 /// All code below a directory, without tests.
 fn code(path: &Path) -> String {
-    if path.file_stem().is_some_and(|name| name == "tests") {
+    if path
+        .file_stem()
+        .is_some_and(|name| name == "tests" || name == "ui")
+    {
         return String::new();
     }
     let Ok(entries) = fs::read_dir(path) else {

@@ -87,8 +87,8 @@ pub(super) enum Request {
 
 /// The CA of every simulated cluster. A generated one would use random numbers of the operating system, and a seed
 /// would not determine the run.
-const CA_KEY: &str = include_str!("../../../agent/src/ca/tests/own-ca.key");
-const CA_ROOT: &str = include_str!("../../../agent/src/ca/tests/own-ca.pem");
+const CA_KEY: &str = include_str!("../../../agent/ca/src/tests/own-ca.key");
+const CA_ROOT: &str = include_str!("../../../agent/ca/src/tests/own-ca.pem");
 
 pub(super) fn data_dir() -> PathBuf {
     PathBuf::from("/data")

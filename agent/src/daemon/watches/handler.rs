@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::http;
 use crate::config::{Watch, WatchHandler};
-use crate::process_group::{ProcessGroup, separate};
 use agent_env::Env;
+use agent_env::process_group::{ProcessGroup, separate};
 
 /// How much of a handler's output is logged: its end, as in Consul.
 const OUTPUT_BYTES: usize = 4 << 10;

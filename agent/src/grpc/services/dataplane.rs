@@ -10,12 +10,12 @@ use tonic::Status;
 use uuid::Uuid;
 
 use super::{check_scope, read_stale, require_any_token};
-use crate::envoy_admin_log;
 use crate::node::Node;
 use agent_acl::{Access, Resource};
 use agent_state::entries::chain::EntryLookup;
 use agent_state::entries::{self, central_config};
 use agent_state::{Answer, ConfigEntry, Query, ServicesOfNode};
+use agent_xds::admin_log as envoy_admin_log;
 
 /// Each value of `DataplaneFeatures`, and whether it is supported: watching servers, signing certificates, Envoy's
 /// bootstrap configuration, FIPS.

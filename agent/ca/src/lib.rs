@@ -1,0 +1,67 @@
+//! The certificate authority (CA) of the service mesh (Consul's Connect).
+//!
+//! The replicated state stores the CA's configuration and roots (`crate::state`). This module computes changes to them
+//! and signs certificates, without a clock: callers pass the time and serial numbers. Private keys and signatures
+//! always use the operating system's randomness, also in a simulation: a key must never follow from a seed.
+
+mod adopt;
+mod cert;
+mod change;
+mod leaf_cache;
+mod limit;
+pub mod secondary;
+pub mod settings;
+mod sign;
+pub use agent_types::spiffe;
+
+pub use adopt::adopt;
+pub use cert::{intermediate_validity, user_provided_validity, validate_user_provided};
+pub use change::{Update, change, change_secondary, current, expire_roots, initialize, sign_with};
+pub use leaf_cache::Slot;
+pub use leaf_cache::{Leaf, LeafCache, SharedLeaf, needs_renewal, renewal_time};
+pub use limit::CsrLimit;
+pub use settings::Settings;
+pub use sign::{
+    KeyAndCsr, Signed, SigningScope, Subject, request, request_of_agent, sign, subject_of,
+};
+
+/// Why a certificate was not issued or the CA was not changed. Users see the texts unchanged.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// Connect is disabled in the servers' configuration.
+    #[error("Connect must be enabled in order to use this endpoint")]
+    Disabled,
+    /// There is no root yet: no leader has created one.
+    #[error("CA is uninitialized and unable to sign certificates yet: no root certificate")]
+    Uninitialized,
+    /// The root or intermediate certificate that signs has expired.
+    #[error("the certificate of the CA has expired: `agent status` says how to replace it")]
+    Expired,
+    /// The limit on certificate requests is reached.
+    #[error("Rate limit reached, try again later")]
+    RateLimited,
+    /// The provider is not supported.
+    #[error("unknown CA provider {0:?}: this version only supports the provider \"consul\"")]
+    Provider(String),
+    /// A secondary datacenter has no CA, or cannot update it, because of the primary datacenter.
+    #[error("{0}")]
+    Primary(String),
+    /// Invalid settings.
+    #[error("{0}")]
+    Settings(String),
+    /// The certificate request was refused.
+    #[error("{0}")]
+    Request(String),
+    /// Creating a certificate failed.
+    #[error("cannot create a certificate: {0}")]
+    Make(String),
+}
+
+impl From<rcgen::Error> for Error {
+    fn from(error: rcgen::Error) -> Self {
+        Error::Make(error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests;

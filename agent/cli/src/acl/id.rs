@@ -1,0 +1,130 @@
+//! IDs of ACL resources on the command line, which may be shortened to a unique prefix.
+
+use serde_json::Value;
+
+use super::{Call, text};
+use crate::Failure;
+use agent_state::{ANONYMOUS_ACCESSOR, AclPolicy};
+
+/// Number of characters of a whole ID, which is a UUID.
+const ID_CHARACTERS: usize = 36;
+
+/// A kind of resource that is selected by its ID.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// Its ID is the accessor ID.
+    Token,
+    Policy,
+    Role,
+    BindingRule,
+}
+
+impl Kind {
+    /// The name in messages.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Kind::Token => "token",
+            Kind::Policy => "policy",
+            Kind::Role => "role",
+            Kind::BindingRule => "rule",
+        }
+    }
+
+    /// The path of the list of all resources.
+    fn list(self) -> &'static str {
+        match self {
+            Kind::Token => "/v1/acl/tokens",
+            Kind::Policy => "/v1/acl/policies",
+            Kind::Role => "/v1/acl/roles",
+            Kind::BindingRule => "/v1/acl/binding-rules",
+        }
+    }
+
+    /// The ID that is known without a request: a whole one, or that of a built-in resource given by its name.
+    fn known_id(self, given: &str) -> Option<String> {
+        let builtin = match self {
+            Kind::Token if given == "anonymous" => Some(ANONYMOUS_ACCESSOR),
+            Kind::Policy => {
+                let mut policies = AclPolicy::builtin().into_iter();
+                let found = policies.find(|policy| policy.name == given);
+                found.map(|policy| policy.id)
+            }
+            _ => None,
+        };
+        match builtin {
+            Some(id) => Some(id.to_string()),
+            None => (given.len() == ID_CHARACTERS).then(|| given.to_owned()),
+        }
+    }
+
+    /// The only ID in the list that starts with `prefix`.
+    fn find(self, prefix: &str, rows: &Value) -> Result<String, String> {
+        let key = match self {
+            Kind::Token => "AccessorID",
+            _ => "ID",
+        };
+        let rows = rows.as_array().into_iter().flatten();
+        let mut found = rows
+            .map(|row| text(row, key))
+            .filter(|id| id.starts_with(prefix));
+        match (found.next(), found.next()) {
+            (Some(id), None) => Ok(id.to_owned()),
+            (None, _) => Err(format!("No such {} ID with prefix: {prefix}", self.name())),
+            (Some(one), Some(other)) => Err(format!(
+                "Partial {} ID is not unique: {prefix} can be {one} or {other}",
+                self.name()
+            )),
+        }
+    }
+}
+
+impl Call<'_> {
+    /// The whole ID of a resource that the user gave by its ID, a unique prefix of it, or the name of a built-in one.
+    pub(super) async fn whole_id(&self, kind: Kind, given: &str) -> Result<String, Failure> {
+        let given = given.trim();
+        if let Some(id) = kind.known_id(given) {
+            return Ok(id);
+        }
+        let failed = format!("Error determining {} ID", kind.name());
+        let rows = self.get(kind.list(), &failed).await?;
+        kind.find(given, &rows).map_err(Failure::because(&failed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn unique_prefix_selects_a_resource() {
+        let rows = json!([{"ID": "ab1"}, {"ID": "ab2"}, {"ID": "c"}]);
+        let find = |prefix| Kind::Role.find(prefix, &rows);
+        assert_eq!(find("ab2").as_deref(), Ok("ab2"));
+        assert_eq!(find("c").as_deref(), Ok("c"));
+        let error = find("ab").expect_err("two start with it");
+        assert_eq!(error, "Partial role ID is not unique: ab can be ab1 or ab2");
+        let error = find("b").expect_err("none starts with it");
+        assert_eq!(error, "No such role ID with prefix: b");
+        let tokens = json!([{"AccessorID": "a", "SecretID": "s"}]);
+        assert!(Kind::Token.find("s", &tokens).is_err());
+        assert!(Kind::Token.find("a", &Value::Null).is_err());
+    }
+
+    #[test]
+    fn built_in_resources_have_names_and_whole_ids_need_no_request() {
+        let id = |number| format!("00000000-0000-0000-0000-00000000000{number}");
+        let whole = id(7);
+        for (kind, given, wanted) in [
+            (Kind::Token, "anonymous", Some(id(2))),
+            (Kind::Policy, "global-management", Some(id(1))),
+            (Kind::Policy, "builtin/global-read-only", Some(id(2))),
+            (Kind::Role, whole.as_str(), Some(id(7))),
+            (Kind::Role, "anonymous", None),
+            (Kind::Token, "0000", None),
+        ] {
+            assert_eq!(kind.known_id(given), wanted, "{given}");
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! `agent login` and `agent logout`: ACL tokens from auth methods.
+
+use clap::Parser;
+use hyper::Method;
+use serde_json::{Map, Value, json};
+
+use super::super::api::{ApiFlags, ServerFlags};
+use super::super::{CommandResult, Failure, Io, ignored};
+use super::{Call, oidc_login, text};
+
+/// Exchanges a bearer token for an ACL token, using an auth method. With -type=oidc, the login
+/// takes place in a browser instead.
+#[derive(Parser)]
+struct LoginFlags {
+    #[command(flatten)]
+    api: ApiFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+    /// Name of the auth method
+    #[arg(long, default_value = "")]
+    method: String,
+    /// Type of the auth method: kubernetes, jwt or oidc; only required for oidc
+    #[arg(long = "type", default_value = "")]
+    kind: String,
+    /// File with the bearer token: a Kubernetes service account token or a JWT
+    #[arg(long, default_value = "")]
+    bearer_token_file: String,
+    /// Type oidc: address on which to wait for the browser; http://ADDRESS/oidc/callback must be in AllowedRedirectURIs
+    #[arg(long, default_value = "localhost:8550")]
+    oidc_callback_listen_addr: String,
+    /// File to write the secret ID of the ACL token to
+    #[arg(long, default_value = "")]
+    token_sink_file: String,
+    /// Metadata for the token's description: KEY=VALUE; may be repeated
+    #[arg(long)]
+    meta: Vec<String>,
+}
+
+/// Runs the command.
+pub(crate) async fn login(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: LoginFlags = ignored::parse("login", args, io)?;
+    let is_oidc = flags.kind == "oidc";
+    for (value, flag) in [
+        (&flags.method, "-method"),
+        (&flags.token_sink_file, "-token-sink-file"),
+        (&flags.bearer_token_file, "-bearer-token-file"),
+    ] {
+        let is_needed = !(is_oidc && flag == "-bearer-token-file");
+        if is_needed && value.is_empty() {
+            return Err(Failure::Usage(format!("Missing required '{flag}' flag")));
+        }
+        if !is_needed && !value.is_empty() {
+            let text = format!("Cannot use '{flag}' flag with '-type=oidc'");
+            return Err(Failure::Usage(text));
+        }
+    }
+    let mut meta = Map::new();
+    for pair in &flags.meta {
+        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+        meta.insert(key.to_owned(), json!(value));
+    }
+    let call = Call::new(&flags.api, &flags.server, io)?;
+    let token = if is_oidc {
+        let place = (&*flags.method, &*flags.oidc_callback_listen_addr);
+        oidc_login::login(&call, place, meta, io).await?
+    } else {
+        exchange(&flags, meta, &call).await?
+    };
+    write(&flags.token_sink_file, text(&token, "SecretID"))
+        .map_err(Failure::because("Error writing token to file sink"))?;
+    Ok(0)
+}
+
+/// Exchanges the bearer token in a file for an ACL token.
+async fn exchange(
+    flags: &LoginFlags,
+    meta: Map<String, Value>,
+    call: &Call<'_>,
+) -> Result<Value, Failure> {
+    let bearer = agent_env::text_file::read(&flags.bearer_token_file);
+    let bearer = bearer.map_err(Failure::because("Error reading bearer token file"))?;
+    // `jq .token` prints it in quotes.
+    let bearer = bearer.trim().trim_matches('"');
+    if bearer.is_empty() {
+        let text = format!("No bearer token found in {}", flags.bearer_token_file);
+        return Err(Failure::Message(text));
+    }
+    let mut body = json!({ "AuthMethod": flags.method, "BearerToken": bearer });
+    if !meta.is_empty() {
+        body["Meta"] = Value::Object(meta);
+    }
+    let sent = call.send(
+        Method::POST,
+        "/v1/acl/login",
+        Some(&body),
+        "Error logging in",
+    );
+    sent.await
+}
+
+/// Writes a file that only its owner can read.
+fn write(file: &str, secret: &str) -> std::io::Result<()> {
+    use std::fs::Permissions;
+    use std::io::Write as _;
+    use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+    if let Some(directory) = std::path::Path::new(file).parent() {
+        std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o755)
+            .create(directory)?;
+    }
+    let mut file = std::fs::OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(file)?;
+    // The file may have existed. A device such as /dev/stdout stays as it is.
+    let found = file.metadata()?;
+    if found.is_file() && found.permissions().mode() & 0o077 != 0 {
+        file.set_permissions(Permissions::from_mode(0o600))?;
+    }
+    file.write_all(secret.as_bytes())
+}
+
+/// Deletes the ACL token of this request, which `agent login` created.
+#[derive(Parser)]
+struct LogoutFlags {
+    #[command(flatten)]
+    api: ApiFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+}
+
+/// Runs the command.
+pub(crate) async fn logout(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: LogoutFlags = ignored::parse("logout", args, io)?;
+    let call = Call::new(&flags.api, &flags.server, io)?;
+    let failed = "Error destroying token";
+    call.send(Method::POST, "/v1/acl/logout", None, failed)
+        .await?;
+    Ok(0)
+}

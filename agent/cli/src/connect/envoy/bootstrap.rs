@@ -1,0 +1,257 @@
+//! Envoy's bootstrap configuration, as a function of the flags and of `Proxy.Config`. Pure.
+
+mod admin_listeners;
+mod stats;
+mod template;
+
+use std::fmt;
+use std::net::SocketAddr;
+
+use serde_json::{Value, json};
+
+use crate::connect::proxy_config::ProxyConfig;
+
+/// The static cluster of the xDS server. Source: Consul.
+const AGENT_CLUSTER: &str = "local_agent";
+
+/// Limit of the size of a compiled regular expression. Envoy's default of 100 is too small for SPIFFE IDs.
+const REGEX_PROGRAM_SIZE_MAX: u32 = 1 << 20;
+
+/// What the bootstrap depends on, besides `Proxy.Config`.
+pub(super) struct Settings {
+    pub(super) proxy_id: String,
+    /// The service that a sidecar stands for, or the name of a gateway.
+    pub(super) service: String,
+    pub(super) datacenter: String,
+    /// The proxy's node, if it is not the agent's.
+    pub(super) node_name: Option<String>,
+    /// May be empty.
+    pub(super) token: String,
+    pub(super) xds: XdsServer,
+    pub(super) admin: SocketAddr,
+    pub(super) admin_access_log_path: Option<String>,
+    /// `AccessLogs` of the proxy, or null.
+    pub(super) access_logs: Value,
+    /// Where `/ready` is served.
+    pub(super) ready: Option<SocketAddr>,
+    pub(super) prometheus: Prometheus,
+    pub(super) has_deprecated_tags: bool,
+}
+
+/// The agent's gRPC port.
+pub(super) struct XdsServer {
+    pub(super) address: EnvoyAddress,
+    /// The CA certificates that verify it; `None` without TLS.
+    pub(super) ca_pem: Option<String>,
+}
+
+/// The flags about the Prometheus listener.
+pub(super) struct Prometheus {
+    pub(super) scrape_path: String,
+    /// The port that answers instead of the admin interface.
+    pub(super) backend_port: Option<u16>,
+    pub(super) tls: Option<PrometheusTls>,
+}
+
+impl Prometheus {
+    fn is_customized(&self) -> bool {
+        self.scrape_path != "/metrics" || self.backend_port.is_some() || self.tls.is_some()
+    }
+}
+
+/// TLS on the Prometheus listener. Envoy reads the files.
+pub(super) struct PrometheusTls {
+    pub(super) ca: Certificates,
+    pub(super) cert_file: String,
+    pub(super) key_file: String,
+}
+
+/// CA certificates.
+pub(super) enum Certificates {
+    File(String),
+    Pem(String),
+}
+
+/// An address that Envoy connects to or listens on.
+pub(super) enum EnvoyAddress {
+    Socket(SocketAddr),
+    /// The path of a Unix socket.
+    Pipe(String),
+}
+
+impl EnvoyAddress {
+    fn to_json(&self) -> Value {
+        match self {
+            Self::Socket(address) => {
+                json!({"socket_address": {"address": address.ip(), "port_value": address.port()}})
+            }
+            Self::Pipe(path) => json!({"pipe": {"path": path}}),
+        }
+    }
+}
+
+impl fmt::Display for EnvoyAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Socket(address) => address.fmt(f),
+            Self::Pipe(path) => write!(f, "unix://{path}"),
+        }
+    }
+}
+
+/// The parts of a bootstrap that come from `Proxy.Config`.
+struct Parts {
+    clusters: Vec<Value>,
+    listeners: Vec<Value>,
+    stats_sinks: Vec<Value>,
+    stats_config: Value,
+    stats_flush_interval: Option<String>,
+    tracing: Option<Value>,
+}
+
+/// The bootstrap. `env` has the variables that URLs of stats sinks may name.
+///
+/// # Errors
+/// A message about the first key with an invalid value.
+pub(super) fn generate(
+    settings: &Settings,
+    config: ProxyConfig<'_>,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Result<Value, String> {
+    let mut parts = Parts {
+        clusters: config.objects("envoy_extra_static_clusters_json")?,
+        listeners: config.objects("envoy_extra_static_listeners_json")?,
+        stats_sinks: stats::sinks(config, env)?,
+        stats_config: stats::config(settings, config)?,
+        stats_flush_interval: stats::flush_interval(config)?,
+        tracing: config.object("envoy_tracing_json")?,
+    };
+    admin_listeners::add(&mut parts, settings, config)?;
+    match config.text(template::KEY)? {
+        Some(text) => template::render(text, settings, &parts),
+        None => assemble(settings, parts),
+    }
+}
+
+/// Messages about settings that have no effect on the bootstrap.
+pub(super) fn warnings(settings: &Settings, config: ProxyConfig<'_>) -> Vec<&'static str> {
+    let has = |key: &str| config.get(key).is_some();
+    let rules = [
+        (
+            has("envoy_telemetry_collector_bind_socket_dir"),
+            "envoy_telemetry_collector_bind_socket_dir is not supported, and has no effect: add a sink with envoy_extra_stats_sinks_json.",
+        ),
+        (
+            has("envoy_stats_tags") && has("envoy_stats_config_json"),
+            "envoy_stats_tags has no effect, because envoy_stats_config_json replaces all tags.",
+        ),
+        (
+            settings.prometheus.is_customized() && !has(admin_listeners::PROMETHEUS_KEY),
+            "The -prometheus flags have no effect without envoy_prometheus_bind_addr in Proxy.Config.",
+        ),
+    ];
+    let applying = rules.into_iter().filter(|(applies, _)| *applies);
+    applying.map(|(_, message)| message).collect()
+}
+
+fn assemble(settings: &Settings, mut parts: Parts) -> Result<Value, String> {
+    parts.clusters.insert(0, agent_cluster(&settings.xds));
+    let over_ads = json!({"ads": {}, "initial_fetch_timeout": "0s", "resource_api_version": "V3"});
+    let mut bootstrap = json!({
+        "admin": {"address": EnvoyAddress::Socket(settings.admin).to_json()},
+        "node": {
+            "cluster": settings.service,
+            "id": settings.proxy_id,
+            "metadata": {"namespace": "default", "partition": "default"},
+        },
+        "layered_runtime": {"layers": [{
+            "name": "base",
+            "static_layer": {"re2.max_program_size.error_level": REGEX_PROGRAM_SIZE_MAX},
+        }]},
+        "static_resources": {"clusters": parts.clusters},
+        "dynamic_resources": {
+            "lds_config": over_ads,
+            "cds_config": over_ads,
+            "ads_config": {
+                "api_type": "DELTA_GRPC",
+                "transport_api_version": "V3",
+                "grpc_services": [{
+                    "initial_metadata": [{"key": "x-consul-token", "value": settings.token}],
+                    "envoy_grpc": {"cluster_name": AGENT_CLUSTER},
+                }],
+            },
+        },
+        "stats_config": parts.stats_config,
+    });
+    let path = settings.admin_access_log_path.as_deref();
+    if let Some(log) = agent_xds::admin_log::logger(&settings.access_logs, path)? {
+        bootstrap["admin"]["access_log"] = json!([log]);
+    }
+    if let Some(name) = &settings.node_name {
+        bootstrap["node"]["metadata"]["node_name"] = json!(name);
+    }
+    if !parts.listeners.is_empty() {
+        bootstrap["static_resources"]["listeners"] = parts.listeners.into();
+    }
+    if !parts.stats_sinks.is_empty() {
+        bootstrap["stats_sinks"] = parts.stats_sinks.into();
+    }
+    if let Some(interval) = parts.stats_flush_interval {
+        bootstrap["stats_flush_interval"] = interval.into();
+    }
+    if let Some(tracing) = parts.tracing {
+        bootstrap["tracing"] = tracing;
+    }
+    Ok(bootstrap)
+}
+
+fn agent_cluster(xds: &XdsServer) -> Value {
+    const OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
+    let mut cluster = static_cluster(AGENT_CLUSTER, &xds.address, "1s");
+    // Without pings, Envoy never notices a connection that has died silently, and misses new intentions.
+    let options = json!({"connection_keepalive": {"interval": "30s", "timeout": "20s"}});
+    let http2 = json!({"explicit_http_config": {"http2_protocol_options": options}});
+    cluster["typed_extension_protocol_options"][OPTIONS] = typed(OPTIONS, http2);
+    if let Some(pem) = &xds.ca_pem {
+        let context = json!({
+            // Envoy's default is TLS 1.2, in which it accepts no P-384 key, and which the agent may refuse.
+            "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"},
+            "validation_context": {"trusted_ca": {"inline_string": pem}},
+        });
+        cluster["transport_socket"] = tls_socket("UpstreamTlsContext", context);
+    }
+    cluster
+}
+
+/// A cluster of one endpoint.
+fn static_cluster(name: &str, address: &EnvoyAddress, connect_timeout: &str) -> Value {
+    json!({
+        "name": name,
+        "type": "STATIC",
+        "connect_timeout": connect_timeout,
+        "load_assignment": {
+            "cluster_name": name,
+            "endpoints": [{"lb_endpoints": [{"endpoint": {"address": address.to_json()}}]}],
+        },
+    })
+}
+
+fn tls_socket(message: &str, common_context: Value) -> Value {
+    let message = format!("envoy.extensions.transport_sockets.tls.v3.{message}");
+    let fields = json!({"common_tls_context": common_context});
+    extension("tls", &message, fields)
+}
+
+/// An extension with its configuration.
+fn extension(name: &str, message: &str, fields: Value) -> Value {
+    json!({"name": name, "typed_config": typed(message, fields)})
+}
+
+/// A message as a protobuf `Any`.
+fn typed(message: &str, fields: Value) -> Value {
+    let mut any = json!({"@type": format!("type.googleapis.com/{message}")});
+    if let (Value::Object(any), Value::Object(fields)) = (&mut any, fields) {
+        any.extend(fields);
+    }
+    any
+}

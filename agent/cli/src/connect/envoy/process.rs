@@ -1,0 +1,132 @@
+//! Checks the version of Envoy, and replaces this process with it.
+
+use std::fs::File;
+use std::io::{self, Seek as _, Write as _};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, Stdio};
+
+use rustix::fs::{MemfdFlags, memfd_create};
+
+use crate::Failure;
+use agent_xds::ENVOY_VERSIONS;
+use agent_xds::discovery::SemanticVersion;
+
+const DISABLE_HOT_RESTART: &str = "--disable-hot-restart";
+
+/// Options with which a user takes charge of hot restarts.
+const HOT_RESTART_OPTIONS: [&str; 5] = [
+    DISABLE_HOT_RESTART,
+    "--drain-time-s",
+    "--hot-restart-version",
+    "--parent-shutdown-time-s",
+    "--restart-epoch",
+];
+
+/// Fails unless the binary is a supported version of Envoy, or an older one. For that, it returns a warning.
+pub(super) fn check_version(binary: &str) -> Result<Option<String>, Failure> {
+    let mut command = Command::new(binary);
+    let output = command.arg("--version").stderr(Stdio::inherit()).output();
+    let output = output.map_err(|error| cannot_run(binary, &error))?;
+    check_printed_version(&String::from_utf8_lossy(&output.stdout)).map_err(|problem| {
+        Failure::Message(format!(
+            "{binary}: {problem}. To start it anyway, add -ignore-envoy-compatibility."
+        ))
+    })
+}
+
+/// Replaces this process with Envoy. Returns only if that fails.
+pub(super) fn exec(binary: &str, args: &[String], bootstrap: &str) -> Failure {
+    let file = match in_memory(bootstrap) {
+        Ok(file) => file,
+        Err(error) => return Failure::because("Error passing the bootstrap to Envoy")(error),
+    };
+    let path = format!("/dev/fd/{}", file.as_raw_fd());
+    let error = Command::new(binary).args(arguments(&path, args)).exec();
+    cannot_run(binary, &error)
+}
+
+/// A file that Envoy inherits, and that is on no disk: the bootstrap contains the token.
+fn in_memory(content: &str) -> io::Result<File> {
+    let mut file = File::from(memfd_create("envoy-bootstrap", MemfdFlags::empty())?);
+    file.write_all(content.as_bytes())?;
+    file.rewind()?;
+    Ok(file)
+}
+
+/// Envoy's arguments. Hot restart is off by default, because it lets only one Envoy run on a machine.
+fn arguments<'a>(bootstrap_path: &'a str, given: &'a [String]) -> Vec<&'a str> {
+    let mut names = given.iter().filter_map(|arg| arg.split(['=', ' ']).next());
+    let mut all = vec!["--config-path", bootstrap_path];
+    if !names.any(|name| HOT_RESTART_OPTIONS.contains(&name)) {
+        all.push(DISABLE_HOT_RESTART);
+    }
+    all.extend(given.iter().map(String::as_str));
+    all
+}
+
+/// Checks what `envoy --version` prints: `envoy  version: COMMIT/1.36.2/Clean/RELEASE/BoringSSL`.
+fn check_printed_version(printed: &str) -> Result<Option<String>, String> {
+    let (_, build) = printed.rsplit_once("version:").unwrap_or_default();
+    let version = build.split('/').nth(1).unwrap_or_default();
+    let found =
+        SemanticVersion::minor_of(version).ok_or("--version did not print a version of Envoy")?;
+    let supported = ENVOY_VERSIONS
+        .into_iter()
+        .filter_map(SemanticVersion::minor_of);
+    if supported.clone().any(|one| one == found) {
+        return Ok(None);
+    }
+    let supported: Vec<String> = supported
+        .map(|one| format!("{}.{}", one.major, one.minor))
+        .collect();
+    let supported = supported.join(", ");
+    if found < SemanticVersion::oldest_supported() {
+        return Ok(Some(format!(
+            "Envoy version {version} is not tested, and may reject its configuration: use one of {supported}."
+        )));
+    }
+    Err(format!(
+        "Envoy version {version} is not supported; use one of {supported}"
+    ))
+}
+
+fn cannot_run(binary: &str, error: &io::Error) -> Failure {
+    Failure::Message(format!(
+        "Couldn't run the Envoy binary {binary:?}: {error}. Install Envoy in PATH, or set -envoy-binary."
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_patch_of_a_supported_version_is_accepted() {
+        let check = |version: &str| {
+            let printed = format!("\n/opt/1.2.3/envoy  version: b2d8/{version}/Clean/RELEASE\n");
+            check_printed_version(&printed)
+        };
+        for version in ENVOY_VERSIONS {
+            assert_eq!(check(version), Ok(None));
+            assert_eq!(check(&format!("{version}9-dev")), Ok(None));
+        }
+        for version in ["1.3.6", "1.35.9"] {
+            assert!(check(version).unwrap().unwrap().contains("is not tested"));
+        }
+        for version in ["1.99.0", "2.36.2"] {
+            let refused = check(version).unwrap_err();
+            assert!(refused.starts_with(&format!("Envoy version {version} is not")));
+        }
+        assert!(check_printed_version("GNU bash, version 5.2.15").is_err());
+    }
+
+    #[test]
+    fn hot_restart_is_disabled_unless_the_user_configures_it() {
+        let all = |given: &str| arguments("F", &[given.to_owned()]).join(" ");
+        assert_eq!(all("-x"), "--config-path F --disable-hot-restart -x");
+        for given in ["--restart-epoch", "--drain-time-s=1", DISABLE_HOT_RESTART] {
+            assert_eq!(all(given), format!("--config-path F {given}"));
+        }
+    }
+}

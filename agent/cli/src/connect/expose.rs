@@ -1,0 +1,133 @@
+//! `agent connect expose`: adds a service to an ingress gateway, and allows the gateway to reach it.
+
+use clap::Parser;
+use serde_json::{Value, json};
+
+use crate::api::{ApiFlags, ServerFlags};
+use crate::config::{find, write_if_unchanged};
+use crate::{CommandResult, Failure, Io, flags};
+use agent_client::{Client, Response, escape_path, query};
+
+/// Exposes a service of the mesh on a port of an ingress gateway: updates the gateway's config entry, and creates an
+/// intention that allows the gateway to connect.
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    api: ApiFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+    /// Service name of the ingress gateway; required
+    #[arg(long, default_value = "")]
+    ingress_gateway: String,
+    /// Name of the service to expose; required
+    #[arg(long, default_value = "")]
+    service: String,
+    /// Port of the gateway's listener; required
+    #[arg(long, default_value_t = 0, hide_default_value = true)]
+    port: u16,
+    /// Protocol of the listener: tcp, http, http2 or grpc
+    #[arg(long, default_value = "tcp")]
+    protocol: String,
+    /// Host name that is routed to the service; can be repeated
+    #[arg(long)]
+    host: Vec<String>,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags = flags::parse("connect expose", args)?;
+    let service = name(&flags.service, "-service")?;
+    let gateway = name(&flags.ingress_gateway, "-ingress-gateway")?;
+    if flags.port == 0 {
+        let text = "A port must be provided via the -port flag.";
+        return Err(Failure::Usage(text.to_owned()));
+    }
+    let client = flags.api.client(io)?;
+    let client = client.in_datacenter(flags.server.datacenter());
+    let stale = flags.server.stale().then_some(("stale", None));
+    let path = format!(
+        "/v1/config/ingress-gateway/{}{}",
+        escape_path(gateway),
+        query(stale)
+    );
+    let failed = Failure::because("Error fetching existing ingress gateway configuration");
+    let entry = find(&client, &path).await.map_err(failed)?;
+    let mut entry = entry.unwrap_or_else(|| json!({"Kind": "ingress-gateway", "Name": gateway}));
+    add_service(&mut entry, service, &flags)?;
+    let written = write_if_unchanged(&client, &entry).await;
+    if !written.map_err(Failure::because("Error writing ingress config entry"))? {
+        let text = "Ingress config entry was changed while attempting to update, please try again.";
+        return Err(Failure::Message(text.to_owned()));
+    }
+    writeln!(
+        io.out,
+        "Successfully updated config entry for ingress service {gateway:?}"
+    )?;
+    allow(&client, gateway, service, io).await
+}
+
+/// A service name, which may start with the default partition and namespace.
+fn name<'a>(text: &'a str, flag: &str) -> Result<&'a str, Failure> {
+    match text.split('/').collect::<Vec<_>>()[..] {
+        [""] => Err(Failure::Usage(format!(
+            "A service name must be given via the {flag} flag."
+        ))),
+        [name] | ["default", name] | ["default", "default", name] if !name.is_empty() => Ok(name),
+        _ => Err(Failure::Usage(format!(
+            "{flag}: expected a service name, got {text:?}; only the namespace and partition \"default\" exist"
+        ))),
+    }
+}
+
+/// Adds the service to the listener of the port, which is created if necessary. Of a service that is there, only the
+/// hosts change.
+fn add_service(entry: &mut Value, service: &str, flags: &Flags) -> Result<(), Failure> {
+    let new = json!({"Port": flags.port, "Protocol": flags.protocol});
+    let listener = find_or_add(&mut entry["Listeners"], "Port", new);
+    let protocol = listener["Protocol"].as_str().unwrap_or("tcp");
+    if !protocol.eq_ignore_ascii_case(&flags.protocol) {
+        return Err(Failure::Message(format!(
+            "Listener on port {} already configured with conflicting protocol {protocol:?}: change -port or -protocol",
+            flags.port
+        )));
+    }
+    let service = find_or_add(&mut listener["Services"], "Name", json!({"Name": service}));
+    service["Hosts"] = json!(flags.host);
+    Ok(())
+}
+
+/// The item of a list, which may be null, that has the same `key` as `new`; or else `new`, added to the list.
+fn find_or_add<'a>(list: &'a mut Value, key: &str, new: Value) -> &'a mut Value {
+    let mut items = list.as_array().cloned().unwrap_or_default();
+    let found = items.iter().position(|item| item[key] == new[key]);
+    let index = found.unwrap_or_else(|| {
+        items.push(new);
+        items.len() - 1
+    });
+    *list = items.into();
+    &mut list[index]
+}
+
+async fn allow(client: &Client, gateway: &str, service: &str, io: &mut Io<'_>) -> CommandResult {
+    let pair = query([("source", Some(gateway)), ("destination", Some(service))]);
+    let path = format!("/v1/connect/intentions/exact{pair}");
+    let failed = Failure::because("Error looking up existing intention");
+    let existing = find(client, &path).await.map_err(failed)?;
+    // One with permissions stays, too: allowing everything would drop its restrictions.
+    if existing.is_some_and(|intention| intention["Action"] != "deny") {
+        writeln!(
+            io.out,
+            "Intention already exists for {gateway:?} -> {service:?}"
+        )?;
+        return Ok(0);
+    }
+    let intention = json!({"SourceType": "consul", "Action": "allow"});
+    let response = client.put(&path, intention.to_string()).await;
+    let response = response.and_then(Response::success);
+    response.map_err(Failure::because("Error upserting intention"))?;
+    writeln!(
+        io.out,
+        "Successfully set up intention for {gateway:?} -> {service:?}"
+    )?;
+    Ok(0)
+}

@@ -1,0 +1,26 @@
+//! Addresses of the form `HOST:PORT`.
+
+use std::net::{IpAddr, SocketAddr};
+
+/// Splits `HOST:PORT`. An IPv6 address is in brackets, and the host may be empty.
+pub(crate) fn split(text: &str) -> Option<(&str, u16)> {
+    let (host, port) = text.rsplit_once(':')?;
+    let host = match host.strip_prefix('[') {
+        Some(rest) => rest.strip_suffix(']')?,
+        None if host.contains(':') => return None,
+        None => host,
+    };
+    Some((host, port.parse().ok()?))
+}
+
+/// Resolves a host, because Envoy needs IP addresses in its bootstrap. Prefers IPv4, on which agents listen by default.
+/// An empty host is this machine.
+pub(super) async fn resolve(host: &str, port: u16) -> Result<SocketAddr, String> {
+    if host.is_empty() || host == "localhost" {
+        return Ok(SocketAddr::new(IpAddr::from([127, 0, 0, 1]), port));
+    }
+    let found = tokio::net::lookup_host((host, port)).await;
+    let found = found.map_err(|error| format!("cannot resolve {host:?}: {error}"))?;
+    let best = found.min_by_key(SocketAddr::is_ipv6);
+    best.ok_or_else(|| format!("{host:?} has no IP address"))
+}

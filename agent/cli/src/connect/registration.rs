@@ -1,0 +1,125 @@
+//! Finds the registration of a proxy or gateway.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::Failure;
+use agent_client::{Client, escape_path, query};
+
+/// A service as the API shows it.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct Registration {
+    #[serde(rename = "ID")]
+    pub(super) id: String,
+    pub(super) service: String,
+    /// `connect-proxy`, the kind of a gateway, or empty.
+    pub(super) kind: String,
+    pub(super) port: u16,
+    pub(super) datacenter: String,
+    pub(super) proxy: Value,
+}
+
+impl Registration {
+    /// Reads a proxy, merged with central configuration: from the agent, or with `node` from the catalog.
+    pub(super) async fn read(
+        client: &Client,
+        id: &str,
+        node: Option<&str>,
+    ) -> Result<Self, Failure> {
+        let found = match node {
+            Some(node) => Self::in_catalog(client, id, node).await?,
+            None => {
+                let path = format!("/v1/agent/service/{}", escape_path(id));
+                let failed = Failure::because("failed fetch proxy config from local agent");
+                client.get_json(&path).await.map_err(failed)?
+            }
+        };
+        match found.kind.is_empty() {
+            false => Ok(found),
+            true => Err(Failure::Message(format!(
+                "Service {id:?} is not a Connect proxy or gateway: pass the ID of its sidecar as -proxy-id"
+            ))),
+        }
+    }
+
+    /// The service that a sidecar stands for, or the name of a gateway.
+    pub(super) fn source_service(&self) -> &str {
+        let destination = self.proxy["DestinationServiceName"].as_str();
+        let destination = destination.filter(|name| !name.is_empty());
+        destination.unwrap_or(&self.service)
+    }
+
+    async fn in_catalog(client: &Client, id: &str, node: &str) -> Result<Self, Failure> {
+        let filter = format!("ID == {}", Value::from(id));
+        let params = query([("filter", Some(&*filter)), ("merge-central-config", None)]);
+        let path = format!("/v1/catalog/node-services/{}{params}", escape_path(node));
+        let failed = format!("failed to fetch proxy config from catalog for node {node:?}");
+        let list = client.get_json::<Value>(&path).await;
+        let list = list.map_err(Failure::because(&failed))?;
+        let Some(service) = list["Services"].get(0) else {
+            return Err(Failure::Message(format!(
+                "Proxy service with ID {id:?} not found on node {node:?}: register it, and check that the token may read the node and the service"
+            )));
+        };
+        let datacenter = list["Node"]["Datacenter"].as_str().unwrap_or_default();
+        Ok(Self {
+            datacenter: datacenter.to_owned(),
+            ..Self::deserialize(service).map_err(Failure::because(&failed))?
+        })
+    }
+}
+
+/// The ID of the agent's only sidecar for a service instance.
+pub(super) async fn sidecar_id(client: &Client, service_id: &str) -> Result<String, Failure> {
+    let mut found = of_kind(client, "connect-proxy").await?;
+    found.retain(|one| {
+        let destination = one.proxy["DestinationServiceID"].as_str();
+        destination.is_some_and(|id| id.eq_ignore_ascii_case(service_id))
+    });
+    only_id(
+        found,
+        &format!("sidecar proxy registered for {service_id}"),
+        "register the service with connect.sidecar_service, and pass its ID, not its name",
+    )
+}
+
+/// The ID of the agent's only gateway of a kind. Among several, `name` selects.
+pub(super) async fn gateway_id(
+    client: &Client,
+    kind: &str,
+    name: Option<&str>,
+) -> Result<String, Failure> {
+    let mut found = of_kind(client, kind).await?;
+    if found.iter().any(|one| Some(&*one.service) == name) {
+        found.retain(|one| Some(&*one.service) == name);
+    }
+    only_id(
+        found,
+        &format!("{kind} registered with this agent"),
+        "add -register",
+    )
+}
+
+async fn of_kind(client: &Client, kind: &str) -> Result<Vec<Registration>, Failure> {
+    let all = client.get_json("/v1/agent/services").await;
+    let all: BTreeMap<String, Registration> =
+        all.map_err(Failure::because("Error listing the services of the agent"))?;
+    Ok(all.into_values().filter(|one| one.kind == kind).collect())
+}
+
+fn only_id(found: Vec<Registration>, what: &str, remedy: &str) -> Result<String, Failure> {
+    let ids: Vec<String> = found.into_iter().map(|one| one.id).collect();
+    match ids.as_slice() {
+        [id] => Ok(id.clone()),
+        [] => Err(Failure::Message(format!(
+            "No {what}: {remedy}. With ACLs, the token must be allowed to read the proxy."
+        ))),
+        _ => Err(Failure::Message(format!(
+            "More than one {what}. Select one with -proxy-id: {}",
+            ids.join(", ")
+        ))),
+    }
+}

@@ -1,0 +1,277 @@
+//! Shows changes of keys and config entries, asks for them, and writes them with check-and-set.
+
+use std::fmt::Write as _;
+use std::io::{BufRead as _, BufReader, IsTerminal as _};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures::StreamExt as _;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use similar::{ChangeTag, TextDiff};
+
+use crate::{Failure, Io, escape};
+use agent_client::{Client, Error, KvPut, escape_path};
+use agent_state::KvEntry;
+
+/// Exit code if the user has not confirmed a change.
+pub(crate) const UNCONFIRMED: u8 = 2;
+
+/// Most rows that are printed, most lines of each, and most characters of a line.
+const ROWS_MAX: usize = 100;
+const LINES_MAX: usize = 20;
+const LINE_CHARS_MAX: usize = 200;
+
+/// Time after which a difference is approximated.
+const DIFF_TIME_MAX: Duration = Duration::from_millis(100);
+
+/// Writes that are sent at once.
+const WRITES_MAX: usize = 16;
+
+/// Most keys in a transaction, and the largest key with its value. Together they stay below `txn_max_req_len`.
+const BATCH_KEYS_MAX: usize = 128;
+const BATCHED_KEY_BYTES_MAX: usize = 2048;
+
+/// Number of keys between two reports of progress.
+const PROGRESS_KEYS: usize = 10_000;
+
+/// Two versions of a row. `None` stands for its absence.
+#[derive(PartialEq, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Difference {
+    /// The key, or `KIND/NAME`.
+    pub(crate) name: String,
+    pub(crate) before: Option<Version>,
+    pub(crate) after: Option<Version>,
+}
+
+/// A key, or a config entry.
+#[derive(PartialEq, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Version {
+    Key(KvEntry),
+    Entry(Map<String, Value>),
+}
+
+impl Version {
+    fn text(&self) -> String {
+        match self {
+            Self::Key(entry) => {
+                let text = std::str::from_utf8(entry.value()).map(str::to_owned);
+                let text = text
+                    .unwrap_or_else(|_| format!("(binary value of {} bytes)", entry.value().len()));
+                match entry.meta().flags {
+                    0 => text,
+                    flags => format!("(flags {flags})\n{text}"),
+                }
+            }
+            Self::Entry(fields) => {
+                let mut fields = fields.clone();
+                fields.retain(|name, _| !["CreateIndex", "ModifyIndex"].contains(&name.as_str()));
+                format!("{:#}", Value::Object(fields))
+            }
+        }
+    }
+}
+
+impl Difference {
+    /// The index of the version that is replaced; 0 for none.
+    pub(super) fn cas(&self) -> u64 {
+        match &self.before {
+            None => 0,
+            Some(Version::Key(entry)) => entry.meta().modify_index,
+            Some(Version::Entry(fields)) => fields
+                .get("ModifyIndex")
+                .and_then(Value::as_u64)
+                .unwrap_or(0),
+        }
+    }
+
+    /// Its operation in a transaction, if it is of a small key.
+    fn operation(&self) -> Option<Value> {
+        let (verb, value, flags) = match (&self.before, &self.after) {
+            (_, Some(Version::Key(entry))) => ("cas", entry.value(), entry.meta().flags),
+            (Some(Version::Key(_)), None) => ("delete-cas", &[][..], 0),
+            _ => return None,
+        };
+        (self.name.len() + value.len() <= BATCHED_KEY_BYTES_MAX).then(|| {
+            json!({"KV": {"Verb": verb, "Key": self.name, "Value": STANDARD.encode(value), "Flags": flags, "Index": self.cas()}})
+        })
+    }
+
+    /// False if the row is no longer the version `before`.
+    async fn write(&self, client: &Client) -> Result<bool, Error> {
+        let cas = self.cas();
+        match (&self.before, &self.after) {
+            (_, Some(Version::Key(entry))) => {
+                let put = KvPut {
+                    flags: Some(entry.meta().flags),
+                    cas: Some(cas),
+                    ..KvPut::default()
+                };
+                client
+                    .kv_put(&self.name, entry.value().to_vec(), &put)
+                    .await
+            }
+            (_, Some(entry)) => {
+                client
+                    .put_json(&format!("/v1/config?cas={cas}"), entry.text().into())
+                    .await
+            }
+            (Some(Version::Entry(fields)), None) => {
+                let field = |name: &str| {
+                    escape_path(fields.get(name).and_then(Value::as_str).unwrap_or_default())
+                };
+                // The history has the name in lower case, and permissions are by the entry's own.
+                let path = match field("Name").as_str() {
+                    "" => escape_path(&self.name),
+                    name => format!("{}/{name}", field("Kind")),
+                };
+                client
+                    .delete_json(&format!("/v1/config/{path}?cas={cas}"))
+                    .await
+            }
+            (_, None) => client.kv_delete(&self.name, Some(cas)).await,
+        }
+    }
+}
+
+/// The first of `count` differences, each with the lines that it changes.
+pub(crate) fn print(differences: &[Difference], count: usize) -> String {
+    let mut out = String::new();
+    // Writing to a string cannot fail.
+    for one in differences.iter().take(ROWS_MAX) {
+        let verb = match (&one.before, &one.after) {
+            (None, _) => "create",
+            (_, None) => "delete",
+            _ => "change",
+        };
+        let _ = writeln!(out, "  {verb} {}", escape::line(&one.name));
+        let [before, after] = [&one.before, &one.after]
+            .map(|row| row.as_ref().map(Version::text).unwrap_or_default());
+        let diff = TextDiff::configure()
+            .timeout(DIFF_TIME_MAX)
+            .diff_lines(&before, &after);
+        let mut lines = diff
+            .iter_all_changes()
+            .filter(|line| line.tag() != ChangeTag::Equal);
+        let shown: Vec<_> = lines.by_ref().take(LINES_MAX).collect();
+        for line in &shown {
+            let others = shown.iter().filter(|other| other.tag() != line.tag());
+            let text = excerpt(line.value(), others.map(|other| other.value()));
+            let _ = writeln!(out, "    {} {}", line.tag(), escape::line(&text));
+        }
+        if let more @ 1.. = lines.count() {
+            let _ = writeln!(out, "    and {more} more lines");
+        }
+    }
+    if let more @ 1.. = count.saturating_sub(differences.len().min(ROWS_MAX)) {
+        let _ = writeln!(out, "  and {more} more");
+    }
+    out
+}
+
+/// A line, or of a long one the part in which it begins to differ from the most similar of `others`.
+fn excerpt<'a>(line: &str, others: impl Iterator<Item = &'a str>) -> String {
+    let line = line.trim_end_matches(['\r', '\n']);
+    let common = others.map(|other| {
+        line.chars()
+            .zip(other.chars())
+            .take_while(|(a, b)| a == b)
+            .count()
+    });
+    let is_long = line.chars().nth(LINE_CHARS_MAX).is_some();
+    let start = common
+        .max()
+        .filter(|_| is_long)
+        .unwrap_or(0)
+        .saturating_sub(LINE_CHARS_MAX / 4);
+    let mut letters = line.chars().skip(start);
+    let text: String = letters.by_ref().take(LINE_CHARS_MAX).collect();
+    let [head, tail] =
+        [start > 0, letters.next().is_some()].map(|is_cut| if is_cut { "..." } else { "" });
+    format!("{head}{text}{tail}")
+}
+
+/// Asks in a terminal. Elsewhere it says to run the command again with the flags `again`.
+pub(crate) fn confirm(again: &str, io: &mut Io<'_>) -> Result<bool, Failure> {
+    if !std::io::stdin().is_terminal() {
+        writeln!(
+            io.out,
+            "Nothing was written. To write this, run the command with {again}"
+        )?;
+        return Ok(false);
+    }
+    write!(io.out, "Restore? [y/N] ")?;
+    io.out.flush()?;
+    let mut answer = String::new();
+    BufReader::new(&mut *io.input).read_line(&mut answer)?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}
+
+/// Writes each difference with check-and-set. Config entries depend on each other, so those that are refused are tried
+/// again while others succeed.
+pub(crate) async fn write(
+    client: &Client,
+    differences: Vec<Difference>,
+    io: &mut Io<'_>,
+) -> Result<(), Failure> {
+    let count = differences.len();
+    let mut left: Vec<_> = differences.iter().collect();
+    loop {
+        let (attempted, mut failed, mut sent) = (left.len(), Vec::new(), 0);
+        for part in left.chunks(PROGRESS_KEYS) {
+            for batch in part.chunks(BATCH_KEYS_MAX) {
+                failed.extend(write_batch(client, batch).await);
+            }
+            sent += part.len();
+            if sent < attempted {
+                io.warn(format!("Wrote {} of {attempted}", sent - failed.len()));
+            }
+        }
+        let Some((result, first)) = failed.first() else {
+            return Ok(());
+        };
+        if failed.len() == attempted {
+            let why = result.as_ref().map_or_else(Error::to_string, |_| {
+                match first.before {
+                    Some(Version::Entry(_)) => "somebody has written it meanwhile, or this is not the primary datacenter, which -datacenter must name",
+                    _ => "somebody has written it meanwhile",
+                }.to_owned()
+            });
+            return Err(Failure::Message(format!(
+                "{} of {count} were not written, such as {}: {why}. Run the command again to see what is left",
+                failed.len(),
+                first.name
+            )));
+        }
+        left = failed.into_iter().map(|(_, one)| one).collect();
+    }
+}
+
+/// Writes in one transaction, or else one by one. Returns the failures.
+async fn write_batch<'a>(
+    client: &Client,
+    batch: &[&'a Difference],
+) -> Vec<(Result<bool, Error>, &'a Difference)> {
+    let operations: Option<Value> = batch.iter().map(|one| one.operation()).collect();
+    if let Some(operations) = operations
+        && let Ok(response) = client.put("/v1/txn", operations.to_string()).await
+        && response.status.is_success()
+    {
+        return Vec::new();
+    }
+    let writes =
+        futures::stream::iter(batch).map(|one| async move { (one.write(client).await, *one) });
+    let mut results: Vec<_> = writes.buffer_unordered(WRITES_MAX).collect().await;
+    results.retain(|(result, _)| !matches!(result, Ok(true)));
+    results
+}
+
+/// The refusal after a write that the preview has not shown.
+pub(crate) fn written_meanwhile() -> Failure {
+    let text =
+        "Nothing was written, because somebody has written meanwhile: look at the difference again";
+    Failure::Message(text.into())
+}

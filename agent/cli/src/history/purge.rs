@@ -1,0 +1,79 @@
+//! `-purge` of `agent kv history` and `agent config history`.
+
+use hyper::StatusCode;
+use serde::de::IgnoredAny;
+
+use super::{Entries, Selection as _, Target};
+use crate::omissions::Omissions;
+use crate::{CommandResult, Failure, Io, escape};
+use agent_client::{Client, Error};
+
+/// Purges the history, and says where the old values that the user may have meant are still readable.
+pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> CommandResult {
+    let (failed, name) = ("Error purging the history", &target.name);
+    let was_there = may_have_history(client, target).await;
+    let purged = client
+        .delete_json::<bool>(&target.path("history", &[]))
+        .await;
+    purged.map_err(Failure::because(failed))?;
+    let mut omissions = Omissions::default();
+    if target.table == Entries::TABLE {
+        // Entries are replicated, and each datacenter records their changes itself.
+        let all = client
+            .get_json::<Vec<String>>("/v1/catalog/datacenters")
+            .await;
+        let mut left = Vec::new();
+        for datacenter in all.map_err(Failure::because(
+            "Purged here, but cannot list the other datacenters",
+        ))? {
+            if may_have_history(&client.in_datacenter(Some(&datacenter)), target).await {
+                left.push(datacenter);
+            }
+        }
+        // The request was for one datacenter, and has succeeded: a script may be going through all of them.
+        if !left.is_empty() {
+            writeln!(
+                io.out,
+                "Each datacenter has its own history. Repeat this with -datacenter for: {}",
+                escape::line(&left.join(", "))
+            )?;
+        }
+    } else if !target.is_prefix && (name.ends_with('/') || !was_there) {
+        let folder = Target {
+            name: format!("{}/", name.trim_end_matches('/')),
+            is_prefix: true,
+            ..*target
+        };
+        if may_have_history(client, &folder).await {
+            omissions.add(format!(
+                "Keys below {:?} keep their history: add -recurse.",
+                folder.name
+            ));
+        }
+    }
+    write!(io.out, "{omissions}")?;
+    let done = if was_there {
+        format!("Purged the history of {name:?}")
+    } else {
+        format!("The history has no change of {name:?}")
+    };
+    omissions.finish(&done, "Old values may still be readable.", io)
+}
+
+/// False only if the servers say that there is none.
+async fn may_have_history(client: &Client, target: &Target) -> bool {
+    let mut hidden = Omissions::default();
+    match hidden
+        .read_list::<IgnoredAny>(client, &target.path("history", &[]))
+        .await
+    {
+        Ok(edits) => !(edits.is_empty() && hidden.is_empty()),
+        Err(error) => !matches!(
+            error,
+            Error::Status {
+                status: StatusCode::NOT_FOUND,
+                ..
+            }
+        ),
+    }
+}

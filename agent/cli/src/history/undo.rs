@@ -1,0 +1,165 @@
+//! `agent kv undo` and `agent config undo`.
+
+use std::time::Duration;
+
+use clap::Parser;
+use jiff::Timestamp;
+use serde::Deserialize;
+
+use super::Selection;
+use super::difference::{self, Difference};
+use crate::api::ApiFlags;
+use crate::omissions::Omissions;
+use crate::{CommandResult, Failure, Io, escape, flags};
+
+/// Longest time for a request. An undo of many keys is one command.
+const TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Takes keys or config entries back to an index or a time; without one, to before their last change. Shows the
+/// difference and asks first. Refuses if one of them was written meanwhile. The exit code is 2 if nothing was written
+/// for lack of a confirmation, and 3 if some may not be back.
+#[derive(Parser)]
+struct Flags<S: Selection> {
+    #[command(flatten)]
+    api: ApiFlags,
+    /// Datacenter to query; config entries need the primary one [default: the agent's]
+    #[arg(long)]
+    datacenter: Option<String>,
+    /// Go back to the state at this index
+    #[arg(long)]
+    index: Option<u64>,
+    /// Go back to this time: 2026-01-02T15:04:05Z, or 10m for ten minutes ago
+    #[arg(long)]
+    time: Option<String>,
+    /// Do not ask
+    #[arg(long)]
+    yes: Option<bool>,
+    /// Refuse if one of them was written after this index, which an earlier preview has printed
+    #[arg(long)]
+    unchanged_since: Option<u64>,
+    #[command(flatten)]
+    selection: S,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Plan {
+    index: u64,
+    read_at: u64,
+    complete_since: u64,
+    count: usize,
+    differences: Vec<Difference>,
+    unknown: Vec<String>,
+    locked: Vec<String>,
+    #[serde(default, rename = "ResultsFilteredByACLs")]
+    is_filtered: bool,
+}
+
+pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags<S> = flags::parse(&format!("{} undo", S::TABLE), args)?;
+    let target = flags.selection.target()?;
+    let to = match (flags.index, &flags.time) {
+        (Some(_), Some(_)) => return Err(Failure::Usage("Give -index or -time, not both".into())),
+        (Some(index), None) => vec![("to", index.to_string())],
+        (None, Some(text)) => vec![("time", parse_time(text)?.to_string())],
+        (None, None) => Vec::new(),
+    };
+    let client = flags.api.client(io)?.with_timeout(TIME_MAX);
+    let client = client.in_datacenter(flags.datacenter.as_deref());
+    let plan = client.get_json(&target.path("undo", &to)).await;
+    let plan: Plan = plan.map_err(Failure::because("Error reading the history"))?;
+    let hint = target.recurse_hint();
+    if to.is_empty() && plan.index == plan.read_at {
+        let name = escape::line(&target.name);
+        return Err(Failure::Message(format!(
+            "The history has no change of \"{name}\", or no longer.{hint} {}",
+            S::REMEDY
+        )));
+    }
+    writeln!(io.out, "Back to index {}:", plan.index)?;
+    write!(
+        io.out,
+        "{}",
+        difference::print(&plan.differences, plan.count)
+    )?;
+    let mut omissions = Omissions::default();
+    omissions.add_names(
+        "These are left out, because the history lacks their earlier value",
+        &plan.unknown,
+    );
+    omissions.add_locks(&plan.locked);
+    if plan.is_filtered {
+        omissions.add_hidden();
+    }
+    // A single row that changes is proven.
+    let has_gap = plan.index < plan.complete_since && (target.is_prefix || plan.count == 0);
+    if has_gap {
+        omissions.add(format!(
+            "The history lacks changes up to index {}: it was off, full or purged, or they have expired. More may have been deleted than is listed.",
+            plan.complete_since
+        ));
+    }
+    if has_gap || !plan.unknown.is_empty() {
+        omissions.add(S::REMEDY);
+    }
+    write!(io.out, "{omissions}")?;
+    let partial = format!("Wrote {} changes, which may not be all.", plan.count);
+    let finish = |io: &mut Io<'_>, success: String| omissions.finish(&success, &partial, io);
+    if plan.count == 0 {
+        return finish(io, format!("Nothing to undo.{hint}"));
+    }
+    let read_at = flags.unchanged_since.unwrap_or(plan.read_at);
+    let mut again = format!("-yes -index={} -unchanged-since={read_at}", plan.index);
+    if flags.time.is_some() {
+        again.push_str(" instead of -time");
+    }
+    if !flags::on(flags.yes) && !difference::confirm(&again, io)? {
+        return Ok(difference::UNCONFIRMED);
+    }
+    if S::TABLE == "kv" {
+        let params = [
+            ("to", plan.index),
+            ("read-at", read_at),
+            ("count", plan.count as u64),
+        ];
+        let path = target.path(
+            "undo",
+            &params.map(|(name, number)| (name, number.to_string())),
+        );
+        let done = client.put_json::<bool>(&path, bytes::Bytes::new()).await;
+        if !done.map_err(Failure::because("Error undoing"))? {
+            return Err(difference::written_meanwhile());
+        }
+    } else {
+        let now = client
+            .get_json(&target.path("undo", &[("to", plan.index.to_string())]))
+            .await;
+        let now: Plan = now.map_err(Failure::because("Error reading the history"))?;
+        if now.differences != plan.differences
+            || plan.differences.iter().any(|one| one.cas() > read_at)
+        {
+            return Err(difference::written_meanwhile());
+        }
+        difference::write(&client, plan.differences, io).await?;
+    }
+    finish(
+        io,
+        format!(
+            "Success! Wrote {} changes to go back to index {}",
+            plan.count, plan.index
+        ),
+    )
+}
+
+fn parse_time(text: &str) -> Result<Timestamp, Failure> {
+    let ago = || {
+        Timestamp::now()
+            .checked_sub(agent_types::duration::parse(text).ok()?)
+            .ok()
+    };
+    text.parse().ok().or_else(ago).ok_or_else(|| {
+        Failure::Usage(format!(
+            "invalid -time {text:?}: expected a time with its zone, such as 2026-01-02T15:04:05Z, or a duration, such as 10m"
+        ))
+    })
+}

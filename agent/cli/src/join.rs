@@ -1,0 +1,56 @@
+//! `agent join`: joins an agent to a cluster.
+
+use clap::Parser;
+
+use super::api::ApiFlags;
+use super::{CommandResult, Failure, Io, flags};
+use agent_config::discovery;
+
+/// Joins an agent to the cluster of the given members.
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    api: ApiFlags,
+    /// Join a server to the WAN pool, which contains the servers of all datacenters
+    #[arg(long)]
+    wan: Option<bool>,
+    /// Addresses of members: HOST or HOST:PORT
+    addresses: Vec<String>,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags = flags::parse("join", args)?;
+    if flags.addresses.is_empty() {
+        return Err(Failure::Usage(
+            "At least one address to join must be specified.".into(),
+        ));
+    }
+    let client = flags.api.client(io)?;
+    let mut joined = 0;
+    for address in &flags.addresses {
+        // Not sent, because an agent of an earlier release would log it.
+        if let Err(why) = discovery::check_address(address) {
+            io.fail(format!("Error joining: {why}"));
+            continue;
+        }
+        let done = match flags::on(flags.wan) {
+            true => client.join_wan(address).await,
+            false => client.join(address).await,
+        };
+        match done {
+            Ok(()) => joined += 1,
+            Err(e) => {
+                io.fail(format!("Error joining address '{address}': {e}"));
+            }
+        }
+    }
+    if joined == 0 {
+        return Err(Failure::Message("Failed to join any nodes.".into()));
+    }
+    writeln!(
+        io.out,
+        "Successfully joined cluster by contacting {joined} nodes."
+    )?;
+    Ok(0)
+}

@@ -1,0 +1,63 @@
+//! `agent kv export`.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::Parser;
+use serde::Serialize;
+use serde_json::ser::PrettyFormatter;
+
+use super::one_key;
+use crate::api::{ApiFlags, ServerFlags};
+use crate::omissions::Omissions;
+use crate::{CommandResult, Failure, Io, flags};
+use agent_client::{KvPair, escape_path, query};
+
+/// Exports all keys with a prefix as JSON, which `kv import` reads.
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    api: ApiFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+    /// Prefix [default: all keys]
+    prefix: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Entry {
+    key: String,
+    flags: u64,
+    /// Base64.
+    value: String,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags = flags::parse("kv export", args)?;
+    let prefix = one_key(&flags.prefix)?;
+    let client = flags.api.client(io)?;
+    let params = [("recurse", None)].into_iter().chain(flags.server.params());
+    let path = format!("/v1/kv/{}{}", escape_path(prefix), query(params));
+    let mut omissions = Omissions::default();
+    let pairs = omissions.read_list::<KvPair>(&client, &path).await;
+    let pairs = pairs.map_err(Failure::because("Error querying Consul agent"))?;
+    let held = pairs.iter().filter(|pair| pair.session.is_some());
+    omissions.add_copied_locks(held.map(|pair| &pair.key));
+    omissions.warn(io);
+    let entries: Vec<Entry> = pairs
+        .into_iter()
+        .map(|pair| Entry {
+            key: pair.key,
+            flags: pair.flags,
+            value: STANDARD.encode(&pair.value),
+        })
+        .collect();
+    let mut text = Vec::new();
+    let formatter = PrettyFormatter::with_indent(b"\t");
+    let mut serializer = serde_json::Serializer::with_formatter(&mut text, formatter);
+    let written = entries.serialize(&mut serializer);
+    written.map_err(Failure::because("Error exporting KV data"))?;
+    text.push(b'\n');
+    io.out.write_all(&text)?;
+    Ok(0)
+}

@@ -1,0 +1,137 @@
+//! `agent kv get`.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::Parser;
+
+use super::one_key;
+use crate::api::{ApiFlags, ServerFlags};
+use crate::omissions::Omissions;
+use crate::{CommandResult, Failure, Io, escape, flags, ignored};
+use agent_client::{KvPair, escape_path, query};
+
+/// Prints the value of a key, or with -recurse or -keys all keys with a prefix.
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    api: ApiFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+    /// Print values base64-encoded
+    #[arg(long)]
+    base64: Option<bool>,
+    /// Print the metadata of each key: indexes, flags and session
+    #[arg(long)]
+    detailed: Option<bool>,
+    /// List the names of the keys with the prefix, each up to the next -separator
+    #[arg(long)]
+    keys: Option<bool>,
+    /// Print all keys with the prefix and their values
+    #[arg(long)]
+    recurse: Option<bool>,
+    /// Separator at which -keys groups keys [default: /, with -recurse none]
+    #[arg(long)]
+    separator: Option<String>,
+    /// Key or prefix
+    key: Vec<String>,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags = ignored::parse("kv get", args, io)?;
+    let key = one_key(&flags.key)?;
+    let on = |flag: Option<bool>| flag == Some(true);
+    if key.is_empty() && !on(flags.recurse) && !on(flags.keys) {
+        return Err(Failure::Usage("Error! Missing KEY argument".into()));
+    }
+    let client = flags.api.client(io)?;
+    let params = flags.server.params();
+    let failed = "Error querying Consul agent";
+    let mut omissions = Omissions::default();
+    let list = |more: &[(&str, Option<&str>)]| {
+        format!(
+            "/v1/kv/{}{}",
+            escape_path(key),
+            query([more, &params[..]].concat())
+        )
+    };
+    let default = if on(flags.recurse) { "" } else { "/" };
+    let separator = flags.separator.as_deref().unwrap_or(default);
+    if on(flags.keys) && !(on(flags.recurse) && on(flags.detailed) && separator.is_empty()) {
+        if on(flags.detailed) {
+            io.warn("Warning: -detailed has no effect on 'kv get' with -keys: use -recurse without -separator");
+        }
+        let path = list(&[("keys", None), ("separator", Some(separator))]);
+        let keys = omissions.read_list::<String>(&client, &path).await;
+        omissions.warn(io);
+        for key in keys.map_err(Failure::because(failed))? {
+            writeln!(io.out, "{}", escape::line(&key))?;
+        }
+        return Ok(0);
+    }
+    if on(flags.recurse) {
+        let pairs = omissions
+            .read_list::<KvPair>(&client, &list(&[("recurse", None)]))
+            .await;
+        let pairs = pairs.map_err(Failure::because(failed))?;
+        omissions.warn(io);
+        for (i, pair) in pairs.iter().enumerate() {
+            match on(flags.detailed) {
+                true => {
+                    if i > 0 {
+                        writeln!(io.out)?;
+                    }
+                    print_detailed(pair, &flags, io)?;
+                }
+                false => {
+                    write!(io.out, "{}:", escape::line(&pair.key))?;
+                    print_value(pair, on(flags.base64), io)?;
+                }
+            }
+        }
+        return Ok(0);
+    }
+    let Some(pair) = client
+        .kv_get(key, &params)
+        .await
+        .map_err(Failure::because(failed))?
+    else {
+        return Err(Failure::Message(format!("Error! No key exists at: {key}")));
+    };
+    match on(flags.detailed) {
+        true => print_detailed(&pair, &flags, io)?,
+        false => print_value(&pair, on(flags.base64), io)?,
+    }
+    Ok(0)
+}
+
+/// Prints the value and a newline.
+fn print_value(pair: &KvPair, base64: bool, io: &mut Io<'_>) -> std::io::Result<()> {
+    match base64 {
+        true => io.out.write_all(STANDARD.encode(&pair.value).as_bytes())?,
+        false => io.out.write_all(&pair.value)?,
+    }
+    io.out.write_all(b"\n")
+}
+
+fn print_detailed(pair: &KvPair, flags: &Flags, io: &mut Io<'_>) -> std::io::Result<()> {
+    let session = match pair.session.as_deref() {
+        None | Some("") => "-",
+        Some(session) => session,
+    };
+    for (name, value) in [
+        ("CreateIndex", pair.create_index.to_string()),
+        ("Flags", pair.flags.to_string()),
+        ("Key", pair.key.clone()),
+        ("LockIndex", pair.lock_index.to_string()),
+        ("ModifyIndex", pair.modify_index.to_string()),
+        ("Session", session.to_owned()),
+    ] {
+        writeln!(io.out, "{name:<17}{}", escape::line(&value))?;
+    }
+    if flags::on(flags.keys) {
+        return Ok(());
+    }
+    write!(io.out, "{:<17}", "Value")?;
+    print_value(pair, flags::on(flags.base64), io)
+}

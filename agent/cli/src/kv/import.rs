@@ -1,0 +1,123 @@
+//! `agent kv import`.
+
+use clap::Parser;
+use serde::Deserialize;
+
+use crate::api::{ApiFlags, ServerFlags};
+use crate::omissions::Omissions;
+use crate::{CommandResult, Failure, Io, escape, ignored};
+use agent_client::KvPut;
+use agent_env::text_file;
+use agent_types::go_base64;
+
+/// Imports keys from the JSON that `kv export` prints, or the response of /v1/kv/?recurse.
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    api: ApiFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+    /// Prefix to add to every key
+    #[arg(long, default_value = "")]
+    prefix: String,
+    /// JSON, or `-` to read standard input, or `@FILE` to read a file
+    data: Vec<String>,
+}
+
+/// An entry of `kv export`, or with names in CamelCase of the API.
+#[derive(Deserialize)]
+#[serde(expecting = "an object with key, flags and value")]
+struct Entry {
+    #[serde(alias = "Key")]
+    key: String,
+    #[serde(alias = "Flags", default)]
+    flags: Option<u64>,
+    /// Base64. The API has `null` for an empty value.
+    #[serde(alias = "Value", default)]
+    value: Option<String>,
+    /// Only the API has it.
+    #[serde(rename = "Session", default)]
+    session: Option<String>,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags = ignored::parse("kv import", args, io)?;
+    let data = match &flags.data[..] {
+        [data] => data.as_str(),
+        [] => return Err(Failure::Usage("Error! Missing DATA argument".into())),
+        more => {
+            let text = format!("Too many arguments (expected 1, got {})", more.len());
+            return Err(Failure::Usage(text));
+        }
+    };
+    // Everything is decoded before the first key is written.
+    let entries = parse(io.read_data(data)?).map_err(|error| {
+        let hint = match std::path::Path::new(data).is_file() {
+            true => format!("; to read the file, write @{data}"),
+            false => String::new(),
+        };
+        Failure::Message(format!("Cannot unmarshal data: {error}{hint}"))
+    })?;
+    let held = entries
+        .iter()
+        .filter(|entry| entry.session.as_ref().is_some_and(|id| !id.is_empty()));
+    let mut omissions = Omissions::default();
+    omissions.add_copied_locks(held.map(|entry| &entry.key));
+    omissions.warn(io);
+    let mut pairs = Vec::with_capacity(entries.len());
+    for entry in entries {
+        let failed = format!("Error base 64 decoding value for key {}", entry.key);
+        let value = go_base64::decode(entry.value.unwrap_or_default().as_bytes());
+        let value = value.map_err(Failure::because(&failed))?;
+        let number = entry.flags.unwrap_or(0);
+        pairs.push((
+            join(super::strip_slash(&flags.prefix), &entry.key),
+            number,
+            value,
+        ));
+    }
+    let client = flags.api.client(io)?;
+    for (key, number, value) in pairs {
+        let put = KvPut {
+            flags: Some(number),
+            datacenter: flags.server.datacenter().map(str::to_owned),
+            ..KvPut::default()
+        };
+        let failed = format!("Error! Failed writing data for key {key}");
+        let written = client.kv_put(&key, value, &put).await;
+        written.map_err(Failure::because(&failed))?;
+        writeln!(io.out, "Imported: {}", escape::line(&key))?;
+    }
+    Ok(0)
+}
+
+fn parse(bytes: Vec<u8>) -> Result<Vec<Entry>, String> {
+    let text = text_file::decode(bytes).map_err(|error| error.to_string())?;
+    serde_json::from_str(&text).map_err(|error| error.to_string())
+}
+
+/// Joins prefix and key with one slash.
+fn join(prefix: &str, key: &str) -> String {
+    match prefix.trim_end_matches('/') {
+        "" => key.to_owned(),
+        prefix => format!("{prefix}/{key}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prefix_is_joined_with_one_slash() {
+        for (prefix, key, wanted) in [
+            ("", "a/b", "a/b"),
+            ("p", "a", "p/a"),
+            ("p/", "a", "p/a"),
+            ("/", "a", "a"),
+        ] {
+            assert_eq!(join(prefix, key), wanted);
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! A lock with its session, for a command of which only one instance may work at a time.
+
+use tokio::time::Instant;
+
+use super::{Lock, Renewal, create_session};
+use agent_client::Client;
+use agent_state::Behavior;
+
+/// Failed queries in a row after which the lock counts as lost.
+const MONITOR_RETRIES: u32 = 3;
+
+/// A session that may hold a lock. It is renewed until this is dropped.
+pub(crate) struct Leadership {
+    lock: Lock,
+    renewal: Renewal,
+}
+
+impl Leadership {
+    /// Creates the session.
+    pub(crate) async fn new(client: &Client, key: &str) -> Result<Self, String> {
+        let created = Instant::now();
+        let session = create_session(client, &format!("Lock at '{key}'"), Behavior::Release).await;
+        let session = session.map_err(|error| format!("cannot create a session: {error}"))?;
+        Ok(Self {
+            renewal: Renewal::start(client.clone(), &session, created),
+            lock: Lock {
+                client: client.clone(),
+                key: key.to_owned(),
+                session,
+            },
+        })
+    }
+
+    /// Waits until it holds the lock.
+    pub(crate) async fn acquire(&self) -> Result<(), String> {
+        let acquired = self.lock.acquire(None).await;
+        acquired.map_err(|error| format!("cannot acquire the lock: {error}"))
+    }
+
+    /// Waits until it has lost the lock, and returns the reason.
+    pub(crate) async fn lost(&self) -> String {
+        tokio::select! {
+            why = self.lock.lost(MONITOR_RETRIES) => why,
+            () = self.renewal.lapsed() => "the session could not be renewed".to_owned(),
+        }
+    }
+
+    /// Releases the lock, and destroys the session. `client` may have a newer token than the one that created it.
+    pub(crate) async fn release(&mut self, client: Client) {
+        self.lock.client = client;
+        self.lock.release().await;
+    }
+}

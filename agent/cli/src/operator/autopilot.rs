@@ -1,0 +1,298 @@
+//! `agent operator autopilot`: the configuration of autopilot and the health of the servers.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use clap::Parser;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::api::{ApiFlags, IgnoredStale, ServerFlags};
+use crate::{CommandResult, Failure, Io, escape, flags, ignored};
+use agent_client::query;
+use agent_types::duration;
+
+const CONFIGURATION: &str = "/v1/operator/autopilot/configuration";
+
+/// The autopilot configuration in the API's JSON.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Configuration {
+    cleanup_dead_servers: bool,
+    last_contact_threshold: String,
+    max_trailing_logs: u64,
+    min_quorum: u64,
+    server_stabilization_time: String,
+    redundancy_zone_tag: String,
+    disable_upgrade_migration: bool,
+    upgrade_version_tag: String,
+    create_index: u64,
+    modify_index: u64,
+}
+
+/// Prints the autopilot configuration.
+#[derive(Parser)]
+struct GetFlags {
+    #[command(flatten)]
+    api: ApiFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+}
+
+/// Runs `get-config`.
+pub(super) async fn get(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: GetFlags = flags::parse("operator autopilot get-config", args)?;
+    let client = flags.api.client(io)?;
+    let path = format!("{CONFIGURATION}{}", query(flags.server.params()));
+    let found: Configuration = client
+        .get_json(&path)
+        .await
+        .map_err(Failure::because("Error querying Autopilot configuration"))?;
+    write!(
+        io.out,
+        "CleanupDeadServers = {}\n\
+         LastContactThreshold = {}\n\
+         MaxTrailingLogs = {}\n\
+         MinQuorum = {}\n\
+         ServerStabilizationTime = {}\n\
+         RedundancyZoneTag = {:?}\n\
+         DisableUpgradeMigration = {}\n\
+         UpgradeVersionTag = {:?}\n",
+        found.cleanup_dead_servers,
+        found.last_contact_threshold,
+        found.max_trailing_logs,
+        found.min_quorum,
+        found.server_stabilization_time,
+        found.redundancy_zone_tag,
+        found.disable_upgrade_migration,
+        found.upgrade_version_tag,
+    )?;
+    Ok(0)
+}
+
+/// Changes the autopilot configuration. Settings without a flag stay as they are.
+#[derive(Parser)]
+struct SetFlags {
+    #[command(flatten)]
+    api: ApiFlags,
+    /// Datacenter to query [default: the agent's]
+    #[arg(long)]
+    datacenter: Option<String>,
+    #[command(flatten)]
+    _stale: IgnoredStale,
+    /// Remove failed servers automatically; =false disables it
+    #[arg(long)]
+    cleanup_dead_servers: Option<bool>,
+    /// Longest time without contact to the leader before a server is unhealthy, such as 200ms
+    #[arg(long)]
+    last_contact_threshold: Option<String>,
+    /// Number of log entries that a server may trail the leader by before it is unhealthy
+    #[arg(long)]
+    max_trailing_logs: Option<u64>,
+    /// Number of voters below which failed servers are not removed
+    #[arg(long)]
+    min_quorum: Option<u64>,
+    /// Time that a new server must be healthy before it becomes a voter, such as 10s
+    #[arg(long)]
+    server_stabilization_time: Option<String>,
+    /// Stored but without effect: a feature of Consul Enterprise
+    #[arg(long)]
+    redundancy_zone_tag: Option<String>,
+    /// Stored but without effect: a feature of Consul Enterprise
+    #[arg(long)]
+    disable_upgrade_migration: Option<bool>,
+    /// Stored but without effect: a feature of Consul Enterprise
+    #[arg(long)]
+    upgrade_version_tag: Option<String>,
+}
+
+impl SetFlags {
+    fn change(self, settings: &mut Configuration) -> Result<(), Failure> {
+        fn set<T>(field: &mut T, value: Option<T>) {
+            if let Some(value) = value {
+                *field = value;
+            }
+        }
+        for text in [
+            &self.last_contact_threshold,
+            &self.server_stabilization_time,
+        ]
+        .into_iter()
+        .flatten()
+        {
+            duration::parse(text)
+                .map_err(|_| Failure::Usage(format!("invalid duration {text:?}: expected 10s")))?;
+        }
+        set(
+            &mut settings.cleanup_dead_servers,
+            self.cleanup_dead_servers,
+        );
+        set(
+            &mut settings.last_contact_threshold,
+            self.last_contact_threshold,
+        );
+        set(&mut settings.max_trailing_logs, self.max_trailing_logs);
+        set(&mut settings.min_quorum, self.min_quorum);
+        set(
+            &mut settings.server_stabilization_time,
+            self.server_stabilization_time,
+        );
+        set(&mut settings.redundancy_zone_tag, self.redundancy_zone_tag);
+        set(
+            &mut settings.disable_upgrade_migration,
+            self.disable_upgrade_migration,
+        );
+        set(&mut settings.upgrade_version_tag, self.upgrade_version_tag);
+        Ok(())
+    }
+}
+
+/// Runs `set-config`.
+pub(super) async fn set(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: SetFlags = ignored::parse("operator autopilot set-config", args, io)?;
+    let client = flags.api.client(io)?;
+    let client = client.in_datacenter(flags.datacenter.as_deref());
+    let mut settings: Configuration = client
+        .get_json(CONFIGURATION)
+        .await
+        .map_err(Failure::because("Error querying Autopilot configuration"))?;
+    flags.change(&mut settings)?;
+    let failed = "Error setting Autopilot configuration";
+    let body = serde_json::to_vec(&settings).map_err(Failure::because(failed))?;
+    // Check-and-set, so that a concurrent change is not lost.
+    let path = format!("{CONFIGURATION}?cas={}", settings.modify_index);
+    let set: bool = client
+        .put_json(&path, body.into())
+        .await
+        .map_err(Failure::because(failed))?;
+    if !set {
+        return Err(Failure::Message(
+            "Configuration could not be atomically updated, please try again".to_owned(),
+        ));
+    }
+    writeln!(io.out, "Configuration updated!")?;
+    Ok(0)
+}
+
+/// Prints the health of the servers.
+#[derive(Parser)]
+struct StateFlags {
+    #[command(flatten)]
+    api: ApiFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+    /// Output format: pretty or json
+    #[arg(long, default_value = "pretty")]
+    format: String,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct State {
+    healthy: bool,
+    failure_tolerance: u64,
+    #[serde(default)]
+    optimistic_failure_tolerance: u64,
+    leader: String,
+    voters: Vec<String>,
+    servers: BTreeMap<String, StateServer>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct StateServer {
+    name: String,
+    address: String,
+    version: String,
+    status: String,
+    node_type: String,
+    node_status: String,
+    healthy: bool,
+    last_contact: String,
+    last_term: u64,
+    last_index: u64,
+    #[serde(default)]
+    meta: Option<BTreeMap<String, String>>,
+}
+
+/// Runs `state`.
+pub(super) async fn state(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: StateFlags = flags::parse("operator autopilot state", args)?;
+    let failed = "Error reading autopilot state";
+    let client = flags.api.client(io)?;
+    let path = format!(
+        "/v1/operator/autopilot/state{}",
+        query(flags.server.params())
+    );
+    let found: Value = client
+        .get_json(&path)
+        .await
+        .map_err(Failure::because(failed))?;
+    match flags.format.as_str() {
+        "json" => {
+            let text = serde_json::to_string_pretty(&found).map_err(Failure::because(failed))?;
+            writeln!(io.out, "{text}")?;
+        }
+        "pretty" => {
+            let found: State = serde_json::from_value(found).map_err(Failure::because(failed))?;
+            print(&found, io.out)?;
+        }
+        other => {
+            return Err(Failure::Usage(format!(
+                "Unknown format {other:?}: expected pretty or json"
+            )));
+        }
+    }
+    Ok(0)
+}
+
+fn print(state: &State, out: &mut dyn Write) -> std::io::Result<()> {
+    let optimistic = state.optimistic_failure_tolerance;
+    writeln!(out, "Healthy:                      {}", state.healthy)?;
+    writeln!(
+        out,
+        "Failure Tolerance:            {}",
+        state.failure_tolerance
+    )?;
+    writeln!(out, "Optimistic Failure Tolerance: {optimistic}")?;
+    writeln!(out, "Leader:                       {}", state.leader)?;
+    writeln!(out, "Voters:")?;
+    for voter in &state.voters {
+        writeln!(out, "   {voter}")?;
+    }
+    writeln!(out, "Servers:")?;
+    for (id, server) in &state.servers {
+        let StateServer {
+            name,
+            address,
+            version,
+            status,
+            node_type,
+            node_status,
+            healthy,
+            last_contact,
+            last_term,
+            last_index,
+            meta,
+        } = server;
+        writeln!(out, "   {id}")?;
+        writeln!(out, "      Name:            {}", escape::line(name))?;
+        writeln!(out, "      Address:         {address}")?;
+        writeln!(out, "      Version:         {version}")?;
+        writeln!(out, "      Status:          {status}")?;
+        writeln!(out, "      Node Type:       {node_type}")?;
+        writeln!(out, "      Node Status:     {node_status}")?;
+        writeln!(out, "      Healthy:         {healthy}")?;
+        writeln!(out, "      Last Contact:    {last_contact}")?;
+        writeln!(out, "      Last Term:       {last_term}")?;
+        writeln!(out, "      Last Index:      {last_index}")?;
+        let meta = meta.iter().flatten();
+        for (at, (key, value)) in meta.enumerate() {
+            if at == 0 {
+                writeln!(out, "      Meta")?;
+            }
+            writeln!(out, "         {key:?}: {value:?}")?;
+        }
+    }
+    writeln!(out)
+}

@@ -1,0 +1,98 @@
+//! `agent operator raft recover`.
+
+use std::os::unix::fs::{MetadataExt as _, chown};
+use std::path::{Path, PathBuf};
+
+use clap::Parser;
+
+use super::server_directory;
+use crate::api::ApiFlags;
+use crate::status::{self, Diagnosis};
+use crate::{CommandResult, Failure, Io, escape, flags, ignored};
+use agent_env::Env;
+use agent_types::diagnosis::{self, Kind, Survivor};
+
+/// Recovers a cluster whose quorum is permanently lost. Run it on a remaining server while they all are running. It
+/// compares their logs, and if this server has the most complete one, writes raft/peers.json: after a restart, the
+/// server is the only voter. Writes that only the lost servers had are lost. Needs operator:read and agent:read.
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    api: ApiFlags,
+    /// Data directory of the server [default: the one that the agent reports]
+    #[arg(long)]
+    data_dir: Option<PathBuf>,
+    /// Compare the logs, and write nothing
+    #[arg(long)]
+    dry_run: Option<bool>,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags = ignored::parse("operator raft recover", args, io)?;
+    let client = flags.api.client(io)?;
+    let (diagnosis, _) = status::fetch(&client, None).await?;
+    let survivor = chosen(&diagnosis)?;
+    let name = escape::line(&survivor.name);
+    writeln!(
+        io.out,
+        "{}\n{name} has the most complete log.",
+        diagnosis.servers()
+    )?;
+    if flags::on(flags.dry_run) {
+        return Ok(0);
+    }
+    if survivor.name != diagnosis.node {
+        let ip = survivor.address.ip();
+        let text = format!("Nothing was written: run this command on {name} ({ip}).");
+        return Err(Failure::Message(text));
+    }
+    let directory = server_directory::find(&client, flags.data_dir.as_deref()).await?;
+    let raft = directory.path.join("raft");
+    let failed = format!("Error writing peers.json in {}", raft.display());
+    let path = write(&raft, survivor).map_err(Failure::because(&failed))?;
+    writeln!(
+        io.out,
+        "Wrote {}.\n\n\
+         Next: restart the agent on {name}. It becomes the only voter, and other remaining servers rejoin.\n\
+         Then start new servers with empty data directories, and join them.\n\
+         Never start a lost server with its old data: run 'agent operator raft set-aside -data-dir=DIR' there first.\n\
+         If the quorum returns before the restart, the file has no effect.",
+        path.display()
+    )?;
+    Ok(0)
+}
+
+/// The server to recover, or why there is none.
+fn chosen(diagnosis: &Diagnosis) -> Result<&Survivor, Failure> {
+    if let Some(survivor) = &diagnosis.survivor {
+        return Ok(survivor);
+    }
+    let outages = [
+        Kind::NoServers,
+        Kind::NoLeader,
+        Kind::QuorumLost,
+        Kind::Other,
+    ];
+    let mut problems = diagnosis.problems.clone();
+    problems.retain(|problem| outages.contains(&problem.kind));
+    Err(Failure::Message(match diagnosis.leader.as_str() {
+        "" => format!(
+            "A recovery is not safe in this state. Nothing was written.\n{}",
+            diagnosis::print(&problems).trim_end()
+        ),
+        leader => {
+            format!("The cluster needs no recovery: {leader} is its leader. Nothing was written.")
+        }
+    }))
+}
+
+/// Writes the file for the owner of the directory, also if root runs the command.
+fn write(raft: &Path, survivor: &Survivor) -> std::io::Result<PathBuf> {
+    let owner = raft.metadata()?;
+    let path = agent_raft::recovery::write_peers(&Env::real(), raft, survivor)?;
+    if path.metadata()?.uid() != owner.uid() {
+        chown(&path, Some(owner.uid()), Some(owner.gid()))?;
+    }
+    Ok(path)
+}

@@ -1,0 +1,46 @@
+//! Finds the data directory of the server that a command talks to.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use crate::Failure;
+use agent_client::Client;
+
+/// A running server, and its data directory on this machine.
+pub(super) struct ServerDirectory {
+    pub(super) node: String,
+    pub(super) path: PathBuf,
+}
+
+/// Asks the agent who it is. `given` replaces the path that it reports.
+///
+/// # Errors
+/// It does not answer, is a client, or its data directory is not on this machine.
+pub(super) async fn find(
+    client: &Client,
+    given: Option<&Path>,
+) -> Result<ServerDirectory, Failure> {
+    let own = client.get_json::<Value>("/v1/agent/self").await;
+    let own = own.map_err(Failure::because("Error querying the agent"))?;
+    let text = |block: &str, key: &str| own[block][key].as_str().unwrap_or_default();
+    let node = text("Config", "NodeName").to_owned();
+    if own["Config"]["Server"] != true {
+        let text = format!("{node} is a client: run this command on a server");
+        return Err(Failure::Message(text));
+    }
+    let path = given.unwrap_or_else(|| Path::new(text("DebugConfig", "DataDir")));
+    let id = agent_env::bounded_file::read_to_string(path.join("node-id"));
+    let why = match id {
+        Ok(id) if id.trim().eq_ignore_ascii_case(text("Config", "NodeID")) => {
+            let path = path.to_owned();
+            return Ok(ServerDirectory { node, path });
+        }
+        Ok(_) => "it belongs to another node".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(Failure::Message(format!(
+        "Cannot use {} as the data directory of {node}: {why}. Run this command on the machine of {node}, as the agent's user or as root; -data-dir gives another path.",
+        path.display()
+    )))
+}

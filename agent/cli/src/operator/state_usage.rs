@@ -1,0 +1,84 @@
+//! `agent operator usage state`: the size of the state, its quota and its largest parts.
+
+use clap::Parser;
+
+use crate::api::ApiFlags;
+use crate::status::Format;
+use crate::table::{self, row};
+use crate::{CommandResult, Failure, Io, flags};
+use agent_rpc::StateUsage;
+use agent_types::size;
+
+/// Prints the memory that the state takes, its quota, and the largest key prefixes and services that the token may read.
+/// Needs operator:read.
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    api: ApiFlags,
+    /// Datacenter to query [default: the agent's]
+    #[arg(long)]
+    datacenter: Option<String>,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Format::Pretty)]
+    format: Format,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags = flags::parse("operator usage state", args)?;
+    let client = flags
+        .api
+        .client(io)?
+        .in_datacenter(flags.datacenter.as_deref());
+    let usage = client.get_json("/v1/operator/usage/state").await;
+    let usage: StateUsage =
+        usage.map_err(Failure::because("Error querying the size of the state"))?;
+    match flags.format {
+        Format::Json => writeln!(io.out, "{:#}", serde_json::json!(usage))?,
+        Format::Pretty => write!(io.out, "{}", print(&usage))?,
+    }
+    Ok(0)
+}
+
+fn print(usage: &StateUsage) -> String {
+    let quota = usage.quota_text();
+    let mut rows = Vec::new();
+    for (header, sizes) in [
+        (["Table", "Size"], &usage.tables),
+        (["Server", "Memory"], &usage.server_memory),
+    ] {
+        rows.extend([Vec::new(), row(header)]);
+        rows.extend(
+            sizes
+                .iter()
+                .map(|(name, bytes)| row([name, &size::print(*bytes)])),
+        );
+    }
+    let added = format!("Added in {} s", usage.added_within_seconds);
+    for (title, count, parts) in [
+        ("Key prefix", "Keys", &usage.prefixes),
+        ("Service", "Instances", &usage.services),
+    ] {
+        if !parts.is_empty() {
+            rows.extend([Vec::new(), row([title, "Size", count, &added])]);
+        }
+        rows.extend(parts.iter().map(|one| {
+            let name = if one.name.is_empty() {
+                "(none)"
+            } else {
+                &one.name
+            };
+            row([
+                name,
+                &size::print(one.bytes),
+                &one.count.to_string(),
+                &size::print(one.added_bytes),
+            ])
+        }));
+    }
+    format!(
+        "State: {}\nQuota: {quota}\n{}",
+        size::print(usage.bytes),
+        table::print(&rows)
+    )
+}

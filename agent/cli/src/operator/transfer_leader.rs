@@ -1,0 +1,43 @@
+//! `agent operator raft transfer-leader`.
+
+use clap::Parser;
+
+use crate::api::{ApiFlags, IgnoredStale};
+use crate::{CommandResult, Failure, Io, escape, ignored};
+use agent_client::RaftConfiguration;
+
+/// Transfers Raft leadership to the server with -id, or else to the most up-to-date follower.
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    api: ApiFlags,
+    /// Datacenter to query [default: the agent's]
+    #[arg(long)]
+    datacenter: Option<String>,
+    #[command(flatten)]
+    _stale: IgnoredStale,
+    /// Node ID of the new leader
+    #[arg(long)]
+    id: Option<String>,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags = ignored::parse("operator raft transfer-leader", args, io)?;
+    let client = flags.api.client(io)?;
+    let client = client.in_datacenter(flags.datacenter.as_deref());
+    let id = flags.id.as_deref().filter(|id| !id.is_empty());
+    client
+        .raft_transfer_leader(id)
+        .await
+        .map_err(Failure::because("Error transferring leadership"))?;
+    writeln!(io.out, "Success")?;
+    // Not on stdout, which scripts compare with Consul's.
+    let configuration = client.get_json("/v1/operator/raft/configuration").await;
+    if let Ok(RaftConfiguration { servers, .. }) = configuration
+        && let Some(leader) = servers.iter().find(|server| server.leader)
+    {
+        writeln!(io.err, "{} is the leader.", escape::line(&leader.node))?;
+    }
+    Ok(0)
+}

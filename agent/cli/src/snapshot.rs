@@ -1,0 +1,114 @@
+//! `agent snapshot`: saves, restores and inspects snapshots of the cluster state. A snapshot is a file or, as
+//! `s3://BUCKET/KEY`, an object in S3-compatible storage.
+
+use bytes::Bytes;
+use clap::{Args, ValueEnum};
+use sha2::{Digest as _, Sha256};
+
+use super::{CommandResult, Failure, Io, command};
+use agent_client::archive::{self, About};
+use agent_consul_snapshot::unwrap_own;
+use agent_data_dir::consul_snapshot;
+use agent_state::Store;
+
+mod agent;
+mod decode;
+mod inspect;
+mod location;
+mod prefix;
+pub(super) mod report;
+mod restore;
+mod retry;
+mod s3;
+mod save;
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Command {
+    /// Saves snapshots at an interval, and deletes old ones
+    Agent,
+    /// Prints each row of a snapshot as JSON
+    Decode,
+    /// Prints the contents of a snapshot
+    Inspect,
+    /// Restores the cluster state from a snapshot
+    Restore,
+    /// Saves a snapshot of the cluster state
+    Save,
+}
+
+/// Last lines of the help of each command.
+const S3_HELP: &str = "FILE may be s3://BUCKET/KEY, an object in S3-compatible storage. The \
+    credentials are read from the environment variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY \
+    and, optionally, AWS_SESSION_TOKEN. Without them, the pod's IAM role on EKS is used \
+    (AWS_WEB_IDENTITY_TOKEN_FILE or AWS_CONTAINER_CREDENTIALS_FULL_URI), then the keys in \
+    ~/.aws/credentials (AWS_PROFILE), then with AWS_EC2_METADATA_DISABLED=false the role of the \
+    EC2 instance.";
+
+/// Title of the list of what a snapshot of Consul has and a restore leaves out.
+const LEFT_OUT: &str = "Some objects in the Consul snapshot are not supported:";
+
+/// Connection settings for S3-compatible storage.
+#[derive(Debug, Default, Args)]
+struct S3Flags {
+    /// URL of the S3 server [environment: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL] [default: Amazon S3 in the region]
+    #[arg(long)]
+    aws_s3_endpoint: Option<String>,
+    /// Region of the bucket [environment: AWS_REGION, AWS_DEFAULT_REGION] [default: us-east-1]
+    #[arg(long)]
+    aws_s3_region: Option<String>,
+    /// Name the bucket in the path of URLs, not in the host [default: true if an endpoint is set or its name has a dot]
+    #[arg(long)]
+    aws_s3_path_style: Option<bool>,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let (command, args) = command::parse("snapshot", args)?;
+    match command {
+        Command::Agent => agent::run(args, io).await,
+        Command::Decode => decode::run(args, io).await,
+        Command::Inspect => inspect::run(args, io).await,
+        Command::Restore => restore::run(args, io).await,
+        Command::Save => save::run(args, io).await,
+    }
+}
+
+/// The only positional argument.
+fn one_file(files: &[String]) -> Result<&str, Failure> {
+    match files {
+        [] => Err(Failure::Usage("Missing FILE argument".into())),
+        [file] => Ok(file),
+        more => {
+            let text = format!("Too many arguments (expected 1, got {})", more.len());
+            Err(Failure::Usage(text))
+        }
+    }
+}
+
+/// The SHA-256 checksum in hexadecimal.
+fn sha256(bytes: &[u8]) -> String {
+    let digest = Sha256::digest(bytes);
+    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Decodes a snapshot and the state in it. A snapshot that decodes can be restored.
+fn decode(bytes: &Bytes) -> Result<(About, Store), String> {
+    let bytes = &unwrap_own(bytes).map_err(|error| error.to_string())?;
+    if consul_snapshot::is_archive(bytes) {
+        let snapshot = consul_snapshot::read(bytes).map_err(|error| error.to_string())?;
+        return Ok((snapshot.about, snapshot.store));
+    }
+    let (about, state) = archive::read(bytes).map_err(|error| error.to_string())?;
+    let store = Store::decode(&state)
+        .map_err(|error| format!("the state in the snapshot cannot be read: {error}"))?;
+    Ok((about, store))
+}
+
+/// Does slow work on another thread, so that the snapshot agent renews its session meanwhile.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|error| error.to_string())?
+}

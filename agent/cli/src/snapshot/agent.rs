@@ -1,0 +1,296 @@
+//! `agent snapshot agent`: saves snapshots at an interval. Of several, the one that holds a lock does.
+
+mod settings;
+mod storage;
+
+use std::cell::RefCell;
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use crate::api::flag_or_variable;
+use crate::child_process::StopSignals;
+use crate::lock::Leadership;
+use crate::{CommandResult, Failure, Io};
+use agent_client::archive::ARCHIVE_BYTES_MAX;
+use agent_client::{Client, Error, escape_path, query};
+use agent_types::duration::print;
+use settings::Settings;
+use storage::{SaveError, Storage};
+
+/// Longest time for the download of a snapshot, and for other requests.
+const DOWNLOAD_TIME_MAX: Duration = Duration::from_secs(600);
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Longest time for the release of the lock and the deregistration, when the process stops.
+const STOP_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The TTL of the check that says that this process runs. It is renewed three times as often.
+const ALIVE_TTL: Duration = Duration::from_secs(30);
+
+/// Longest pause after a failure. It also lets another process take the lock.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+/// A running snapshot agent.
+struct SnapshotAgent {
+    settings: Settings,
+    /// Replaced after a failure, because the files of its token and certificates may have new contents.
+    client: RefCell<Client>,
+    /// The ID of its service. Several may use one agent, but then they differ in where they save.
+    id: String,
+}
+
+/// Why it no longer holds the lock.
+enum End {
+    Lost(String),
+    /// After so many failures.
+    GaveUp(u32),
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let mut settings = Settings::read(args, io)?;
+    let token_file = flag_or_variable(
+        settings.api.token_file.as_deref(),
+        "CONSUL_HTTP_TOKEN_FILE",
+        io,
+    );
+    if token_file.is_some_and(|file| !Path::new(&file).is_file()) {
+        // A pipe can be read only once.
+        settings.api.load_token(io)?;
+    }
+    let client = settings.api.client(io)?;
+    let mut storage =
+        Storage::new(&settings, io).map_err(Failure::because("Error opening the storage"))?;
+    let host = rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned();
+    let place = super::sha256(format!("{host} {}", storage.place()).as_bytes());
+    let agent = SnapshotAgent {
+        id: format!("{}:{}", settings.service, &place[..8]),
+        settings,
+        client: RefCell::new(client),
+    };
+    if agent.settings.interval.0.is_zero() {
+        let said = agent
+            .save(&mut storage)
+            .await
+            .map_err(Failure::because("Error saving snapshot"))?;
+        writeln!(io.out, "{said}")?;
+        return Ok(0);
+    }
+    let mut signals = StopSignals::listen().map_err(Failure::because("Cannot handle signals"))?;
+    let mut leadership = None;
+    tokio::select! {
+        _ = signals.next() => {}
+        () = agent.stay_registered() => {}
+        () = agent.campaign(&mut leadership, &mut storage, io) => {}
+    }
+    let stop = async {
+        if let Some(leadership) = &mut leadership {
+            leadership.release(agent.lock_client()).await;
+        }
+        let path = format!("/v1/agent/service/deregister/{}", escape_path(&agent.id));
+        agent.put(&path, None).await
+    };
+    // The session and the checks expire by themselves.
+    let _ = timeout(STOP_TIME_MAX, stop).await;
+    Ok(0)
+}
+
+impl SnapshotAgent {
+    /// Takes the lock again and again, and saves snapshots while it holds it. Never returns.
+    async fn campaign(
+        &self,
+        held: &mut Option<Leadership>,
+        storage: &mut Storage,
+        io: &mut Io<'_>,
+    ) {
+        loop {
+            let lead = async {
+                self.register()
+                    .await
+                    .map_err(|error| format!("cannot register the service: {error}"))?;
+                let leadership = held
+                    .insert(Leadership::new(&self.lock_client(), &self.settings.lock_key).await?);
+                log(io, "Waiting for the lock");
+                let withdraw = async {
+                    // Another one holds the lock, and its check replaces a critical one of this process.
+                    sleep(RETRY_PAUSE).await;
+                    self.withdraw_report().await;
+                    std::future::pending().await
+                };
+                tokio::select! {
+                    acquired = leadership.acquire() => acquired?,
+                    () = withdraw => {}
+                }
+                log(io, "Acquired the lock");
+                Ok::<_, String>(tokio::select! {
+                    why = leadership.lost() => End::Lost(why),
+                    failures = self.save_at_interval(storage, io) => End::GaveUp(failures),
+                })
+            };
+            let end = lead.await;
+            match self.settings.api.client(io) {
+                Ok(client) => *self.client.borrow_mut() = client,
+                Err(failure) => _ = io.finish("snapshot agent", Err(failure)),
+            }
+            match end {
+                Ok(End::Lost(why)) => {
+                    log(io, &format!("Error: lost the lock: {why}"));
+                    // Its successor reports from now on.
+                    self.withdraw_report().await;
+                }
+                Ok(End::GaveUp(failures)) => log(
+                    io,
+                    &format!("Error: gave up the lock after {failures} failures"),
+                ),
+                Err(why) => self.report("critical", &format!("Error: {why}"), io).await,
+            }
+            if let Some(leadership) = held {
+                leadership.release(self.lock_client()).await;
+            }
+            *held = None;
+            sleep(self.settings.interval.0.min(RETRY_PAUSE)).await;
+        }
+    }
+
+    /// Returns the number of failures in a row, when that is the limit.
+    async fn save_at_interval(&self, storage: &mut Storage, io: &mut Io<'_>) -> u32 {
+        let (interval, mut failures) = (self.settings.interval.0, 0);
+        loop {
+            let result = self.save(storage).await;
+            failures = match result {
+                Err(SaveError::NotStored(_) | SaveError::Unverified(_)) => failures + 1,
+                Ok(_) | Err(SaveError::Rotation(_)) => 0,
+            };
+            let is_stored = !matches!(result, Err(SaveError::NotStored(_)));
+            let (status, output) = match result {
+                Ok(said) => ("passing", said),
+                Err(why) => ("critical", format!("Error saving snapshot: {why}")),
+            };
+            self.report(status, &output, io).await;
+            if is_stored {
+                sleep(interval).await;
+            }
+            if failures >= self.settings.max_failures {
+                return failures;
+            }
+            if !is_stored {
+                sleep(interval.min(RETRY_PAUSE)).await;
+            }
+        }
+    }
+
+    async fn save(&self, storage: &mut Storage) -> Result<String, SaveError> {
+        let client = self
+            .client()
+            .with_timeout(DOWNLOAD_TIME_MAX)
+            .with_answer_bytes_max(ARCHIVE_BYTES_MAX);
+        let path = format!("/v1/snapshot{}", query(self.settings.server.params()));
+        let response = client
+            .get(&path)
+            .await
+            .and_then(agent_client::Response::success);
+        storage
+            .save(
+                response
+                    .map_err(|error| SaveError::NotStored(error.to_string()))?
+                    .body,
+            )
+            .await
+    }
+
+    /// Keeps the check passing that says that this process runs. Never returns. Errors show as a critical check.
+    async fn stay_registered(&self) {
+        loop {
+            sleep(ALIVE_TTL / 3).await;
+            if self
+                .put(
+                    &format!("/v1/agent/check/pass/{}", self.check("alive")),
+                    None,
+                )
+                .await
+                .is_err()
+            {
+                // The agent may have lost its data.
+                let _ = self.register().await;
+            }
+        }
+    }
+
+    async fn register(&self) -> Result<(), Error> {
+        let mut alive = json!({
+            "CheckID": format!("{}:alive", self.id),
+            "Name": "Consul Snapshot Agent Alive",
+            "TTL": print(ALIVE_TTL),
+            "Status": "passing",
+        });
+        if !self.settings.deregister_after.0.is_zero() {
+            alive["DeregisterCriticalServiceAfter"] =
+                json!(print(self.settings.deregister_after.0));
+        }
+        let service = json!({"ID": self.id, "Name": self.settings.service, "Check": alive});
+        self.put("/v1/agent/service/register", Some(service)).await
+    }
+
+    /// Logs a result, and shows it in the check for saving.
+    async fn report(&self, status: &str, output: &str, io: &mut Io<'_>) {
+        log(io, output);
+        if let Err(error) = self.update_check(status, output).await {
+            log(io, &format!("Error updating the check: {error}"));
+        }
+    }
+
+    async fn update_check(&self, status: &str, output: &str) -> Result<(), Error> {
+        let path = format!("/v1/agent/check/update/{}", self.check("saving"));
+        let update = || self.put(&path, Some(json!({"Status": status, "Output": output})));
+        if update().await.is_ok() {
+            return Ok(());
+        }
+        // An output reaches the catalog at once only with a change of the status.
+        let check = json!({
+            "ID": format!("{}:saving", self.id),
+            "ServiceID": self.id,
+            "Name": "Consul Snapshot Agent Saving Snapshots",
+            "TTL": print(self.settings.interval.0.saturating_mul(2).saturating_add(DOWNLOAD_TIME_MAX)),
+            "Status": "passing",
+        });
+        self.put("/v1/agent/check/register", Some(check)).await?;
+        update().await
+    }
+
+    /// Removes that check, if there is one.
+    async fn withdraw_report(&self) {
+        let path = format!("/v1/agent/check/deregister/{}", self.check("saving"));
+        let _ = self.put(&path, None).await;
+    }
+
+    /// The ID of a check, for a path.
+    fn check(&self, name: &str) -> String {
+        escape_path(&format!("{}:{name}", self.id))
+    }
+
+    fn client(&self) -> Client {
+        self.client.borrow().with_timeout(REQUEST_TIME_MAX)
+    }
+
+    fn lock_client(&self) -> Client {
+        self.client()
+            .in_datacenter(self.settings.server.datacenter())
+    }
+
+    async fn put(&self, path: &str, body: Option<serde_json::Value>) -> Result<(), Error> {
+        let body = body.map_or_else(Bytes::new, |body| body.to_string().into());
+        self.client().put(path, body).await?.success().map(drop)
+    }
+}
+
+fn log(io: &mut Io<'_>, text: &str) {
+    io.warn(format!("{} {text}", Timestamp::now().strftime("%FT%TZ")));
+}

@@ -1,0 +1,288 @@
+//! The snapshots of a snapshot agent in a directory or a bucket.
+//!
+//! No failure may make rotation delete a good snapshot early. So a snapshot counts, and is deleted, only if it was read
+//! and is of this cluster; and those that restarts have added within one interval count as one.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use sha2::{Digest as _, Sha256};
+use uuid::Uuid;
+
+use super::settings::Settings;
+use crate::Io;
+use crate::snapshot::location::Location;
+use crate::snapshot::s3::{Retries, S3};
+use crate::snapshot::{blocking, decode};
+
+/// Where snapshots are kept, and how many.
+pub(super) struct Storage {
+    place: Place,
+    retain: usize,
+    interval: Duration,
+    /// The cluster of each snapshot that was read, by its number; `None` if it is damaged.
+    clusters: BTreeMap<u64, Option<Uuid>>,
+    /// The lock and the service of snapshot agents, which are no reason for a snapshot.
+    own: (String, String),
+    /// The number in the name of the newest snapshot, and the digest of its contents.
+    newest: Option<(u64, Vec<u8>)>,
+}
+
+/// Why a save has failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SaveError {
+    /// Nothing was stored, so another attempt is due soon.
+    #[error("{0}")]
+    NotStored(String),
+    /// The snapshot is stored, but cannot be read back. Early retries would only fill the storage.
+    #[error("{0}")]
+    Unverified(String),
+    /// The snapshot is good, but the rotation has failed.
+    #[error("{0}")]
+    Rotation(String),
+}
+
+enum Place {
+    Directory(PathBuf),
+    /// The prefix is empty, or ends in a slash.
+    Bucket(Box<S3>, String),
+}
+
+impl Storage {
+    /// Sends nothing.
+    pub(super) fn new(settings: &Settings, io: &Io<'_>) -> Result<Self, String> {
+        let env = |name: &str| match name {
+            "AWS_ACCESS_KEY_ID" => settings
+                .aws_access_key_id
+                .clone()
+                .or_else(|| (io.env)(name)),
+            "AWS_SECRET_ACCESS_KEY" => settings
+                .aws_secret_access_key
+                .clone()
+                .or_else(|| (io.env)(name)),
+            // The name in Consul's snapshot agent.
+            "AWS_ENDPOINT_URL_S3" => [name, "AWS_ENDPOINT_URL", "AWS_S3_ENDPOINT"]
+                .into_iter()
+                .find_map(|name| agent_cloud::variable(io.env, name)),
+            _ => (io.env)(name),
+        };
+        let place = match &settings.aws_s3_bucket {
+            None => Place::Directory(settings.local_path.as_deref().unwrap_or(".").into()),
+            Some(bucket) => {
+                let s3 = S3::new(bucket, &settings.s3, &env, Retries::COMMAND)?;
+                let prefix = format!("{}/", settings.aws_s3_key_prefix.trim_end_matches('/'));
+                Place::Bucket(Box::new(s3), prefix.trim_start_matches('/').to_owned())
+            }
+        };
+        Ok(Self {
+            place,
+            retain: settings.retain,
+            interval: settings.interval.0,
+            clusters: BTreeMap::new(),
+            own: (settings.lock_key.clone(), settings.service.clone()),
+            newest: None,
+        })
+    }
+
+    /// The directory or the prefix, for people.
+    pub(super) fn place(&self) -> String {
+        match &self.place {
+            Place::Directory(path) => path.display().to_string(),
+            Place::Bucket(s3, prefix) => s3.url(prefix),
+        }
+    }
+
+    /// Saves a snapshot unless the newest one has the same contents, and deletes old ones. Says what it did.
+    pub(super) async fn save(&mut self, bytes: Bytes) -> Result<String, SaveError> {
+        let (cluster, digest) = self
+            .digest(bytes.clone())
+            .await
+            .map_err(SaveError::NotStored)?;
+        let mut numbers = self.list().await.map_err(SaveError::NotStored)?;
+        let last = numbers.last().copied();
+        // Only a snapshot that is still intact is a reason to save none, so it is read unless it is known to differ.
+        let differs = |last: &u64| {
+            self.newest
+                .as_ref()
+                .is_some_and(|(number, known)| number == last && *known != digest)
+        };
+        if let Some(last) = last.filter(|last| !differs(last)) {
+            let found = async { self.digest(self.location(last).read().await?).await };
+            self.newest = found.await.ok().map(|(_, digest)| (last, digest));
+            if self.newest.is_none() {
+                self.clusters.remove(&last);
+            }
+        }
+        let said = match last.filter(|last| self.newest == Some((*last, digest.clone()))) {
+            Some(last) => format!("The state has not changed since {}", name(last)),
+            None => {
+                // The newest one has the highest number, whatever the clocks of other machines say.
+                let now = u64::try_from(Timestamp::now().as_nanosecond()).unwrap_or(0);
+                // Behind a number from the future, each must still count for the rotation.
+                let step = u64::try_from(self.interval.as_nanos()).unwrap_or(0).max(1);
+                let number = last
+                    .filter(|last| *last >= now)
+                    .map_or(now, |last| last.saturating_add(step));
+                let written = self.location(number).write_verified(bytes, true).await;
+                let index = match written.map_err(|why| format!("{}: {why}", self.place())) {
+                    Ok(written) => written.about.index,
+                    Err(why) if self.list().await.is_ok_and(|all| all.contains(&number)) => {
+                        return Err(SaveError::Unverified(why));
+                    }
+                    Err(why) => return Err(SaveError::NotStored(why)),
+                };
+                self.clusters.insert(number, Some(cluster));
+                numbers.push(number);
+                self.newest = Some((number, digest));
+                format!(
+                    "Saved {} with index {index} to {}",
+                    name(number),
+                    self.place()
+                )
+            }
+        };
+        match self.rotate(cluster, &numbers).await {
+            Ok(0) => Ok(said),
+            Ok(others) => Ok(format!(
+                "{said}. Snapshots that are damaged or of another cluster are never deleted: {others}"
+            )),
+            Err(why) => Err(SaveError::Rotation(format!("{said}, but {why}"))),
+        }
+    }
+
+    /// Deletes the old snapshots of a cluster. Returns the number of snapshots that are not its own.
+    async fn rotate(&mut self, cluster: Uuid, numbers: &[u64]) -> Result<usize, String> {
+        self.clusters
+            .retain(|number, _| numbers.binary_search(number).is_ok());
+        if expired(numbers, self.retain, self.interval).is_empty() {
+            return Ok(0);
+        }
+        let (mut own, mut failure) = (Vec::new(), None);
+        for &number in numbers {
+            match self.cluster_of(number).await {
+                Ok(found) => own.extend((found == Some(cluster)).then_some(number)),
+                Err(why) => failure = Some(format!("{} cannot be read: {why}", name(number))),
+            }
+        }
+        for &old in expired(&own, self.retain, self.interval) {
+            if let Err(why) = self.location(old).delete().await {
+                failure = Some(format!("{} was not deleted: {why}", name(old)));
+            }
+        }
+        failure.map_or(Ok(numbers.len() - own.len()), Err)
+    }
+
+    async fn cluster_of(&mut self, number: u64) -> Result<Option<Uuid>, String> {
+        if let Some(known) = self.clusters.get(&number) {
+            return Ok(*known);
+        }
+        let bytes = self.location(number).read().await?;
+        let found = blocking(move || {
+            Ok(decode(&bytes)
+                .ok()
+                .map(|(_, store)| store.cluster_id().unwrap_or_default()))
+        })
+        .await?;
+        self.clusters.insert(number, found);
+        Ok(found)
+    }
+
+    /// The numbers of the snapshots, ascending.
+    async fn list(&self) -> Result<Vec<u64>, String> {
+        let names = match &self.place {
+            Place::Bucket(s3, prefix) => s3.names(prefix).await?,
+            Place::Directory(path) => {
+                let entries = std::fs::create_dir_all(path).and_then(|()| std::fs::read_dir(path));
+                let entries = entries.map_err(|error| format!("{}: {error}", path.display()))?;
+                let names = entries
+                    .flatten()
+                    .map(|entry| entry.file_name().into_string());
+                names.flatten().collect()
+            }
+        };
+        let number = |text: &String| {
+            let digits = text.strip_prefix("consul-")?.strip_suffix(".snap")?;
+            // People name their own snapshots by dates, which have fewer digits.
+            digits
+                .parse()
+                .ok()
+                .filter(|number| digits.len() >= 19 && name(*number) == *text)
+        };
+        let mut numbers: Vec<u64> = names.iter().filter_map(number).collect();
+        numbers.sort_unstable();
+        Ok(numbers)
+    }
+
+    fn location(&self, number: u64) -> Location {
+        match &self.place {
+            Place::Directory(path) => Location::File(path.join(name(number))),
+            Place::Bucket(s3, prefix) => Location::Object {
+                s3: s3.clone(),
+                key: format!("{prefix}{}", name(number)),
+            },
+        }
+    }
+
+    /// The cluster, and a digest of the rows that are worth a snapshot.
+    async fn digest(&self, bytes: Bytes) -> Result<(Uuid, Vec<u8>), String> {
+        let (lock_key, service) = self.own.clone();
+        blocking(move || {
+            let (_, store) = decode(&bytes)?;
+            let cluster = store.cluster_id().unwrap_or_default();
+            let mut hash = Sha256::new_with_prefix(cluster);
+            let Ok(()) = store.rows_as_json(|kind, row| {
+                let is_left_out = match kind {
+                    "Session" | "Tombstone" | "CoordinateBatchUpdate" => true,
+                    "KVS" => row["Key"] == lock_key,
+                    _ => {
+                        row["Service"]["Service"] == service
+                            || row["Check"]["ServiceName"] == service
+                    }
+                };
+                if !is_left_out {
+                    hash.update(row.to_string());
+                }
+                Ok::<_, Infallible>(())
+            });
+            Ok((cluster, hash.finalize().to_vec()))
+        })
+        .await
+    }
+}
+
+/// Of ascending numbers, those before the newest `retain` that are at least `interval` apart. None if `retain` is 0.
+fn expired(numbers: &[u64], retain: usize, interval: Duration) -> &[u64] {
+    let (mut count, mut counted) = (0, None);
+    for (at, number) in numbers.iter().enumerate().rev() {
+        if counted.is_none_or(|newer: u64| Duration::from_nanos(newer - number) >= interval) {
+            (count, counted) = (count + 1, Some(*number));
+        }
+        if count == retain {
+            return &numbers[..at];
+        }
+    }
+    &[]
+}
+
+/// Consul's name of a snapshot: the number is its time in nanoseconds.
+fn name(number: u64) -> String {
+    format!("consul-{number}.snap")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn snapshots_within_one_interval_push_out_no_older_ones() {
+        let interval = Duration::from_nanos(10);
+        assert_eq!(expired(&[0, 10, 20, 30], 3, interval), [0]);
+        assert_eq!(expired(&[0, 10, 20, 30, 31, 32, 33], 3, interval), [0]);
+        assert_eq!(expired(&[0, 1, 2], 1, Duration::ZERO), [0, 1]);
+        assert!(expired(&[0, 10], 0, interval).is_empty());
+    }
+}

@@ -1,0 +1,346 @@
+//! The location of a snapshot: a file, or an object in S3-compatible storage.
+
+use std::fs;
+use std::io::{ErrorKind, Read as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::s3::{Retries, S3};
+use super::{S3Flags, blocking, decode, sha256};
+use crate::Io;
+use agent_client::archive::{self, ARCHIVE_BYTES_MAX, About};
+use agent_env::{OsRandom, Random as _, UnfinishedFile, bounded_file};
+use agent_raft::snapshot::{self, SnapshotFile};
+
+/// A parsed location.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Address {
+    File(PathBuf),
+    Object { bucket: String, key: String },
+}
+
+/// A location that can be read and written.
+pub(super) enum Location {
+    File(PathBuf),
+    Object { s3: Box<S3>, key: String },
+}
+
+/// A snapshot that was written and read back.
+pub(super) struct Written {
+    pub(super) about: About,
+    pub(super) sha256: String,
+    /// Location of a temporary copy that could not be deleted, and the error.
+    pub(super) left_over: Option<(String, String)>,
+}
+
+/// Parses `s3://BUCKET/KEY`, or else the path of a file. Pure.
+fn parse(text: &str) -> Result<Address, String> {
+    let Some(rest) = text.strip_prefix("s3://") else {
+        return Ok(Address::File(PathBuf::from(text)));
+    };
+    match rest.split_once('/') {
+        Some((bucket, key)) if !bucket.is_empty() && !key.is_empty() && !key.ends_with('/') => {
+            Ok(Address::Object {
+                bucket: bucket.to_owned(),
+                key: key.to_owned(),
+            })
+        }
+        _ => Err(format!(
+            "invalid S3 location {text:?}: expected s3://BUCKET/KEY"
+        )),
+    }
+}
+
+/// Whether a file is a server's own snapshot. Takes nothing out of a pipe.
+fn is_of_server(path: &Path) -> bool {
+    let mut magic = [0; snapshot::MAGIC.len()];
+    path.is_file()
+        && fs::File::open(path)
+            .and_then(|mut file| file.read_exact(&mut magic))
+            .is_ok()
+        && magic == snapshot::MAGIC
+}
+
+/// The state in a server's own snapshot, as `snapshot save` would write it.
+fn archive_of(path: &Path) -> std::io::Result<Bytes> {
+    let file = SnapshotFile::new(path.to_owned(), Arc::new(fs::File::open(path)?))?;
+    let state = file.read().map(|section| section.map(Bytes::from));
+    let state: Vec<Bytes> = state.collect::<Result<_, _>>()?;
+    let (term, index) = (file.meta().last_log_id).map_or((0, 0), |id| (id.term, id.index));
+    let about = About::new(
+        term,
+        index,
+        0,
+        state.iter().map(|one| one.len() as u64).sum(),
+    );
+    Ok(archive::write(&about, state).concat().into())
+}
+
+impl Location {
+    /// Parses a location and the S3 settings. A job waits longer for the storage than a command. Sends nothing.
+    pub(super) fn new(
+        text: &str,
+        flags: &S3Flags,
+        is_job: bool,
+        io: &Io<'_>,
+    ) -> Result<Self, String> {
+        match parse(text)? {
+            Address::File(path) => Ok(Location::File(path)),
+            Address::Object { bucket, key } => {
+                let retries = match is_job {
+                    true => Retries::JOB,
+                    false => Retries::COMMAND,
+                };
+                let s3 = Box::new(S3::new(&bucket, flags, io.env, retries)?);
+                Ok(Location::Object { s3, key })
+            }
+        }
+    }
+
+    /// Uses the credentials of another location, if both are in S3.
+    pub(super) fn share_credentials(&mut self, other: &Self) {
+        if let (Location::Object { s3, .. }, Location::Object { s3: other, .. }) = (self, other) {
+            s3.share_credentials(other);
+        }
+    }
+
+    /// As [`Location::read`], but also takes a file from a server's data directory.
+    pub(super) async fn read_any(&self) -> Result<Bytes, String> {
+        match self {
+            Location::File(path) if is_of_server(path) => {
+                archive_of(path).map_err(|error| error.to_string())
+            }
+            _ => self.read().await,
+        }
+    }
+
+    /// Reads the whole snapshot.
+    pub(super) async fn read(&self) -> Result<Bytes, String> {
+        match self {
+            Location::File(path) => {
+                let path = path.clone();
+                blocking(move || {
+                    let read = bounded_file::read_up_to(path, ARCHIVE_BYTES_MAX as u64);
+                    read.map(Bytes::from).map_err(|error| error.to_string())
+                })
+                .await
+            }
+            Location::Object { s3, key } => s3.get(key).await,
+        }
+    }
+
+    /// Writes a snapshot and reads it back, so that it can be restored from this location. An older one there is
+    /// replaced only after that.
+    pub(super) async fn write_verified(
+        &self,
+        bytes: Bytes,
+        folders: bool,
+    ) -> Result<Written, String> {
+        let wanted = sha256(&bytes);
+        let (about, left_over) = match self {
+            Location::File(path) => {
+                let (path, wanted) = (path.clone(), wanted.clone());
+                (
+                    blocking(move || write_file(&path, bytes, &wanted, folders)).await?,
+                    None,
+                )
+            }
+            Location::Object { s3, key } => {
+                let shared = bytes.clone();
+                let about = blocking(move || Ok(decode(&shared)?.0)).await?;
+                (about, write_object(s3, key, bytes, &wanted).await?)
+            }
+        };
+        Ok(Written {
+            about,
+            sha256: wanted,
+            left_over,
+        })
+    }
+
+    /// Whether deleting this location would delete `other`, which exists.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Location::File(path), Location::File(other)) => {
+                !path.is_symlink()
+                    && fs::canonicalize(path)
+                        .is_ok_and(|path| fs::canonicalize(other).ok() == Some(path))
+            }
+            (
+                Location::Object { s3, key },
+                Location::Object {
+                    s3: other,
+                    key: other_key,
+                },
+            ) => s3.address(key) == other.address(other_key),
+            _ => false,
+        }
+    }
+
+    /// Deletes the snapshot. It is no error if there is none.
+    pub(super) async fn delete(&self) -> Result<(), String> {
+        match self {
+            Location::File(path) => {
+                // Only a command that was killed left one.
+                let _ = fs::remove_file(UnfinishedFile::name(path));
+                match fs::remove_file(path) {
+                    Err(error) if error.kind() != ErrorKind::NotFound => Err(error.to_string()),
+                    _ => Ok(()),
+                }
+            }
+            Location::Object { s3, key } => s3.delete(key).await,
+        }
+    }
+}
+
+fn verify(found: &Bytes, wanted: &str) -> Result<About, String> {
+    check_sum(found, wanted)?;
+    decode(found).map(|(about, _)| about)
+}
+
+fn check_sum(found: &Bytes, wanted: &str) -> Result<(), String> {
+    match sha256(found) == wanted {
+        true => Ok(()),
+        false => Err("the checksum after reading it back differs from what was written".into()),
+    }
+}
+
+/// Writes an object and reads it back. Returns a temporary object that could not be deleted, and the error.
+///
+/// S3 replaces an object as a whole, but what replaces a snapshot must be known to be one. So an object that exists
+/// stays until a verified one under another key is copied over it. Only that other key is ever deleted: the object at
+/// `key` may be somebody else's by now.
+async fn write_object(
+    s3: &S3,
+    key: &str,
+    bytes: Bytes,
+    wanted: &str,
+) -> Result<Option<(String, String)>, String> {
+    if !s3.exists(key).await? && s3.create(key, bytes.clone()).await? {
+        return check_in_place(s3, key, wanted).await.map(|()| None);
+    }
+    let other = format!("{key}.unverified-{}", OsRandom.uuid().simple());
+    let written = s3.put_if_allowed(&other, bytes.clone()).await;
+    if written == Ok(false) {
+        // The credentials are for this one key.
+        s3.put(key, bytes).await?;
+        return check_in_place(s3, key, wanted).await.map(|()| None);
+    }
+    let replaced = async {
+        written?;
+        check_sum(&s3.get(&other).await?, wanted)?;
+        s3.copy(&other, key).await
+    };
+    let replaced = replaced.await;
+    let deleted = s3.delete(&other).await;
+    if deleted.is_err() {
+        // Without the right to delete it, at least it takes no room.
+        let _ = s3.put(&other, Bytes::new()).await;
+    }
+    // The first error is the one to report.
+    replaced?;
+    Ok(deleted.err().map(|error| (s3.url(&other), error)))
+}
+
+/// Reads an object back that stays, whatever it contains.
+async fn check_in_place(s3: &S3, key: &str, wanted: &str) -> Result<(), String> {
+    let found = s3.get(key).await;
+    found
+        .and_then(|found| check_sum(&found, wanted))
+        .map_err(|error| format!("{} was written but not verified: {error}", s3.url(key)))
+}
+
+/// Writes and verifies a temporary file, then renames it, so that the file is never incomplete.
+fn write_file(path: &Path, bytes: Bytes, wanted: &str, folders: bool) -> Result<About, String> {
+    let text = |error: std::io::Error| error.to_string();
+    let folder = path.parent().filter(|_| folders);
+    if let Some(folder) = folder {
+        fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+    }
+    // The state contains the private key of the certificate authority.
+    let mut unfinished = UnfinishedFile::create(path).map_err(text)?;
+    unfinished.write(&bytes).map_err(text)?;
+    drop(bytes);
+    let found = fs::read(UnfinishedFile::name(path)).map_err(text)?;
+    let about = verify(&found.into(), wanted)?;
+    unfinished.finish().map_err(text)?;
+    Ok(about)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_snapshot_of_a_data_directory_is_decoded() {
+        let directory = tempfile::tempdir().unwrap();
+        let snapshots =
+            snapshot::SnapshotStore::open(Arc::new(agent_env::RealDisk), directory.path());
+        let store = agent_state::Store::default();
+        let file = snapshots
+            .unwrap()
+            .save(&snapshot::Meta::default(), store.encode().chunks(3));
+        let location = Location::File(file.unwrap().path().to_owned());
+        assert_eq!(
+            decode(&location.read_any().await.unwrap()).unwrap().1,
+            store
+        );
+    }
+
+    #[test]
+    fn s3_locations_are_distinguished_from_files() {
+        let file = |text: &str| Address::File(PathBuf::from(text));
+        assert_eq!(parse("a/b.snap"), Ok(file("a/b.snap")));
+        assert_eq!(parse("s3/x"), Ok(file("s3/x")));
+        let object = Address::Object {
+            bucket: "b".into(),
+            key: "p/k.snap".into(),
+        };
+        assert_eq!(parse("s3://b/p/k.snap"), Ok(object));
+        for wrong in ["s3://", "s3://b", "s3://b/", "s3:///k", "s3://b/p/"] {
+            let said = parse(wrong).expect_err(wrong);
+            assert!(
+                said.contains(wrong) && said.contains("s3://BUCKET/KEY"),
+                "{said}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_file_is_deleted_with_what_a_killed_command_left() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("x.snap");
+        for name in ["x.snap", "x.snap.unverified", "y.snap"] {
+            fs::write(folder.path().join(name), "").expect("written");
+        }
+        let location = Location::File(path);
+        // Deleting it again is no error.
+        for _ in 0..2 {
+            location.delete().await.expect("deleted");
+        }
+        let left = fs::read_dir(folder.path()).expect("readable");
+        let left: Vec<_> = left
+            .map(|entry| entry.expect("readable").file_name())
+            .collect();
+        assert_eq!(left, ["y.snap"]);
+    }
+
+    #[test]
+    fn a_snapshot_that_cannot_be_restored_is_deleted() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("new/x.snap");
+        // An archive that is whole, of a state that is none.
+        let about = About::new(1, 2, 3, 4);
+        let bytes = agent_client::archive::write(&about, vec![Bytes::from("none")]).concat();
+        let bytes = Bytes::from(bytes);
+        let wanted = sha256(&bytes);
+        let missing = write_file(&path, bytes.clone(), &wanted, false).expect_err("no folder");
+        assert!(missing.contains("No such file"), "{missing}");
+        let said = write_file(&path, bytes, &wanted, true).expect_err("no state");
+        assert!(said.contains("cannot be read"), "{said}");
+        let left = fs::read_dir(path.parent().expect("a folder")).expect("readable");
+        assert_eq!(left.count(), 0, "nothing is left of it");
+    }
+}

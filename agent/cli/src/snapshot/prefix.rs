@@ -1,0 +1,115 @@
+//! `agent snapshot restore -prefix`: takes the keys with a prefix from a snapshot, and changes nothing else.
+
+use std::collections::BTreeMap;
+
+use crate::history::difference::{self, Difference, Version};
+use crate::omissions::Omissions;
+use crate::{CommandResult, Failure, Io};
+use agent_client::Client;
+use agent_client::archive::ARCHIVE_BYTES_MAX;
+use agent_state::{KvEntry, Store};
+
+/// Shows the difference, and writes it if `is_confirmed` or the user agrees.
+pub(super) async fn restore(
+    client: &Client,
+    saved: &Store,
+    prefix: &str,
+    is_confirmed: bool,
+    io: &mut Io<'_>,
+) -> CommandResult {
+    let client = &client.with_answer_bytes_max(ARCHIVE_BYTES_MAX);
+    let (differences, omissions) = compare(client, saved, prefix).await?;
+    let count = differences.len();
+    write!(io.out, "{}", difference::print(&differences, count))?;
+    write!(io.out, "{omissions}")?;
+    let partial = format!("Restored {count} keys from the snapshot, which may not be all.");
+    if count == 0 {
+        let same = if saved
+            .kv_entries()
+            .any(|entry| entry.key().starts_with(prefix))
+        {
+            format!("No key with the prefix {prefix:?} differs from the snapshot.")
+        } else {
+            format!(
+                "The snapshot has no key with the prefix {prefix:?}. 'agent snapshot inspect -kvdetails FILE' lists its prefixes."
+            )
+        };
+        return omissions.finish(&same, &partial, io);
+    }
+    if !is_confirmed {
+        if !difference::confirm("-yes", io)? {
+            return Ok(difference::UNCONFIRMED);
+        }
+        if compare(client, saved, prefix).await?.0 != differences {
+            return Err(difference::written_meanwhile());
+        }
+    }
+    // A restore that the quota refuses must not have deleted anything, unless its deletes make the room that it needs.
+    let sum = |side: fn(&Difference) -> &Option<Version>| -> usize {
+        let versions = differences.iter().filter_map(|one| side(one).as_ref());
+        versions.map(size).sum()
+    };
+    let shrinks = sum(|one| &one.after) < sum(|one| &one.before);
+    let (first, deletes) =
+        (differences.into_iter()).partition(|one| shrinks || one.after.is_some());
+    difference::write(client, first, io).await?;
+    difference::write(client, deletes, io).await?;
+    omissions.finish(
+        &format!("Restored {count} keys from the snapshot"),
+        &partial,
+        io,
+    )
+}
+
+fn size(version: &Version) -> usize {
+    match version {
+        Version::Key(entry) => entry.key().len() + entry.value().len(),
+        Version::Entry(_) => 0,
+    }
+}
+
+/// The differences from the current keys to the saved ones, and what they leave out.
+async fn compare(
+    client: &Client,
+    saved: &Store,
+    prefix: &str,
+) -> Result<(Vec<Difference>, Omissions), Failure> {
+    let failed = "Error reading the current keys";
+    let path = format!(
+        "/v1/kv/{}?recurse&consistent",
+        agent_client::escape_path(prefix)
+    );
+    let mut omissions = Omissions::default();
+    let current = omissions
+        .read_list::<KvEntry>(client, &path)
+        .await
+        .map_err(Failure::because(failed))?;
+    let mut pairs: BTreeMap<String, [Option<KvEntry>; 2]> = BTreeMap::new();
+    let sides = current
+        .into_iter()
+        .map(|one| (0, one))
+        .chain(saved.kv_entries().map(|one| (1, one)));
+    // The current keys need the filter, too: a read of `a//` that finds nothing returns those of `a/`.
+    for (side, entry) in sides.filter(|(_, entry)| entry.key().starts_with(prefix)) {
+        let pair = pairs.entry(entry.key().to_owned()).or_default();
+        pair[side] = Some(entry);
+    }
+    let (mut differences, mut locked) = (Vec::new(), Vec::new());
+    for (name, pair) in pairs {
+        match pair {
+            [Some(a), Some(b)] if a.value() == b.value() && a.meta().flags == b.meta().flags => {}
+            [Some(current), _] if current.meta().session.is_some() => locked.push(name),
+            [_, Some(earlier)] if saved.is_ephemeral(&earlier) => locked.push(name),
+            pair => {
+                let [before, after] = pair.map(|one| one.map(Version::Key));
+                differences.push(Difference {
+                    name,
+                    before,
+                    after,
+                });
+            }
+        }
+    }
+    omissions.add_locks(&locked);
+    Ok((differences, omissions))
+}

@@ -1,0 +1,261 @@
+//! The report of a job. The kubelet passes it on as the termination message of the job's container.
+//!
+//! The kubelet cuts a message at 4,096 bytes, or earlier if the pod has more than three containers, which share 12 KiB.
+//! Half a report is none. So numbers, the checksum and the names of old snapshots are always whole, and other texts are
+//! shortened. What a reader needs most comes first, in case it is cut anyway.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::{CommandResult, Failure, escape};
+
+/// Longest report in bytes: the share of a container in a pod with six of them.
+const BYTES_MAX: usize = 2048;
+/// Bytes that a text keeps even if there is no room for more.
+const TEXT_BYTES_MIN: usize = 80;
+/// Stands in a text where it was shortened.
+const MARK: &str = " [...] ";
+
+/// The result of a job that saved or restored a snapshot.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Report {
+    /// Log index of the last command in the snapshot.
+    pub(super) index: u64,
+    /// Term of the leader that took it.
+    pub(super) term: u64,
+    /// Size in bytes.
+    pub(super) size: usize,
+    /// SHA-256 checksum.
+    pub(super) sha256: String,
+    /// Where the snapshot is.
+    pub(super) location: String,
+    /// Old snapshots that were deleted.
+    pub(super) deleted: Vec<String>,
+    /// What could not be deleted, and the errors.
+    pub(super) not_deleted: Vec<(String, String)>,
+    /// Number of objects of Consul that were not restored.
+    pub(super) left_out: usize,
+}
+
+impl Report {
+    /// Whether an old snapshot can still be named, whatever happens when it is deleted.
+    pub(super) fn has_room_for(&self, location: &str) -> bool {
+        let mut longest = self.clone();
+        let error = "x".repeat(TEXT_BYTES_MIN);
+        longest.not_deleted.push((location.to_owned(), error));
+        longest.encode(TEXT_BYTES_MIN).len() <= BYTES_MAX
+    }
+
+    /// Adds something that could not be deleted.
+    pub(super) fn add_not_deleted(&mut self, location: &str, error: &str) {
+        let location = match self.has_room_for(location) {
+            true => location.to_owned(),
+            false => shorten(location, TEXT_BYTES_MIN),
+        };
+        self.not_deleted.push((location, error.to_owned()));
+    }
+
+    /// Writes the report for the program that passed `-report`.
+    pub(super) fn write(&self, file: Option<&Path>) -> Result<(), Failure> {
+        match file {
+            Some(file) => write_text(file, &self.json()),
+            None => Ok(()),
+        }
+    }
+
+    /// The report with as much of its texts as there is room for.
+    fn json(&self) -> String {
+        let lengths = [usize::MAX, 1024, 512, 256, 128];
+        let mut reports = lengths.into_iter().map(|bytes| self.encode(bytes));
+        reports
+            .find(|report| report.len() <= BYTES_MAX)
+            .unwrap_or_else(|| self.encode(TEXT_BYTES_MIN))
+    }
+
+    /// The report with texts of at most `text_bytes`.
+    fn encode(&self, text_bytes: usize) -> String {
+        let not_deleted = self.not_deleted.iter().map(
+            |(location, error)| json!({"Location": location, "Error": shorten(error, text_bytes)}),
+        );
+        let mut report = json!({
+            "Index": self.index,
+            "Term": self.term,
+            "Size": self.size,
+            "SHA256": self.sha256,
+            "Deleted": self.deleted,
+            "NotDeleted": not_deleted.collect::<Vec<Value>>(),
+            "Location": shorten(&self.location, text_bytes),
+        });
+        if self.left_out > 0 {
+            report["LeftOut"] = json!(self.left_out);
+        }
+        report.to_string()
+    }
+}
+
+/// Writes the report of a command that succeeded.
+pub(crate) fn write_text(file: &Path, text: &str) -> Result<(), Failure> {
+    let failed = format!("Error writing the report to {}", file.display());
+    fs::write(file, text).map_err(Failure::because(&failed))
+}
+
+/// Writes why a job failed, in one line. Without it the kubelet takes the last 2,048 bytes of the log, which may lack the
+/// beginning of a long message.
+pub(crate) fn write_failure(file: Option<&Path>, result: &CommandResult) {
+    let (Some(file), Err(Failure::Message(text) | Failure::Usage(text))) = (file, result) else {
+        return;
+    };
+    // If this fails, the log is still there.
+    let _ = fs::write(file, shorten(&escape::line(text), BYTES_MAX));
+}
+
+/// Shortens a text so that it takes at most `bytes_max` in a JSON string. The middle goes: an error begins with what was
+/// tried, and ends with what was wrong.
+fn shorten(text: &str, bytes_max: usize) -> String {
+    if text.chars().map(json_bytes).sum::<usize>() <= bytes_max {
+        return text.to_owned();
+    }
+    let half = bytes_max.saturating_sub(MARK.len()) / 2;
+    let start = fitting(text.chars(), half);
+    let end = text.len() - fitting(text.chars().rev(), half);
+    format!("{}{MARK}{}", &text[..start], &text[end..])
+}
+
+/// Length of the first characters that take at most `bytes_max` in a JSON string.
+fn fitting(chars: impl Iterator<Item = char>, bytes_max: usize) -> usize {
+    let mut used = 0;
+    let fits = |c: &char| {
+        used += json_bytes(*c);
+        used <= bytes_max
+    };
+    chars.take_while(fits).map(char::len_utf8).sum()
+}
+
+/// Bytes that a character takes in a JSON string.
+fn json_bytes(c: char) -> usize {
+    match c {
+        '"' | '\\' | '\n' | '\r' | '\t' | '\u{8}' | '\u{c}' => 2,
+        c if c < ' ' => 6,
+        c => c.len_utf8(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Texts whose characters take one to six bytes.
+    const CHARACTERS: [&str; 5] = ["x", "\"", "\u{1}", "ü", "\u{1f600}"];
+
+    fn report() -> Report {
+        Report {
+            index: u64::MAX,
+            term: u64::MAX,
+            size: usize::MAX,
+            sha256: "f".repeat(64),
+            ..Report::default()
+        }
+    }
+
+    /// The report as a reader sees it, after the checks that hold for each.
+    fn read(report: &Report) -> Value {
+        let text = report.json();
+        assert!(text.len() <= BYTES_MAX, "{} bytes: {text}", text.len());
+        let value: Value = serde_json::from_str(&text).expect("JSON");
+        assert_eq!(value["Index"], report.index);
+        assert_eq!(value["Size"], report.size);
+        assert_eq!(value["SHA256"], report.sha256.as_str());
+        value
+    }
+
+    #[test]
+    fn a_report_fits_whatever_its_texts_are() {
+        for character in CHARACTERS {
+            let long = character.repeat(5000);
+            let mut report = report();
+            report.location = long.clone();
+            let location = read(&report)["Location"].to_string();
+            assert!(location.contains(MARK), "{location}");
+
+            report.add_not_deleted("s3://keep/old.snap", &long);
+            let first = read(&report)["NotDeleted"][0].clone();
+            assert_eq!(first["Location"], "s3://keep/old.snap");
+            assert!(first["Error"].to_string().contains(MARK), "{first}");
+
+            // A temporary copy is not one of the old snapshots, so its name may be shortened.
+            report.add_not_deleted(&long, &long);
+            let second = read(&report)["NotDeleted"][1].clone();
+            assert!(second["Location"].to_string().contains(MARK), "{second}");
+        }
+    }
+
+    #[test]
+    fn old_snapshots_are_named_whole_or_not_deleted() {
+        for character in CHARACTERS {
+            for length in [1, 50, 250] {
+                for is_deleted in [true, false] {
+                    let mut report = report();
+                    report.location = character.repeat(length);
+                    let mut names = Vec::new();
+                    for number in 0..100 {
+                        let name = format!("{number}{}", character.repeat(length));
+                        if !report.has_room_for(&name) {
+                            break;
+                        }
+                        match is_deleted {
+                            true => report.deleted.push(name.clone()),
+                            false => report.add_not_deleted(&name, &"error ".repeat(500)),
+                        }
+                        names.push(name);
+                    }
+                    assert!(!names.is_empty(), "no room for {length} {character:?}");
+                    let value = read(&report);
+                    let named: Vec<_> = match is_deleted {
+                        true => value["Deleted"].as_array().expect("a list").clone(),
+                        false => {
+                            let entries = value["NotDeleted"].as_array().expect("a list");
+                            entries.iter().map(|e| e["Location"].clone()).collect()
+                        }
+                    };
+                    assert_eq!(named, names);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_short_text_is_whole_and_a_long_one_keeps_both_ends() {
+        assert_eq!(shorten("ünder \"80\"", 80), "ünder \"80\"");
+        let text = format!("Error saving: {}: AccessDenied", "\n".repeat(100));
+        let short = shorten(&text, 80);
+        assert!(short.starts_with("Error saving: "), "{short}");
+        assert!(short.ends_with(": AccessDenied"), "{short}");
+        assert!(short.contains(MARK), "{short}");
+        for character in CHARACTERS {
+            for bytes_max in TEXT_BYTES_MIN..TEXT_BYTES_MIN + 10 {
+                let short = shorten(&character.repeat(100), bytes_max);
+                let json = Value::from(short.as_str()).to_string();
+                assert!(json.len() - 2 <= bytes_max, "{bytes_max}: {json}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_failure_is_one_line_that_fits() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("report");
+        let text = format!("Error saving snapshot: {}\nAccessDenied", "x".repeat(5000));
+        write_failure(Some(&file), &Err(Failure::Message(text)));
+        let written = fs::read_to_string(&file).expect("a report");
+        assert!(written.len() <= BYTES_MAX, "{} bytes", written.len());
+        assert!(written.starts_with("Error saving snapshot: x"), "{written}");
+        assert!(written.ends_with("AccessDenied"), "{written}");
+        assert_eq!(written.lines().count(), 1);
+
+        // A job that succeeded has written its report.
+        write_failure(Some(&file), &Ok(0));
+        assert_eq!(fs::read_to_string(&file).expect("a report"), written);
+    }
+}

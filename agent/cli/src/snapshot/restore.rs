@@ -1,0 +1,141 @@
+//! `agent snapshot restore`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Parser;
+
+use super::location::Location;
+use super::report::{self, Report};
+use super::{LEFT_OUT, S3_HELP, S3Flags, decode, one_file, retry, sha256};
+use crate::api::{ApiFlags, ServerFlags};
+use crate::{CommandResult, Failure, Io, escape, flags, ignored};
+use agent_client::query;
+use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory};
+use agent_data_dir::consul_snapshot::RestoreReport;
+
+/// Longest time for the restore to be replicated to all servers.
+const TIME_MAX: Duration = Duration::from_secs(600);
+
+/// Restores the cluster state from a snapshot saved by consulcluster or by Consul. The current
+/// state, with all keys, services and sessions, is lost. The exit code is 2 if some objects of a
+/// Consul snapshot were skipped.
+#[derive(Parser)]
+#[command(after_help = S3_HELP)]
+struct Flags {
+    #[command(flatten)]
+    api: ApiFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+    #[command(flatten)]
+    s3: S3Flags,
+    /// Restore only if the snapshot has this SHA-256 checksum, in hexadecimal
+    #[arg(long)]
+    sha256: Option<String>,
+    /// Restore only the keys with this prefix, and delete newer ones there; shows the difference and asks first
+    #[arg(long, conflicts_with = "report")]
+    prefix: Option<String>,
+    /// With -prefix: do not ask
+    #[arg(long, requires = "prefix")]
+    yes: Option<bool>,
+    /// For jobs: write the result as JSON, or the error, to this file, and wait up to 30s until the agent accepts
+    /// connections
+    #[arg(long)]
+    report: Option<PathBuf>,
+    /// Snapshot file, or s3://BUCKET/KEY
+    file: Vec<String>,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags = ignored::parse("snapshot restore", args, io)?;
+    let result = restore(&flags, io).await;
+    report::write_failure(flags.report.as_deref(), &result);
+    result
+}
+
+async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let file = one_file(&flags.file)?;
+    let opening = "Error opening snapshot file";
+    let is_job = flags.report.is_some();
+    let location = Location::new(file, &flags.s3, is_job, io).map_err(Failure::because(opening))?;
+    let bytes = match flags.prefix {
+        Some(_) => location.read_any().await,
+        None => location.read().await,
+    };
+    let bytes = bytes.map_err(Failure::because(opening))?;
+    let failed = "Error restoring snapshot";
+    let limit = (io.env)(SERVER_MEMORY_VARIABLE).and_then(|text| text.parse::<u64>().ok());
+    if let Some(why) = limit.and_then(|limit| lack_of_memory(bytes.len() as u64, limit)) {
+        return Err(Failure::Message(format!(
+            "{failed}: {why}, and start a new restore"
+        )));
+    }
+    let found = sha256(&bytes);
+    let differs = |wanted: &&String| !wanted.trim().eq_ignore_ascii_case(&found);
+    if let Some(wanted) = flags.sha256.as_ref().filter(differs) {
+        let text = format!("{failed}: {file} has SHA-256 {found}, not {wanted}");
+        return Err(Failure::Message(text));
+    }
+    let (about, saved) = decode(&bytes).map_err(Failure::because(failed))?;
+    if let Some(prefix) = &flags.prefix {
+        let client = flags
+            .api
+            .client(io)?
+            .in_datacenter(flags.server.datacenter());
+        let prefix = prefix.strip_prefix('/').unwrap_or(prefix);
+        return super::prefix::restore(&client, &saved, prefix, flags::on(flags.yes), io).await;
+    }
+    drop(saved);
+    let size = bytes.len();
+    // Agents of release 0.2.0 take every container for a snapshot of Consul.
+    let bytes = agent_consul_snapshot::unwrap_own(&bytes).map_err(Failure::because(failed))?;
+    let client = flags.api.client(io)?.with_timeout(TIME_MAX);
+    let path = format!("/v1/snapshot{}", query(flags.server.params()));
+    let send = || client.put(&path, bytes.clone());
+    let response = retry::send_until_accepted(flags.report.is_some(), send)
+        .await
+        .map_err(Failure::because(failed))?;
+    let response = response.success().map_err(Failure::because(failed))?;
+    writeln!(io.out, "Restored snapshot")?;
+    // Only a snapshot of Consul is answered with a report.
+    let mut left_out = 0;
+    if let Ok(report) = serde_json::from_slice::<RestoreReport>(&response.body) {
+        print(&report, io)?;
+        left_out = report
+            .left_out
+            .iter()
+            .filter(|item| item.is_loss())
+            .map(|item| item.count)
+            .sum();
+    }
+    let report = Report {
+        index: about.index,
+        term: about.term,
+        size,
+        sha256: found,
+        location: file.to_owned(),
+        left_out,
+        ..Report::default()
+    };
+    report.write(flags.report.as_deref())?;
+    // Operators take any other code for a restore that did not happen.
+    Ok(if left_out > 0 && flags.report.is_none() {
+        2
+    } else {
+        0
+    })
+}
+
+fn print(report: &RestoreReport, io: &mut Io<'_>) -> Result<(), Failure> {
+    for note in &report.notes {
+        writeln!(io.out, "{}", escape::line(note))?;
+    }
+    if !report.left_out.is_empty() {
+        writeln!(io.out, "{LEFT_OUT}")?;
+    }
+    for item in &report.left_out {
+        writeln!(io.out, "  {}", escape::line(&item.to_string()))?;
+    }
+    Ok(())
+}

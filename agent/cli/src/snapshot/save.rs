@@ -1,0 +1,171 @@
+//! `agent snapshot save`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Parser, ValueEnum};
+
+use super::location::Location;
+use super::report::{self, Report};
+use super::{S3_HELP, S3Flags, one_file, retry};
+use crate::api::{ApiFlags, ServerFlags};
+use crate::{CommandResult, Failure, Io, flags};
+use agent_client::archive::{self, ARCHIVE_BYTES_MAX};
+use agent_client::query;
+use agent_data_dir::consul_snapshot;
+
+/// Longest time for the download of the snapshot.
+const TIME_MAX: Duration = Duration::from_secs(600);
+
+/// Saves a consistent snapshot of the cluster state to a file or to s3://BUCKET/KEY, and verifies it.
+#[derive(Parser)]
+#[command(after_help = S3_HELP)]
+struct Flags {
+    #[command(flatten)]
+    api: ApiFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+    #[command(flatten)]
+    s3: S3Flags,
+    /// Append these to the name of FILE, before its extension: version (of Consul's API), dc; separated by commas
+    #[arg(long, value_delimiter = ',')]
+    append_filename: Vec<NamePart>,
+    /// Create the parent directories of FILE
+    #[arg(long)]
+    make_folders: Option<bool>,
+    /// Delete this older snapshot (a file or s3://BUCKET/KEY) after the new one is verified; may be repeated
+    #[arg(long)]
+    delete: Vec<String>,
+    /// For jobs: write the result as JSON, or the error, to this file, and wait up to 30s until the agent accepts
+    /// connections
+    #[arg(long)]
+    report: Option<PathBuf>,
+    /// File to write, or s3://BUCKET/KEY; an existing file is replaced when the new one is complete
+    file: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum NamePart {
+    Version,
+    Dc,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags = flags::parse("snapshot save", args)?;
+    let result = save(&flags, io).await;
+    report::write_failure(flags.report.as_deref(), &result);
+    result
+}
+
+async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
+    let file = &*file_name(flags, io).await?;
+    let failed = "Error saving snapshot";
+    let location = |text: &str, is_job: bool, io: &Io<'_>| {
+        Location::new(text, &flags.s3, is_job, io).map_err(Failure::because(failed))
+    };
+    // All arguments are checked before the download.
+    let target = location(file, flags.report.is_some(), io)?;
+    let mut older = Vec::new();
+    for text in &flags.delete {
+        if text == file {
+            let text =
+                format!("-delete names {text}, which is the destination of the new snapshot");
+            return Err(Failure::Usage(text));
+        }
+        // A job does not wait long for them either: the next one deletes what is left.
+        let mut old = location(text, false, io)?;
+        old.share_credentials(&target);
+        older.push((text, old));
+    }
+    let client = flags.api.client(io)?;
+    let client = client
+        .with_timeout(TIME_MAX)
+        .with_answer_bytes_max(ARCHIVE_BYTES_MAX);
+    let path = format!("/v1/snapshot{}", query(flags.server.params()));
+    let response = retry::send_until_accepted(flags.report.is_some(), || client.get(&path))
+        .await
+        .map_err(Failure::because(failed))?;
+    let response = response.success().map_err(Failure::because(failed))?;
+    // What a server of Consul answers is verified by its conversion, once it is written.
+    if !consul_snapshot::is_archive(&response.body) {
+        archive::read(&response.body).map_err(Failure::because(
+            "Error verifying snapshot file, nothing was saved",
+        ))?;
+    }
+    let size = response.body.len();
+    let make_folders = flags::on(flags.make_folders);
+    let written = target
+        .write_verified(response.body, make_folders)
+        .await
+        .map_err(Failure::because("Error writing snapshot file"))?;
+    writeln!(
+        io.out,
+        "Saved and verified snapshot to index {}",
+        written.about.index
+    )?;
+    let mut report = Report {
+        index: written.about.index,
+        term: written.about.term,
+        size,
+        sha256: written.sha256,
+        location: file.to_owned(),
+        ..Report::default()
+    };
+    if let Some((text, error)) = &written.left_over {
+        io.fail(format!("Error deleting {text}: {error}"));
+        report.add_not_deleted(text, error);
+    }
+    for (text, location) in older {
+        if flags.report.is_some() && !report.has_room_for(text) {
+            // Nothing is deleted that the report cannot name. The next job is told to delete it again.
+            writeln!(io.out, "Did not delete {text}: the report is full")?;
+            continue;
+        }
+        let deleted = if location.is_same(&target) {
+            Err("it is the new snapshot".to_owned())
+        } else {
+            location.delete().await
+        };
+        match deleted {
+            Ok(()) => {
+                writeln!(io.out, "Deleted {text}")?;
+                report.deleted.push(text.clone());
+            }
+            // The new snapshot is saved, so the command has succeeded. The report lists what is left to delete.
+            Err(error) => {
+                io.fail(format!("Error deleting {text}: {error}"));
+                report.add_not_deleted(text, &error);
+            }
+        }
+    }
+    report.write(flags.report.as_deref())?;
+    Ok(0)
+}
+
+/// FILE with the parts of `-append-filename`.
+async fn file_name(flags: &Flags, io: &mut Io<'_>) -> Result<String, Failure> {
+    let file = one_file(&flags.file)?;
+    if flags.append_filename.is_empty() {
+        return Ok(file.to_owned());
+    }
+    let agent = flags.api.client(io)?.self_().await;
+    let agent = agent
+        .map_err(Failure::because(
+            "Error reading the agent's datacenter and version",
+        ))?
+        .config;
+    let datacenter = flags.server.datacenter().unwrap_or(&agent.datacenter);
+    let dot = file.rfind('.').filter(|dot| !file[*dot..].contains('/'));
+    let (stem, extension) = file.split_at(dot.unwrap_or(file.len()));
+    let mut parts = vec![stem];
+    for (part, value) in [
+        (NamePart::Version, &*agent.version),
+        (NamePart::Dc, datacenter),
+    ] {
+        if flags.append_filename.contains(&part) {
+            parts.push(value);
+        }
+    }
+    Ok(parts.join("-") + extension)
+}

@@ -1,0 +1,291 @@
+//! `agent status`: an agent's diagnosis of its cluster, on one screen.
+
+use std::time::Duration;
+
+use clap::{Parser, ValueEnum};
+use hyper::StatusCode;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::api::ApiFlags;
+use super::table::{self, row};
+use super::{CommandResult, Failure, Io, flags};
+use agent_client::{Client, Error, query};
+use agent_rpc::StateUsage;
+use agent_types::diagnosis::{self, CatalogHealth, Problem, Severity, Step, Survivor};
+use agent_types::{duration, size};
+
+/// Exit code if there is a critical problem.
+const CRITICAL: u8 = 2;
+
+/// Exit code if there are only warnings.
+const WARNING: u8 = 3;
+
+/// What to do if a valid token is refused.
+const WITHOUT_SERVERS: &str = "Only a server with data can resolve a token. If this agent reaches none, run the command on such a server. If none is alive, use the token of acl.tokens.agent_recovery, which SIGHUP loads from the configuration.";
+
+/// Shows the leader, the quorum, the health of servers, services and nodes, and each problem with its remedy. Works
+/// without a leader. Needs operator:read. The exit code is 0 without problems, 1 if the agent cannot be queried, 2 for a
+/// critical problem, and 3 for warnings only.
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    api: ApiFlags,
+    /// Datacenter to query [default: the agent's]
+    #[arg(long)]
+    datacenter: Option<String>,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Format::Pretty)]
+    format: Format,
+}
+
+/// The values of `-format`.
+#[derive(Clone, Copy, ValueEnum)]
+pub(super) enum Format {
+    Pretty,
+    Json,
+}
+
+/// The response of an agent. Those of 0.2.0 lack some fields.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct Diagnosis {
+    #[serde(rename = "ClusterID")]
+    cluster_id: String,
+    datacenter: String,
+    pub(super) node: String,
+    release: String,
+    pub(super) leader: String,
+    pub(super) voters: usize,
+    quorum: usize,
+    failure_tolerance: usize,
+    servers: Vec<Server>,
+    catalog: Option<CatalogHealth>,
+    state: Option<StateUsage>,
+    pub(super) problems: Vec<Problem>,
+    pub(super) survivor: Option<Survivor>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Server {
+    name: String,
+    address: String,
+    release: String,
+    status: String,
+    healthy: bool,
+    last_term: Option<u64>,
+    last_index: Option<u64>,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags = flags::parse("status", args)?;
+    let client = flags.api.client(io)?;
+    let (mut diagnosis, mut json) = fetch(&client, flags.datacenter.as_deref()).await?;
+    // Remedies for another datacenter must be run there.
+    let is_remote = flags.datacenter.is_some() && diagnosis.node.is_empty();
+    let (node, given) = (&diagnosis.node, flags.api.given());
+    for problem in diagnosis.problems.iter_mut().filter(|_| !is_remote) {
+        problem.connect("agent", &given, |step| {
+            step.node.is_empty() || step.node == *node
+        });
+    }
+    match flags.format {
+        Format::Json => {
+            json["Problems"] = serde_json::json!(diagnosis.problems);
+            writeln!(io.out, "{json:#}")?;
+        }
+        Format::Pretty => {
+            io.out.write_all(diagnosis.print().as_bytes())?;
+            let mut steps = diagnosis.problems.iter().flat_map(|problem| &problem.steps);
+            if steps.clone().any(|step| !step.verb.is_empty()) {
+                if is_remote {
+                    writeln!(
+                        io.out,
+                        "\nRun these commands with an agent of that datacenter."
+                    )?;
+                }
+                let is_elsewhere = |step: &Step| {
+                    !step.verb.is_empty() && !step.node.is_empty() && step.node != diagnosis.node
+                };
+                if !is_remote && flags.api.names_files() && steps.any(is_elsewhere) {
+                    writeln!(
+                        io.out,
+                        "\nOn another node, add the flags for the agent there: its address, certificates and token."
+                    )?;
+                }
+                if flags.api.token.is_some() {
+                    writeln!(
+                        io.out,
+                        "\nThese commands need your token: set CONSUL_HTTP_TOKEN."
+                    )?;
+                }
+            }
+        }
+    }
+    Ok(
+        match diagnosis.problems.iter().map(|one| one.severity).min() {
+            None => 0,
+            Some(Severity::Critical) => CRITICAL,
+            Some(Severity::Warning) => WARNING,
+        },
+    )
+}
+
+/// Asks an agent for its diagnosis. Also returns the whole response.
+pub(super) async fn fetch(
+    client: &Client,
+    datacenter: Option<&str>,
+) -> Result<(Diagnosis, Value), Failure> {
+    const FAILED: &str = "Error querying the status";
+    let params = datacenter.map(|name| ("dc", Some(name)));
+    let path = format!("{}{}", diagnosis::PATH, query(params));
+    let json: Value = client.get_json(&path).await.map_err(|error| match &error {
+        Error::Status { status, .. } if *status == StatusCode::FORBIDDEN => {
+            Failure::Message(format!("{FAILED}: {error}\n{WITHOUT_SERVERS}"))
+        }
+        _ => Failure::because(FAILED)(error),
+    })?;
+    if !json["Problems"].is_array() {
+        let text = format!(
+            "{FAILED}: the response is not that of a {} agent",
+            agent_types::version::PRODUCT
+        );
+        return Err(Failure::Message(text));
+    }
+    let diagnosis = Diagnosis::deserialize(&json).map_err(Failure::because(FAILED))?;
+    Ok((diagnosis, json))
+}
+
+fn or<'a>(text: &'a str, empty: &'a str) -> &'a str {
+    if text.is_empty() { empty } else { text }
+}
+
+/// The rows about the quota, the history and limits. A limit is no problem, but is easily forgotten.
+fn state_facts(usage: &StateUsage) -> Vec<Vec<String>> {
+    let state = format!("{}; quota {}", size::print(usage.bytes), usage.quota_text());
+    let history = usage.history_seconds.map(Duration::from_secs);
+    let history = history.map_or("off".to_owned(), |age| {
+        format!("for {}", duration::print(age))
+    });
+    let mut rows = vec![row(["State", &state]), row(["History for undo", &history])];
+    if usage.limited_clients > 0 {
+        let text = format!(
+            "{}; see `agent operator limit` and `agent top`",
+            usage.limited_clients
+        );
+        rows.push(row(["Limited clients", &text]));
+    }
+    rows
+}
+
+impl Diagnosis {
+    /// Whether the quorum depends on the server that has answered, because another one is down.
+    pub(super) fn is_essential(&self) -> bool {
+        let (own, others): (Vec<&Server>, Vec<&Server>) = self
+            .servers
+            .iter()
+            .partition(|server| server.name == self.node);
+        self.failure_tolerance == 0
+            && own
+                .iter()
+                .any(|server| server.healthy && server.status != "non-voter")
+            && others
+                .iter()
+                .any(|server| !server.healthy && server.status != "non-voter")
+    }
+
+    fn print(&self) -> String {
+        let release = format!(
+            "{} {}",
+            agent_types::version::PRODUCT,
+            or(&self.release, "0.2.0")
+        );
+        let agent = match self.node.as_str() {
+            "" => release,
+            node => format!("{node}, {release}"),
+        };
+        let quorum = format!("{} of {} voters", self.quorum, self.voters);
+        let tolerance = self.failure_tolerance.to_string();
+        let known = |is_known: bool, text| if is_known { text } else { "-" };
+        let mut facts = vec![
+            row(["Agent", &agent]),
+            row(["Datacenter", &self.datacenter]),
+            row(["Cluster ID", or(&self.cluster_id, "-")]),
+            row(["Leader", or(&self.leader, "none")]),
+            row(["Quorum", known(self.voters > 0, &quorum)]),
+            row([
+                "Failure tolerance",
+                known(!self.leader.is_empty(), &tolerance),
+            ]),
+        ];
+        let [services, nodes] = match &self.catalog {
+            Some(catalog) => catalog.lines().map(|(_, line)| line),
+            None => ["-", "-"].map(str::to_owned),
+        };
+        facts.extend([row(["Services", &services]), row(["Nodes", &nodes])]);
+        facts.extend(self.state.iter().flat_map(state_facts));
+        let mut text = table::print(&facts);
+        if !self.servers.is_empty() {
+            text.push('\n');
+            text.push_str(&self.servers());
+        }
+        let checks = match self.catalog {
+            Some(catalog) if catalog.filtered_by_acls => {
+                "No check that this token may read is critical."
+            }
+            Some(_) => "No check is critical.",
+            None => "Checks were not counted.",
+        };
+        text.push_str(&match &self.problems[..] {
+            [] => format!("\nNo problem with servers, members or certificates. {checks}\n"),
+            problems => diagnosis::print(problems),
+        });
+        text
+    }
+
+    /// The table of the servers.
+    pub(super) fn servers(&self) -> String {
+        let mut rows = vec![row([
+            "Server", "Address", "Role", "Health", "Term", "Index", "Release",
+        ])];
+        let number = |number: Option<u64>| number.map_or("-".to_owned(), |n| n.to_string());
+        rows.extend(self.servers.iter().map(|server| {
+            row([
+                &server.name,
+                &server.address,
+                &server.status,
+                match (server.healthy, self.leader.is_empty()) {
+                    (true, false) => "healthy",
+                    (true, true) => "alive",
+                    (false, _) => "unhealthy",
+                },
+                &number(server.last_term),
+                &number(server.last_index),
+                or(&server.release, "-"),
+            ])
+        }));
+        table::print(&rows)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_response_of_release_0_2_0_is_printed() {
+        let response = r#"{"ClusterID": "", "Datacenter": "dc1", "Leader": "s1", "Voters": 1, "Quorum": 1,
+            "FailureTolerance": 0, "Problems": [], "Certificates": [], "History": [],
+            "Servers": [{"Name": "s1", "Address": "10.0.0.1:8300", "Status": "leader", "Healthy": true}]}"#;
+        let screen = serde_json::from_str::<Diagnosis>(response).unwrap().print();
+        for part in [
+            "consulcluster 0.2.0",
+            "10.0.0.1:8300",
+            "Checks were not counted",
+        ] {
+            assert!(screen.contains(part), "{screen}");
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! What `agent takeover` reads from the API of the local Consul agent. Nothing here needs a quorum.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use uuid::Uuid;
+
+use crate::Failure;
+use agent_client::archive::ARCHIVE_BYTES_MAX;
+use agent_client::{Client, Response};
+use agent_data_dir::consul_snapshot::{self, ConsulSnapshot};
+use agent_data_dir::takeover::plan::{Plan, Server};
+
+/// Longest time for the download of a snapshot.
+const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// Gossip status of a living member.
+const ALIVE: u8 = 1;
+
+/// A running agent of Consul whose data directory is on this machine.
+pub(super) struct Consul {
+    client: Client,
+    id: Uuid,
+    pub(super) node: String,
+    pub(super) is_server: bool,
+    /// The primary datacenter, if the agent is in another one.
+    pub(super) primary: Option<String>,
+    pub(super) directory: PathBuf,
+}
+
+/// The state of Raft on a server.
+pub(super) struct RaftState {
+    is_leader: bool,
+    term: u64,
+    pub(super) commit_index: u64,
+    pub(super) last_index: u64,
+}
+
+/// A server in the Raft configuration.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Peer {
+    #[serde(rename = "ID")]
+    pub(super) id: Uuid,
+    pub(super) node: String,
+    pub(super) voter: bool,
+    address: SocketAddr,
+    leader: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Member {
+    name: String,
+    addr: IpAddr,
+    port: u16,
+    status: u8,
+    tags: Value,
+}
+
+impl Consul {
+    /// Asks the agent who it is. `given` replaces the directory that it reports.
+    pub(super) async fn find(client: Client, given: Option<&Path>) -> Result<Self, Failure> {
+        let own: Value = get(&client, "/v1/agent/self").await?;
+        let text = |block: &str, key: &str| own[block][key].as_str().unwrap_or_default();
+        let (node, id) = (text("Config", "NodeName"), text("Config", "NodeID"));
+        let ready = client.get("/v1/agent/ready").await;
+        if ready.is_ok_and(|response| response.status != StatusCode::NOT_FOUND) {
+            let text = format!("{node} does not run Consul any more: see 'agent status'.");
+            return Err(Failure::Message(text));
+        }
+        let directory = given.unwrap_or_else(|| Path::new(text("DebugConfig", "DataDir")));
+        let is_own = match agent_env::bounded_file::read_to_string(directory.join("node-id")) {
+            Ok(stored) => stored.trim().eq_ignore_ascii_case(id),
+            // Consul stores no ID that its configuration sets.
+            Err(error) => {
+                error.kind() == std::io::ErrorKind::NotFound && directory.join("serf").exists()
+            }
+        };
+        let Some(id) = id.parse().ok().filter(|_| is_own) else {
+            return Err(Failure::Message(format!(
+                "Cannot find the node ID of {node} in {}. Run this command on the machine of {node}, as the agent's user or as root; -data-dir gives another path. If Consul's configuration sets node_id, delete the outdated file node-id there.",
+                directory.display()
+            )));
+        };
+        let primary = text("DebugConfig", "PrimaryDatacenter");
+        let is_secondary = !primary.is_empty() && primary != text("Config", "Datacenter");
+        Ok(Self {
+            client,
+            id,
+            node: node.to_owned(),
+            is_server: own["Config"]["Server"] == true,
+            primary: is_secondary.then(|| primary.to_owned()),
+            directory: directory.to_owned(),
+        })
+    }
+
+    /// The cluster as this server sees it now.
+    pub(super) async fn plan(&self) -> Result<Plan, Failure> {
+        let members: Vec<Member> = get(&self.client, "/v1/agent/members").await?;
+        let (mut leader, mut followers) = (None, Vec::new());
+        for peer in self.peers().await? {
+            let member = members
+                .iter()
+                .find(|one| one.name == peer.node && one.status == ALIVE);
+            let Some(member) = member else {
+                return Err(Failure::Message(format!(
+                    "Server {} ({}) is not alive, or the token may not see it: start it, or remove it with 'consul force-leave'.",
+                    peer.node, peer.address
+                )));
+            };
+            let server = Server {
+                id: peer.id,
+                name: peer.node,
+                address: peer.address,
+                gossip: SocketAddr::new(member.addr, member.port),
+            };
+            if peer.leader {
+                leader = Some(server);
+            } else {
+                followers.push(server);
+            }
+        }
+        followers.sort_by_key(|server| server.id);
+        let raft = self.raft().await?;
+        let leader = leader.filter(|leader| (leader.id == self.id) == raft.is_leader);
+        Ok(Plan {
+            own: self.id,
+            leader: leader.ok_or_else(electing)?,
+            followers,
+            term: raft.term,
+            saved: None,
+        })
+    }
+
+    /// The gossip addresses of the living servers that the token may see.
+    pub(super) async fn servers(&self) -> Result<Vec<SocketAddr>, Failure> {
+        let mut members: Vec<Member> = get(&self.client, "/v1/agent/members").await?;
+        members.retain(|one| one.status == ALIVE && one.tags["role"] == "consul");
+        Ok(members
+            .iter()
+            .map(|one| SocketAddr::new(one.addr, one.port))
+            .collect())
+    }
+
+    pub(super) async fn peers(&self) -> Result<Vec<Peer>, Failure> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Configuration {
+            servers: Vec<Peer>,
+        }
+        let path = "/v1/operator/raft/configuration?stale";
+        Ok(get::<Configuration>(&self.client, path).await?.servers)
+    }
+
+    pub(super) async fn raft(&self) -> Result<RaftState, Failure> {
+        let own: Value = get(&self.client, "/v1/agent/self").await?;
+        let raft = &own["Stats"]["raft"];
+        let number = |name: &str| {
+            let number = raft[name]
+                .as_str()
+                .and_then(|text| text.parse::<u64>().ok());
+            number
+                .ok_or_else(|| Failure::Message(format!("Consul does not report its Raft {name}")))
+        };
+        Ok(RaftState {
+            is_leader: raft["state"] == "Leader",
+            term: number("term")?,
+            commit_index: number("commit_index")?,
+            last_index: number("last_log_index")?,
+        })
+    }
+
+    /// A snapshot of what this server has applied: the archive, and its conversion.
+    pub(super) async fn snapshot(&self) -> Result<(Bytes, ConsulSnapshot), Failure> {
+        let failed = "Error taking a snapshot of Consul";
+        let client = self.client.with_timeout(SNAPSHOT_TIME_MAX);
+        let client = client.with_answer_bytes_max(ARCHIVE_BYTES_MAX);
+        let response = client
+            .get("/v1/snapshot?stale")
+            .await
+            .and_then(Response::success);
+        let archive = response.map_err(Failure::because(failed))?.body;
+        let snapshot = consul_snapshot::read(&archive).map_err(Failure::because(failed))?;
+        Ok((archive, snapshot))
+    }
+}
+
+pub(super) fn electing() -> Failure {
+    Failure::Message(
+        "Consul has no stable leader: try again when 'consul operator raft list-peers' shows one."
+            .to_owned(),
+    )
+}
+
+async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, Failure> {
+    let found = client.get_json(path).await;
+    found.map_err(Failure::because("Error querying Consul"))
+}

@@ -1,0 +1,103 @@
+//! `agent tls`: creates a certificate authority (CA) and certificates for agents.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write as _;
+use std::path::Path;
+use std::time::Duration;
+
+use clap::ValueEnum;
+
+use super::{CommandResult, Failure, Io, command};
+use agent_client::tls::pem;
+use agent_tls::expiry::date;
+
+mod ca;
+mod cert;
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Command {
+    /// Manages the certificate authority (CA)
+    Ca,
+    /// Manages certificates
+    Cert,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum CaCommand {
+    /// Creates a CA for the certificates of agents
+    Create,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum CertCommand {
+    /// Creates a certificate for a server, a client or the CLI
+    Create,
+}
+
+/// Runs the command.
+pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let (command, args) = command::parse("tls", args)?;
+    match command {
+        Command::Ca => {
+            let (CaCommand::Create, args) = command::parse("tls ca", args)?;
+            ca::run(args, io)
+        }
+        Command::Cert => {
+            let (CertCommand::Create, args) = command::parse("tls cert", args)?;
+            cert::run(args, io)
+        }
+    }
+}
+
+/// Converts the value of a flag in days.
+fn days(flag: &str, days: u32) -> Result<Duration, Failure> {
+    match days {
+        1..=36_500 => Ok(Duration::from_secs(u64::from(days) * 86_400)),
+        _ => Err(Failure::Usage(format!(
+            "invalid value {days} for -{flag}: must be between 1 and 36500"
+        ))),
+    }
+}
+
+/// The trimmed values of a flag. Scripts pass empty ones for variables that are not set.
+fn non_empty(values: &[String]) -> Vec<String> {
+    let values = values.iter().map(|value| value.trim().to_owned());
+    values.filter(|value| !value.is_empty()).collect()
+}
+
+/// Fails if a file with this name exists, which may be the only copy of a key.
+fn must_be_new(name: &str) -> Result<(), Failure> {
+    match fs::symlink_metadata(name) {
+        Ok(_) => Err(Failure::Message(format!("{name} already exists."))),
+        Err(_) => Ok(()),
+    }
+}
+
+/// Prints the validity period of a new certificate.
+fn print_validity(cert: &str, io: &mut Io<'_>) -> Result<(), Failure> {
+    let validity = pem::validity(cert).map_err(Failure::Message)?;
+    let (begins, ends) = (date(validity.begins), date(validity.ends));
+    writeln!(
+        io.out,
+        "==> The certificate is valid from {begins} until {ends}"
+    )?;
+    Ok(())
+}
+
+/// Writes a new file. Only its owner can read a `secret` one.
+fn save(name: &str, text: &str, secret: bool, io: &mut Io<'_>) -> Result<(), Failure> {
+    use std::os::unix::fs::OpenOptionsExt as _;
+    let mode = if secret { 0o600 } else { 0o644 };
+    let written = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(Path::new(name))
+        .and_then(|mut file| {
+            file.write_all(text.as_bytes())?;
+            file.sync_all()
+        });
+    written.map_err(Failure::because(&format!("cannot write {name}")))?;
+    writeln!(io.out, "==> Saved {name}")?;
+    Ok(())
+}

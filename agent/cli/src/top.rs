@@ -1,0 +1,150 @@
+//! `agent top`: who sends the requests.
+
+use std::fmt::Write as _;
+use std::io::IsTerminal as _;
+use std::time::Duration;
+
+use clap::{Parser, ValueEnum};
+
+use super::api::ApiFlags;
+use super::status::Format;
+use super::table::{self, row};
+use super::{CommandResult, Failure, Io, escape, flags, ignored};
+use agent_client::query;
+use agent_rpc::{TrafficCounts, TrafficReport, TrafficRow};
+use agent_types::size;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Moves the cursor home, and clears the screen.
+const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
+
+/// Shows the requests of the last minute by token, address, route, key prefix and service. In a terminal it refreshes
+/// until Ctrl-C. Needs operator:read.
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    api: ApiFlags,
+    /// Datacenter to query [default: the agent's]
+    #[arg(long)]
+    datacenter: Option<String>,
+    /// Show what this agent has received, not what the servers of the datacenter have
+    #[arg(long)]
+    local: Option<bool>,
+    /// Column by which rows are ordered [default: all of them together]
+    #[arg(long, value_enum)]
+    sort: Option<Column>,
+    /// Number of rows of each table
+    #[arg(long, default_value_t = 5)]
+    n: usize,
+    /// Print once, also in a terminal
+    #[arg(long)]
+    once: Option<bool>,
+    /// Output format; json prints all rows once
+    #[arg(long, value_enum, default_value_t = Format::Pretty)]
+    format: Format,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Column {
+    Requests,
+    Writes,
+    Bytes,
+    Time,
+    Waiting,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags = ignored::parse("top", args, io)?;
+    let client = flags.api.client(io)?;
+    let datacenter = flags.datacenter.as_deref().map(|name| ("dc", Some(name)));
+    let local = flags::on(flags.local).then_some(("local", None));
+    let path = format!(
+        "/v1/operator/top{}",
+        query(datacenter.into_iter().chain(local))
+    );
+    let failed = "Error querying the requests";
+    let report = client.get_json(&path).await;
+    let report: TrafficReport = report.map_err(Failure::because(failed))?;
+    if matches!(flags.format, Format::Json) {
+        writeln!(io.out, "{:#}", serde_json::json!(report))?;
+        return Ok(0);
+    }
+    let mut text = print(report, &flags);
+    while !flags::on(flags.once) && std::io::stdout().is_terminal() {
+        write!(io.out, "{CLEAR}{text}")?;
+        io.out.flush()?;
+        tokio::time::sleep(INTERVAL).await;
+        text = match client.get_json(&path).await {
+            Ok(report) => print(report, &flags),
+            Err(error) => format!("{failed}: {}\n", escape::line(&error.to_string())),
+        };
+    }
+    write!(io.out, "{text}")?;
+    Ok(0)
+}
+
+fn print(mut report: TrafficReport, flags: &Flags) -> String {
+    let key = |counts: &TrafficCounts| match flags.sort {
+        None => counts.weight(),
+        Some(Column::Requests) => counts.requests,
+        Some(Column::Writes) => counts.writes,
+        Some(Column::Bytes) => counts.bytes,
+        Some(Column::Time) => counts.microseconds,
+        Some(Column::Waiting) => counts.waiting,
+    };
+    let titles = ["Token", "Address", "Route", "Key prefix", "Service"];
+    let mut rows = Vec::new();
+    for (title, list) in titles.into_iter().zip(report.lists_mut()) {
+        if !list.is_empty() {
+            list.sort_by_key(|one| std::cmp::Reverse(key(&one.counts)));
+            rows.push(Vec::new());
+            rows.push(row([
+                title, "Requests", "Writes", "Refused", "Bytes", "Time", "Waiting",
+            ]));
+            rows.extend(list.iter().take(flags.n).map(cells));
+        }
+    }
+    let place = match flags::on(flags.local) {
+        true => "this agent",
+        false => "the servers",
+    };
+    let mut text = format!("Requests to {place} in the last {} s\n", report.seconds);
+    // Writing to a string cannot fail.
+    if !report.silent_servers.is_empty() {
+        let names = report.silent_servers.join(", ");
+        let _ = writeln!(
+            text,
+            "Missing, or older than 0.4.0: {}",
+            escape::line(&names)
+        );
+    }
+    let _ = write!(
+        text,
+        "{}\nTo limit one: agent operator limit -rate=PER_SECOND -accessor-id=TOKEN, or -address=ADDRESS\n",
+        table::print(&rows)
+    );
+    if flags::on(flags.local) {
+        text.push_str("Servers apply the limits. Behind a client agent, they see the token and that agent's address.\n");
+    }
+    text
+}
+
+fn cells(one: &TrafficRow) -> Vec<String> {
+    let description: String = one.description.chars().take(30).collect();
+    let name = if one.name.is_empty() {
+        "(all keys)"
+    } else {
+        &one.name
+    };
+    vec![
+        format!("{name} {description}").trim_end().to_owned(),
+        one.counts.requests.to_string(),
+        one.counts.writes.to_string(),
+        one.counts.refused.to_string(),
+        size::print(one.counts.bytes),
+        format!("{:.2} s", one.counts.microseconds as f64 / 1e6),
+        one.counts.waiting.to_string(),
+    ]
+}

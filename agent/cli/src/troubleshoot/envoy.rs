@@ -1,0 +1,277 @@
+//! What a running Envoy has, from its admin interface.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use jiff::Timestamp;
+use serde_json::Value;
+
+use crate::Failure;
+use agent_client::{Address, Client};
+use agent_types::spiffe::{self, Id, ServiceId};
+
+/// The configuration and the state of an Envoy.
+#[derive(Default)]
+pub(super) struct Envoy {
+    /// Whether it has a stream to its agent.
+    pub(super) is_connected: bool,
+    /// Whether it has ever rejected a listener. It lists one only until the next update.
+    pub(super) has_rejected_listener: bool,
+    pub(super) listeners: Vec<Listener>,
+    /// The clusters that each route configuration leads to.
+    pub(super) routes: BTreeMap<String, Vec<String>>,
+    pub(super) clusters: BTreeMap<String, Cluster>,
+    /// The service that its certificate is for, and the end of that certificate.
+    pub(super) identity: Option<ServiceId>,
+    pub(super) certificate_expires_at: Option<Timestamp>,
+}
+
+#[derive(Default)]
+pub(super) struct Listener {
+    /// Its name without its address.
+    pub(super) id: String,
+    pub(super) address: String,
+    pub(super) is_outbound: bool,
+    /// Whether it accepts connections.
+    pub(super) is_active: bool,
+    /// Why Envoy has rejected its last version.
+    pub(super) error: Option<String>,
+    pub(super) chains: Vec<Chain>,
+}
+
+/// A filter chain.
+pub(super) struct Chain {
+    /// The addresses that it takes, with their prefix length unless they are single ones.
+    pub(super) ranges: Vec<String>,
+    pub(super) next: Next,
+}
+
+/// Where a filter chain leads.
+pub(super) enum Next {
+    /// The name of a route configuration.
+    Routes(String),
+    Clusters(Vec<String>),
+}
+
+#[derive(Default)]
+pub(super) struct Cluster {
+    /// Of a failover, in their order.
+    pub(super) members: Vec<String>,
+    /// The service that its endpoints must be.
+    pub(super) destination: Option<ServiceId>,
+    /// Whether it connects to the address that was dialed, and so has no endpoints.
+    pub(super) is_passthrough: bool,
+    pub(super) endpoints: usize,
+    pub(super) healthy: usize,
+    /// Endpoints that Envoy avoids for a while, because requests to them have failed.
+    pub(super) ejected: usize,
+    pub(super) failed_connections: u64,
+}
+
+impl Listener {
+    pub(super) fn is_transparent(&self) -> bool {
+        self.id == "outbound_listener"
+    }
+
+    /// Whether both may get the connections to one address.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let (Ok(own), Ok(other)) = (
+            self.address.parse::<SocketAddr>(),
+            other.address.parse::<SocketAddr>(),
+        ) else {
+            return false;
+        };
+        own == other
+            || own.port() == other.port()
+                && (own.ip().is_unspecified() || other.ip().is_unspecified())
+    }
+
+    /// An entry of `dynamic_listeners`; `None` if it only drains.
+    fn parse(entry: &Value) -> Option<Self> {
+        let versions = [
+            &entry["active_state"]["listener"],
+            &entry["warming_state"]["listener"],
+            &entry["error_state"]["failed_configuration"],
+        ];
+        let listener = versions.into_iter().find(|one| one.is_object())?;
+        let socket = &listener["address"]["socket_address"];
+        let port = socket["port_value"]
+            .as_u64()
+            .and_then(|port| u16::try_from(port).ok());
+        let (suffix, address) = match (socket["address"].as_str(), port) {
+            (Some(host), Some(port)) => (
+                format!(":{host}:{port}"),
+                Address::host_and_port(host, port),
+            ),
+            _ => {
+                let path = text(&listener["address"]["pipe"]["path"]);
+                (format!(":{path}"), path)
+            }
+        };
+        let name = text(&entry["name"]);
+        Some(Self {
+            id: name.strip_suffix(&suffix).unwrap_or(&name).to_owned(),
+            address,
+            is_outbound: listener["traffic_direction"] != "INBOUND",
+            is_active: versions[0].is_object(),
+            error: entry["error_state"]["details"].as_str().map(str::to_owned),
+            chains: items(&listener["filter_chains"])
+                .map(Chain::parse)
+                .collect(),
+        })
+    }
+}
+
+impl Chain {
+    fn parse(chain: &Value) -> Self {
+        let ranges = items(&chain["filter_chain_match"]["prefix_ranges"]).map(|range| {
+            let (prefix, length) = (text(&range["address_prefix"]), range["prefix_len"].as_u64());
+            match (prefix.contains(':'), length.unwrap_or(0)) {
+                (false, 32) | (true, 128) => prefix,
+                (_, length) => format!("{prefix}/{length}"),
+            }
+        });
+        let filter = items(&chain["filters"]).last().unwrap_or(&Value::Null);
+        let filter = &filter["typed_config"];
+        Self {
+            ranges: ranges.collect(),
+            next: match filter["rds"]["route_config_name"].as_str() {
+                Some(name) => Next::Routes(name.to_owned()),
+                None if filter["route_config"].is_object() => {
+                    Next::Clusters(routed(&filter["route_config"]))
+                }
+                None => Next::Clusters(clusters_of(filter).collect()),
+            },
+        }
+    }
+}
+
+impl Cluster {
+    fn parse(cluster: &Value, hosts: &Value) -> Self {
+        let tls = &cluster["transport_socket"]["typed_config"]["common_tls_context"];
+        let validation = &tls["combined_validation_context"]["default_validation_context"];
+        let health = || items(hosts).map(|host| &host["health_status"]);
+        let is_ejected = |health: &&Value| health["failed_outlier_check"] == true;
+        let is_listed = |health: &&Value| health["eds_health_status"] != "UNHEALTHY";
+        let stats = items(hosts).flat_map(|host| items(&host["stats"]));
+        let failures = stats.filter(|stat| stat["name"] == "cx_connect_fail");
+        Self {
+            members: items(&cluster["cluster_type"]["typed_config"]["clusters"])
+                .map(text)
+                .collect(),
+            destination: service_of(
+                &validation["match_typed_subject_alt_names"][0]["matcher"]["exact"],
+            ),
+            is_passthrough: cluster["type"] == "ORIGINAL_DST",
+            endpoints: health().count(),
+            healthy: health()
+                .filter(|one| is_listed(one) && !is_ejected(one))
+                .count(),
+            ejected: health().filter(is_listed).filter(is_ejected).count(),
+            failed_connections: failures
+                .filter_map(|stat| stat["value"].as_str()?.parse::<u64>().ok())
+                .sum(),
+        }
+    }
+}
+
+impl Envoy {
+    /// Whether it has listeners, but none of a sidecar for its application.
+    pub(super) fn is_gateway(&self) -> bool {
+        let is_public = |one: &Listener| one.id == "public_listener";
+        !self.listeners.is_empty()
+            && !self.listeners.iter().any(is_public)
+            && !self.clusters.contains_key("local_app")
+    }
+
+    /// Reads the admin interface at `HOST:PORT`.
+    pub(super) async fn read(endpoint: &str) -> Result<Self, Failure> {
+        let failed = |error: agent_client::Error| {
+            Failure::Message(format!(
+                "Error querying Envoy's admin interface at {endpoint}: {error}\nSet -envoy-admin-endpoint to the -admin-bind of 'agent connect envoy'."
+            ))
+        };
+        let client = Client::new(endpoint).map_err(failed)?;
+        let get = async |path: &str| client.get_json::<Value>(path).await.map_err(failed);
+        let stat = async |name: &str| {
+            let found = get(&format!("/stats?format=json&filter={name}")).await?;
+            Ok::<_, Failure>(found["stats"][0]["value"].as_u64().unwrap_or(0))
+        };
+        let (dump, hosts) = (
+            get("/config_dump").await?,
+            get("/clusters?format=json").await?,
+        );
+        Ok(Self {
+            is_connected: stat("control_plane.connected_state").await? > 0,
+            has_rejected_listener: stat("listener_manager.lds.update_rejected").await? > 0,
+            ..Self::parse(&dump, &hosts, &get("/certs").await?)
+        })
+    }
+
+    fn parse(dump: &Value, hosts: &Value, certificates: &Value) -> Self {
+        let section =
+            |name: &'static str| items(&dump["configs"]).flat_map(move |part| items(&part[name]));
+        let hosts: BTreeMap<String, &Value> = items(&hosts["cluster_statuses"])
+            .map(|one| (text(&one["name"]), &one["host_statuses"]))
+            .collect();
+        let routes = section("dynamic_route_configs").map(|one| &one["route_config"]);
+        let clusters = section("dynamic_active_clusters").chain(section("static_clusters"));
+        let clusters = clusters.map(|one| {
+            let name = text(&one["cluster"]["name"]);
+            let hosts = hosts.get(&name).copied().unwrap_or(&Value::Null);
+            (name, Cluster::parse(&one["cluster"], hosts))
+        });
+        let leaves = items(&certificates["certificates"]).map(|one| &one["cert_chain"][0]);
+        let mut leaves = leaves.filter_map(|leaf| {
+            let identity =
+                items(&leaf["subject_alt_names"]).find_map(|name| service_of(&name["uri"]))?;
+            Some((identity, leaf["expiration_time"].as_str()?.parse().ok()?))
+        });
+        let (identity, certificate_expires_at) = leaves.next().unzip();
+        Self {
+            listeners: section("dynamic_listeners")
+                .filter_map(Listener::parse)
+                .collect(),
+            routes: routes
+                .map(|one| (text(&one["name"]), routed(one)))
+                .collect(),
+            clusters: clusters.collect(),
+            identity,
+            certificate_expires_at,
+            ..Self::default()
+        }
+    }
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
+fn service_of(uri: &Value) -> Option<ServiceId> {
+    match spiffe::parse(uri.as_str()?)? {
+        Id::Service(id) => Some(id),
+        Id::Agent(_) | Id::Other => None,
+    }
+}
+
+/// The clusters of a route's action, or of a TCP proxy. One with weight 0 gets no traffic.
+fn clusters_of(action: &Value) -> impl Iterator<Item = String> {
+    let weighted = items(&action["weighted_clusters"]["clusters"]);
+    let weighted = weighted
+        .filter(|one| one["weight"] != 0)
+        .map(|one| &one["name"]);
+    let names = weighted.chain([&action["cluster"]]);
+    names.filter_map(Value::as_str).map(str::to_owned)
+}
+
+/// The clusters of all routes of a route configuration.
+fn routed(config: &Value) -> Vec<String> {
+    let routes = items(&config["virtual_hosts"]).flat_map(|host| items(&host["routes"]));
+    routes
+        .flat_map(|route| clusters_of(&route["route"]))
+        .collect()
+}

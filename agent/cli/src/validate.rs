@@ -1,0 +1,327 @@
+//! `agent validate`: validates configuration files, and the flags of an agent.
+
+use std::path::PathBuf;
+
+use clap::{CommandFactory as _, Parser};
+
+use super::snapshot::report::{write_failure, write_text};
+use super::{Binary, CommandResult, Failure, Io, flags, version};
+use agent_config::service_definition::{CheckDefinition, RawDefinition};
+use agent_config::{self as config, Config, HttpAddress, Machine};
+use agent_local as local;
+use agent_tls::expiry::{certificate_files, date};
+use agent_tls::{Defect, Tls};
+
+/// Validates configuration files and directories, and the files that they refer to, without
+/// starting an agent. Also takes the flags of an agent, and validates them with the files.
+#[derive(Parser)]
+struct Flags {
+    /// Format of all files: json or hcl [default: by file extension]
+    #[arg(long)]
+    config_format: Option<String>,
+    /// Print the page docs/reference/configuration-keys.md
+    #[arg(long, hide = true)]
+    keys: Option<bool>,
+    /// Print nothing if the configuration is valid
+    #[arg(long)]
+    quiet: Option<bool>,
+    /// File for the result: why the configuration is invalid, or else what `agent version -format=json` prints
+    #[arg(long)]
+    report: Option<PathBuf>,
+    /// Configuration files and directories
+    paths: Vec<PathBuf>,
+}
+
+/// Runs the command.
+pub(super) fn run(args: &[String], io: &mut Io<'_>, binary: &Binary) -> CommandResult {
+    let normal = flags::normalise(args, &Flags::command(), super::agent::kind)
+        .map_err(|error| flags::explain::<Flags>("validate", &error))?;
+    let flags: Flags = flags::parse_normal(&normal)?;
+    if flags::on(flags.keys) {
+        io.out.write_all(config::keys::page().as_bytes())?;
+        return Ok(0);
+    }
+    let agent = normal.unsupported.iter();
+    let agent: Vec<String> = agent
+        .map(|(name, value)| format!("-{name}={value}"))
+        .collect();
+    let result = validate(&flags, &agent, io, binary);
+    write_failure(flags.report.as_deref(), &result);
+    result
+}
+
+/// Validates the files and the flags of an agent.
+fn validate(flags: &Flags, agent: &[String], io: &mut Io<'_>, binary: &Binary) -> CommandResult {
+    if flags.paths.is_empty() && agent.is_empty() {
+        return Err(Failure::Usage(
+            "Must specify at least one config file or directory".into(),
+        ));
+    }
+    let format = flags
+        .config_format
+        .as_deref()
+        .filter(|text| !text.is_empty());
+    let format = format.map(str::parse).transpose().map_err(Failure::Usage)?;
+    let agent = super::agent::parse(agent)?;
+    let paths = [agent.paths.as_slice(), &flags.paths].concat();
+    let loaded = config::files::read(&paths, format)
+        .and_then(|files| config::load(&files, &agent.settings, &Machine::detect()))
+        .map_err(Failure::because("Config validation failed"))?;
+    let tls = Tls::load(&loaded.config).map_err(Failure::because("Config validation failed"))?;
+    // Releases up to 0.4.0 accept such a CA, so an upgrade would cut this agent off.
+    if let Some(defect @ (Defect::NoCa(_) | Defect::ExpiredCa(_))) = tls.defect() {
+        return Err(Failure::Message(format!(
+            "Config validation failed: {defect}"
+        )));
+    }
+    check_start(&loaded.config).map_err(Failure::because("Config validation failed"))?;
+    if let Some(file) = &flags.report {
+        write_text(file, &version::document(binary).to_string())?;
+    }
+    if flags.quiet != Some(true) {
+        for warning in loaded
+            .warnings
+            .into_iter()
+            .chain(tls.defect().map(|defect| defect.to_string()))
+        {
+            io.warn(warning);
+        }
+        writeln!(io.out, "Configuration is valid!")?;
+        for file in certificate_files(&loaded.config.tls) {
+            let (begins, ends) = (date(file.validity.begins), date(file.validity.ends));
+            let path = file.path.display();
+            writeln!(
+                io.out,
+                "The certificate {path} is valid from {begins} until {ends}"
+            )?;
+        }
+    }
+    Ok(0)
+}
+
+/// Checks what a start needs on this machine besides certificates and free ports.
+fn check_start(config: &Config) -> Result<(), String> {
+    let mut folders = config.data_dir.ancestors();
+    if let Some(found) = folders.find(|path| path.exists())
+        && !found.is_dir()
+    {
+        return Err(format!("data_dir: {} is not a directory", found.display()));
+    }
+    let files = [
+        ("log_file", &config.log.file),
+        ("pid_file", &config.pid_file),
+    ];
+    let files = files
+        .into_iter()
+        .filter_map(|(key, path)| Some((key, path.as_ref()?)));
+    let addresses = config.http.iter().chain(&config.https);
+    let sockets = addresses.filter_map(|address| match address {
+        HttpAddress::Unix(path) => Some(("addresses", path)),
+        HttpAddress::Tcp(_) => None,
+    });
+    for (key, path) in files.chain(sockets) {
+        let shown = path.display();
+        // The agent chooses the name of the log in a folder.
+        let is_folder = key == "log_file" && path.to_string_lossy().ends_with('/');
+        let folder = if is_folder {
+            Some(path.as_path())
+        } else {
+            path.parent()
+        };
+        // The start creates the data directory and its parents. The empty path, which is the current folder, is one of them.
+        if folder.is_some_and(|folder| !folder.is_dir() && !config.data_dir.starts_with(folder)) {
+            return Err(format!("{key}: the directory of {shown} does not exist"));
+        }
+        if path.is_dir() && !is_folder {
+            return Err(format!("{key}: {shown} is a directory"));
+        }
+    }
+    check_listeners(config)?;
+    check_definitions(config).map_err(|error| error.to_string())
+}
+
+/// Checks that no two listeners have the same TCP address.
+fn check_listeners(config: &Config) -> Result<(), String> {
+    let mut listeners = vec![("serf_lan", config.gossip_bind())];
+    listeners.extend(config.server.then_some(("server", config.rpc_bind())));
+    listeners.extend(config.wan_bind().map(|address| ("serf_wan", address)));
+    listeners.extend(config.dns.addresses.iter().map(|address| ("dns", *address)));
+    for (key, addresses) in [
+        ("http", &config.http),
+        ("https", &config.https),
+        ("grpc", &config.grpc.addresses),
+        ("grpc_tls", &config.grpc.tls_addresses),
+    ] {
+        for address in addresses {
+            if let HttpAddress::Tcp(address) = address {
+                listeners.push((key, *address));
+            }
+        }
+    }
+    while let Some((key, a)) = listeners.pop() {
+        for (other, b) in &listeners {
+            let has_wildcard = a.ip().is_unspecified() || b.ip().is_unspecified();
+            let overlaps = a.ip() == b.ip() || (has_wildcard && a.is_ipv4() == b.is_ipv4());
+            if overlaps && a.port() == b.port() {
+                return Err(format!(
+                    "ports.{key} on {a} conflicts with ports.{other} on {b}: change a port or an address"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks the settings on which services and checks depend.
+fn check_definitions(config: &Config) -> Result<(), local::Error> {
+    let (mut ids, mut checks) = (Vec::new(), Vec::new());
+    for raw in &config.services {
+        for own in raw.services()? {
+            ids.push(own.service.id);
+            checks.extend(own.checks);
+        }
+    }
+    for check in config.checks.iter().map(RawDefinition::to_check) {
+        let check = check?;
+        if !check.service_id.is_empty() && !ids.contains(&check.service_id) {
+            return Err(local::Error::NoService(check.service_id));
+        }
+        checks.push(check);
+    }
+    let settings = &config.check_settings;
+    let allowed = settings.enable_script_checks || settings.enable_local_script_checks;
+    match !allowed && checks.iter().any(CheckDefinition::runs_program) {
+        true => Err(local::Error::NoScriptsInFiles),
+        false => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Validates a file, and returns the error.
+    fn refusal(text: &str) -> Option<String> {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("a.hcl");
+        let data_dir = match text.contains("data_dir") {
+            true => "",
+            false => "data_dir = \"/d\"",
+        };
+        let text = format!("bind_addr = \"127.0.0.1\"\n{data_dir}\n{text}");
+        std::fs::write(&file, text).unwrap();
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut io = Io {
+            out: &mut out,
+            err: &mut err,
+            input: &mut std::io::empty(),
+            env: &|_| None,
+        };
+        match run(
+            &[file.display().to_string()],
+            &mut io,
+            &Binary::WITHOUT_DAEMON,
+        ) {
+            Ok(_) => None,
+            Err(Failure::Message(text)) => Some(text),
+            Err(other) => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn what_a_start_would_refuse_is_refused() {
+        for (text, wanted) in [
+            (
+                r#"tls { defaults { ca_file = "/none/ca.pem" verify_outgoing = true } }"#,
+                "/none/ca.pem",
+            ),
+            (
+                r#"log_file = "/none/a.log""#,
+                "log_file: the directory of /none/a.log does not exist",
+            ),
+            ("ports { http = 8600 }", "conflicts with ports.dns"),
+            (
+                r#"client_addr = "0.0.0.0 127.0.0.1""#,
+                "conflicts with ports.http",
+            ),
+            (r#"pid_file = "/""#, "pid_file: / is a directory"),
+            (
+                r#"data_dir = "/proc/self/status/d""#,
+                "data_dir: /proc/self/status is not a directory",
+            ),
+            (
+                r#"addresses { http = "unix:///none/a.sock" }"#,
+                "addresses: the directory of /none/a.sock does not exist",
+            ),
+            (
+                r#"check { name = "c" service_id = "web" ttl = "1m" }"#,
+                "ServiceID \"web\" does not exist",
+            ),
+            (
+                r#"service { name = "web" check { args = ["x"] interval = "1m" } }"#,
+                "Scripts are disabled on this agent",
+            ),
+            (
+                r#"service { name = "web" connect { sidecar_service { check { args = ["x"] interval = "1m" } } } }"#,
+                "Scripts are disabled on this agent",
+            ),
+        ] {
+            let found = refusal(text).unwrap_or_default();
+            assert!(found.contains(wanted), "{text}: {found}");
+        }
+        let fine = r#"
+            log_file = "/proc/"
+            pid_file = "/d/pid"
+            client_addr = "0.0.0.0 ::1"
+            service { name = "web" connect { sidecar_service {} } }
+            check { name = "c" service_id = "web-sidecar-proxy" ttl = "1m" }
+        "#;
+        assert_eq!(refusal(fine), None);
+    }
+
+    /// Validates the files of a folder with flags of an agent, as the operator does. Returns the report.
+    fn report(config: &str, flags: &[&str]) -> String {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("a.json"), config).unwrap();
+        let report = folder.path().join("report");
+        let folder = folder.path().display();
+        let mut args = vec![
+            format!("-report={}", report.display()),
+            "-server".to_owned(),
+            "-bind=127.0.0.1".to_owned(),
+            format!("-data-dir={folder}/data"),
+            format!("-config-dir={folder}"),
+        ];
+        args.extend(flags.iter().map(|&flag| flag.to_owned()));
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut io = Io {
+            out: &mut out,
+            err: &mut err,
+            input: &mut std::io::empty(),
+            env: &|_| None,
+        };
+        let result = run(&args, &mut io, &Binary::WITHOUT_DAEMON);
+        let report = std::fs::read_to_string(report).unwrap_or_default();
+        assert_eq!(result.is_ok(), report.starts_with('{'), "{report}");
+        report
+    }
+
+    #[test]
+    fn the_flags_of_an_agent_are_validated_with_its_files() {
+        let fine = report(r#"{"log_level": "debug"}"#, &["-http-port", "81", "-ui"]);
+        let fine: serde_json::Value = serde_json::from_str(&fine).unwrap();
+        assert_eq!(fine["Formats"]["raft_log"], "1");
+        for (config, flag, wanted) in [
+            (r#"{"servr": true}"#, "-server", "invalid config key servr"),
+            (
+                "{}",
+                "-http-port=x",
+                "invalid value \"x\" for flag -http-port",
+            ),
+            ("{}", "-node=", "node_name cannot be empty"),
+        ] {
+            let why = report(config, &[flag]);
+            assert!(why.contains(wanted), "{flag}: {why}");
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! `agent watch`: watches for changes, and runs a command at each.
+
+use std::process::Stdio;
+
+use clap::{CommandFactory as _, Parser};
+use serde_json::Value;
+
+use super::api::{ApiFlags, ServerFlags};
+use super::child_process::{self, RunningCommand, StopSignals};
+use super::{CommandResult, Failure, Io, flags, ignored};
+use agent_client::Client;
+use agent_config::watch::{RETRY, RETRY_MAX, Seen, TIME_MAX, Target, Watched};
+use agent_env::{Backoff, OsRandom};
+
+const HANDLER_FAILED: &str = "Error executing handler";
+
+/// Runs a command now and at each change of the watched data. The command gets the data as JSON on standard input, and
+/// the index in CONSUL_INDEX. If it fails, the exit code is 1. Without a command, prints the data once. SIGINT and SIGTERM are passed on to the command.
+#[derive(Parser)]
+struct Flags {
+    #[command(flatten)]
+    api: ApiFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+    /// Type of the watch: key, keyprefix, services, nodes, service, checks, event, connect_roots, connect_leaf or
+    /// agent_service
+    #[arg(long = "type", default_value = "")]
+    kind: String,
+    /// Types services, nodes, service and checks: filter expression, such as 'Service.Port == 80'
+    #[arg(long, default_value = "")]
+    filter: String,
+    /// Type key: key to watch
+    #[arg(long, default_value = "")]
+    key: String,
+    /// Type event: name of the event [default: all]
+    #[arg(long, default_value = "")]
+    name: String,
+    /// Type service: only instances whose checks pass
+    #[arg(long)]
+    passingonly: Option<bool>,
+    /// Type keyprefix: prefix of the keys to watch
+    #[arg(long, default_value = "")]
+    prefix: String,
+    /// Types service, checks and connect_leaf: name of the service; type agent_service: its ID
+    #[arg(long, default_value = "")]
+    service: String,
+    /// Run the command in a shell; -shell=false runs it directly [default: true]
+    #[arg(long, default_value = "true", action = clap::ArgAction::Set)]
+    shell: bool,
+    /// Type checks: state of the checks, such as critical
+    #[arg(long, default_value = "")]
+    state: String,
+    /// Type service: tag of the instances; may be repeated
+    #[arg(long)]
+    tag: Vec<String>,
+    /// Command to run
+    command: Vec<String>,
+}
+
+/// Runs the command.
+pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+    let flags: Flags = ignored::parse("watch", &join_passingonly(args), io)?;
+    let watched = watched(&flags)?;
+    let client = flags.api.client(io)?.with_timeout(TIME_MAX);
+    if flags.command.is_empty() {
+        let (value, _) = watched
+            .look(&client, flags.server.params(), &Seen::default())
+            .await
+            .map_err(Failure::because("Error querying Consul agent"))?;
+        let text = pretty(&value)?;
+        writeln!(io.out, "{text}")?;
+        return Ok(0);
+    }
+    let mut signals = StopSignals::listen().map_err(Failure::because("Cannot handle signals"))?;
+    let (mut seen, mut last) = (Seen::default(), None);
+    loop {
+        let (value, next) = tokio::select! {
+            found = look_until_found(&client, &flags, &watched, &mut seen, io) => found,
+            _ = signals.next() => return Ok(0),
+        };
+        // An index that goes backwards belongs to a different state, such as a restored snapshot: start over.
+        seen = match watched.has_restarted(&seen, &next) {
+            true => Seen::default(),
+            false => next,
+        };
+        if last.as_ref() != Some(&value) {
+            let mut running = start(&flags, &value, seen.index)?;
+            tokio::select! {
+                status = running.wait() => {
+                    let status = status.map_err(Failure::because(HANDLER_FAILED))?;
+                    if !status.success() {
+                        return Err(Failure::Message(format!("{HANDLER_FAILED}: {status}")));
+                    }
+                }
+                signal = signals.next() => {
+                    running.stop(signal).await;
+                    return Ok(0);
+                }
+            }
+            last = Some(value);
+        }
+    }
+}
+
+/// In Consul, `-passingonly` takes a value, so that the `true` of `-passingonly true` is not the command.
+fn join_passingonly(args: &[String]) -> Vec<String> {
+    let mut args = args.to_vec();
+    let has_value = |pair: &[String]| {
+        matches!(pair[0].as_str(), "-passingonly" | "--passingonly")
+            && agent_types::go_bool::parse(&pair[1]).is_some()
+    };
+    if let Some(at) = args.windows(2).position(has_value)
+        && flags::normalise(&args[..at], &Flags::command(), |_| None)
+            .is_ok_and(|before| before.first_argument().is_none())
+    {
+        let value = args.remove(at + 1);
+        args[at] = format!("-passingonly={value}");
+    }
+    args
+}
+
+/// Waits for data that is newer than `seen`, and tries again after failures.
+async fn look_until_found(
+    client: &Client,
+    flags: &Flags,
+    watched: &Watched,
+    seen: &mut Seen,
+    io: &mut Io<'_>,
+) -> (Value, Seen) {
+    let mut backoff = Backoff::new(RETRY, RETRY_MAX);
+    loop {
+        match watched.look(client, flags.server.params(), seen).await {
+            Ok(found) => return found,
+            Err(error) => io.warn(format!(
+                "Error querying Consul agent, trying again: {error}"
+            )),
+        }
+        watched.reset(seen);
+        tokio::time::sleep(backoff.next_pause(&OsRandom)).await;
+    }
+}
+
+fn watched(flags: &Flags) -> Result<Watched, Failure> {
+    let target = Target {
+        kind: &flags.kind,
+        key: &flags.key,
+        name: &flags.name,
+        passing_only: flags.passingonly == Some(true),
+        prefix: &flags.prefix,
+        service: &flags.service,
+        state: &flags.state,
+        tags: &flags.tag,
+    };
+    let watched = target.query().map_err(Failure::Message)?;
+    match (flags.filter.as_str(), flags.kind.as_str()) {
+        ("", _) => Ok(watched),
+        (filter, "services" | "nodes" | "service" | "checks") => {
+            Ok(watched.with("filter", Some(filter.to_owned())))
+        }
+        (_, kind) => Err(Failure::Message(format!(
+            "A watch of the type {kind} has no -filter"
+        ))),
+    }
+}
+
+fn pretty(value: &Value) -> Result<String, Failure> {
+    let mut text = Vec::new();
+    let indent = serde_json::ser::PrettyFormatter::with_indent(b"    ");
+    let mut serializer = serde_json::Serializer::with_formatter(&mut text, indent);
+    serde::Serialize::serialize(value, &mut serializer)
+        .map_err(Failure::because("Error encoding output"))?;
+    Ok(String::from_utf8_lossy(&text).into_owned())
+}
+
+/// Starts the command with this data. Changes until it ends are reported as one.
+fn start(flags: &Flags, value: &Value, index: u64) -> Result<RunningCommand, Failure> {
+    let mut command = child_process::command(flags.shell, &flags.command);
+    command
+        .env("CONSUL_INDEX", index.to_string())
+        .stdin(Stdio::piped());
+    let input = format!("{value}\n").into_bytes();
+    RunningCommand::start(&mut command, input).map_err(Failure::because(HANDLER_FAILED))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_arguments_of_the_handler_stay_as_they_are() {
+        let args = ["-type=nodes", "handler", "-passingonly", "true"].map(str::to_owned);
+        assert_eq!(join_passingonly(&args), args);
+    }
+
+    fn path(args: &[&str]) -> Result<String, String> {
+        let args: Vec<_> = args.iter().map(|&a| a.to_owned()).collect();
+        let flags = flags::parse("watch", &args).expect("valid flags");
+        match watched(&flags) {
+            Ok(watched) => Ok(watched.url(Vec::new())),
+            Err(Failure::Message(text)) => Err(text),
+            Err(other) => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn every_type_has_its_path() {
+        for (args, wanted) in [
+            (&["-type=key", "-key=a/b"][..], "/v1/kv/a/b"),
+            (&["-type", "keyprefix", "-prefix=a/"], "/v1/kv/a/?recurse"),
+            (&["-type=services"], "/v1/catalog/services"),
+            (
+                &["-type=nodes", "-filter=Node==a"],
+                "/v1/catalog/nodes?filter=Node%3D%3Da",
+            ),
+            (
+                &[
+                    "-type=service",
+                    "-service=web",
+                    "-tag=x",
+                    "-passingonly=true",
+                ],
+                "/v1/health/service/web?tag=x&passing=1",
+            ),
+            (
+                &["-type=checks", "-state=critical"],
+                "/v1/health/state/critical",
+            ),
+            (
+                &["-type=event", "-name=deploy"],
+                "/v1/event/list?name=deploy",
+            ),
+            (&["-type=connect_roots"], "/v1/agent/connect/ca/roots"),
+            (
+                &["-type=connect_leaf", "-service=web"],
+                "/v1/agent/connect/ca/leaf/web",
+            ),
+            (
+                &["-type=agent_service", "-service=web-1"],
+                "/v1/agent/service/web-1",
+            ),
+        ] {
+            assert_eq!(path(args).as_deref(), Ok(wanted));
+        }
+        assert_eq!(
+            path(&["-type=zz"]),
+            Err("Unsupported watch type: zz".into())
+        );
+        assert_eq!(path(&[]), Err("Watch type must be specified".into()));
+        assert!(path(&["-type=key"]).is_err());
+    }
+}

@@ -1,0 +1,340 @@
+//! Addresses to join that a provider lists: `provider=k8s label_selector="app=consul"` in `retry_join`. The providers of
+//! clouds are in `agent-cloud`.
+
+use std::sync::Arc;
+
+use agent_cloud::{Arguments, Search};
+use agent_env::{Env, Random};
+use agent_types::go_bool;
+
+mod kubernetes;
+
+use kubernetes::{ApiServer, PodQuery};
+
+/// Providers of Consul that are not supported.
+const OTHERS: [&str; 13] = [
+    "aliyun",
+    "digitalocean",
+    "hcp",
+    "linode",
+    "mdns",
+    "os",
+    "packet",
+    "scaleway",
+    "softlayer",
+    "srv",
+    "tencentcloud",
+    "triton",
+    "vsphere",
+];
+
+/// What to use in place of a provider that is not supported.
+const ALTERNATIVE: &str = "use addresses, a DNS name that resolves to the servers, or one of the providers aws, azure, gce and k8s";
+
+/// Most addresses of one search that are joined. One answer is enough, and each takes a connection.
+const ADDRESSES_MAX: usize = 64;
+
+/// What an entry asks for.
+enum Provider {
+    Kubernetes(PodQuery),
+    Cloud(Box<Search>),
+}
+
+/// Whether an entry names a provider, and is no address.
+pub fn has_provider(entry: &str) -> bool {
+    entry.contains("provider=") || entry.contains("exec=") || has_secret(entry)
+}
+
+/// Whether an entry has credentials, so that no message may quote it.
+pub(crate) fn has_secret(entry: &str) -> bool {
+    Arguments::has_secret(entry)
+}
+
+/// Checks an address of `agent join`, which has no providers.
+///
+/// # Errors
+/// It has the arguments of a provider. The message does not quote them.
+pub fn check_address(address: &str) -> Result<(), &'static str> {
+    match address.contains('=') {
+        true => Err(
+            "the address must be HOST or HOST:PORT: to search with a provider, put the entry into retry_join or retry_join_wan",
+        ),
+        false => Ok(()),
+    }
+}
+
+/// The entries for logs and the API, without secrets.
+pub fn redacted(entries: &[String]) -> Vec<String> {
+    entries.iter().map(|entry| redact(entry)).collect()
+}
+
+fn redact(entry: &str) -> String {
+    match has_secret(entry) {
+        true => {
+            Arguments::parse(entry).map_or_else(|_| "hidden".to_owned(), |found| found.redacted())
+        }
+        false => entry.to_owned(),
+    }
+}
+
+/// Checks an entry that names a provider. Messages contain no values, which may be secrets.
+///
+/// # Errors
+/// What is wrong with it, or what to use instead.
+pub fn check(entry: &str) -> Result<(), String> {
+    parse(entry).map(drop)
+}
+
+/// Says which arguments of an entry are ignored, without their values.
+pub fn warnings(entry: &str) -> Vec<String> {
+    match parse(entry) {
+        Ok(Provider::Cloud(search)) => search.warnings,
+        _ => Vec::new(),
+    }
+}
+
+/// The addresses that an entry stands for now: itself, or those that its provider lists. `None` if the search fails,
+/// which is logged.
+pub async fn addresses(env: &Env, entry: &str) -> Option<Vec<String>> {
+    if !has_provider(entry) {
+        return Some(vec![entry.to_owned()]);
+    }
+    let provider = Arguments::parse(entry)
+        .ok()
+        .and_then(|mut found| found.take("provider"));
+    let provider = provider.unwrap_or_default();
+    // Boxed, because the task that joins lives as long as the agent.
+    match Box::pin(ask_provider(env, entry)).await {
+        Ok(found) => {
+            let found = sample(found, &*env.random);
+            let servers = found.join(" ");
+            tracing::info!(target: "agent", "Discovered servers: provider={provider} servers={servers:?}");
+            Some(found)
+        }
+        Err(error) => {
+            tracing::error!(target: "agent", error, "Cannot discover servers: provider={provider}");
+            None
+        }
+    }
+}
+
+/// Keeps at most [`ADDRESSES_MAX`] addresses. They are random, so that each attempt tries others.
+fn sample(mut addresses: Vec<String>, random: &dyn Random) -> Vec<String> {
+    if addresses.len() > ADDRESSES_MAX {
+        for at in 0..ADDRESSES_MAX {
+            let other = at + random.below((addresses.len() - at) as u64) as usize;
+            addresses.swap(at, other);
+        }
+        addresses.truncate(ADDRESSES_MAX);
+    }
+    addresses
+}
+
+async fn ask_provider(env: &Env, entry: &str) -> Result<Vec<String>, String> {
+    let net = Arc::clone(&env.net);
+    match parse(entry)? {
+        Provider::Kubernetes(query) => ApiServer::of_this_pod()?.addresses(net, &query).await,
+        Provider::Cloud(search) => {
+            let found = search
+                .addresses(net, &*env.clock, &|name| std::env::var(name).ok())
+                .await
+                .map_err(|error| error.to_string())?;
+            Ok(found.iter().map(ToString::to_string).collect())
+        }
+    }
+}
+
+fn parse(entry: &str) -> Result<Provider, String> {
+    let mut settings = Arguments::parse(entry).map_err(|error| error.to_string())?;
+    match settings.take("provider").as_deref() {
+        Some("k8s") => pod_query(settings).map(Provider::Kubernetes),
+        Some(other) if OTHERS.contains(&other) => {
+            Err(format!("provider={other} is not supported: {ALTERNATIVE}"))
+        }
+        Some(other) => match Search::new(other, settings) {
+            Some(search) => Ok(Provider::Cloud(Box::new(
+                search.map_err(|error| error.to_string())?,
+            ))),
+            None => Err(format!("unknown provider {other:?}: {ALTERNATIVE}")),
+        },
+        None => Err(format!("no provider is set: {ALTERNATIVE}")),
+    }
+}
+
+fn pod_query(mut settings: Arguments) -> Result<PodQuery, String> {
+    let mut take = |name: &'static str| settings.take(name).unwrap_or_default();
+    let query = PodQuery {
+        namespace: match take("namespace") {
+            namespace if namespace.is_empty() => "default".to_owned(),
+            namespace => namespace,
+        },
+        label_selector: take("label_selector"),
+        field_selector: take("field_selector"),
+        host_network: match take("host_network").as_str() {
+            "" => false,
+            text => go_bool::parse(text).ok_or("host_network must be true or false")?,
+        },
+    };
+    match settings.unknown() {
+        None => Ok(query),
+        Some("kubeconfig") => Err(
+            "provider=k8s does not support kubeconfig: the agent uses the service account of its pod. Outside of Kubernetes, use addresses or a DNS name"
+                .to_owned(),
+        ),
+        Some(other) => Err(format!(
+            "provider=k8s has no setting {other:?}: the settings are namespace, label_selector, field_selector and host_network"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pods(entry: &str) -> PodQuery {
+        match parse(entry) {
+            Ok(Provider::Kubernetes(query)) => query,
+            _ => panic!("{entry}"),
+        }
+    }
+
+    #[test]
+    fn entries_are_shown_without_secrets() {
+        let entries = [
+            "10.0.0.1",
+            "provider=k8s namespace=a",
+            r#"secret_access_key = "a b=" provider=aws access_key_id=c session_token=d tag_value="x y""#,
+            "secret_access_key=\"a",
+        ];
+        let wanted = [
+            entries[0],
+            entries[1],
+            r#"provider=aws access_key_id=hidden secret_access_key=hidden session_token=hidden tag_value="x y""#,
+            "hidden",
+        ];
+        assert_eq!(redacted(&entries.map(str::to_owned)), wanted);
+    }
+
+    #[test]
+    fn configuration_errors_do_not_quote_secrets() {
+        for entry in [
+            "provder=aws secret_access_key=hidden",
+            "provider=aws secret_access_key={{hidden}}",
+        ] {
+            let loaded = crate::testing::load_text(
+                "a.hcl",
+                &format!("data_dir = \"/d\"\nretry_join = [{entry:?}]"),
+            );
+            let error = loaded.unwrap_err().to_string();
+            assert!(
+                error.contains("retry_join: ") && !error.contains("hidden"),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn entries_have_the_syntax_of_consul() {
+        let entry = r#"provider=k8s namespace=consul label_selector="app=consul,component in (\"server\")" field_selector="spec.nodeName!=x" host_network=true"#;
+        let wanted = PodQuery {
+            namespace: "consul".into(),
+            label_selector: "app=consul,component in (\"server\")".into(),
+            field_selector: "spec.nodeName!=x".into(),
+            host_network: true,
+        };
+        assert_eq!(pods(entry), wanted);
+        let least = pods(" provider = k8s ");
+        assert_eq!(
+            (least.namespace.as_str(), least.host_network),
+            ("default", false)
+        );
+    }
+
+    #[test]
+    fn mistakes_and_other_providers_have_a_remedy_without_secrets() {
+        for (entry, wanted) in [
+            (
+                "provider=linode api_token=hidden",
+                "provider=linode is not supported: use addresses, a DNS name",
+            ),
+            ("provider=k9s", "unknown provider \"k9s\": use addresses"),
+            ("exec=run", "no provider is set: use addresses"),
+            (
+                "provider=k8s label_selector=app=consul",
+                "label_selector: a value with = needs double quotes around it",
+            ),
+            ("provider=k8s namespace", "a setting has no value"),
+            (
+                "provider=k8s namespace=\"a",
+                "namespace: a quote is not closed",
+            ),
+            ("provider=k8s provider=k8s", "provider is set twice"),
+            (
+                "provider=k8s host_network=on",
+                "host_network must be true or false",
+            ),
+            (
+                "provider=k8s kubeconfig=/x",
+                "provider=k8s does not support kubeconfig: ",
+            ),
+            (
+                "provider=k8s label=x",
+                "provider=k8s has no setting \"label\": the settings are",
+            ),
+        ] {
+            let error = check(entry).unwrap_err();
+            assert!(error.starts_with(wanted), "{entry}: {error}");
+            assert!(!error.contains("hidden"), "{error}");
+        }
+    }
+
+    #[test]
+    fn long_lists_are_sampled_anew_each_time() {
+        let random = agent_env::SeededRandom::new(1);
+        let all: Vec<String> = (0..1000).map(|number| number.to_string()).collect();
+        let kept = || std::collections::BTreeSet::from_iter(sample(all.clone(), &random));
+        let (first, second) = (kept(), kept());
+        assert_eq!((first.len(), second.len()), (64, 64));
+        assert_ne!(first, second);
+        assert_eq!(sample(all[..64].to_vec(), &random), all[..64]);
+    }
+
+    #[test]
+    fn arguments_that_consul_ignores_are_warnings_without_values() {
+        for (entry, wanted) in [
+            (
+                "aws tag_key=k ecs_family=hidden",
+                "ecs_cluster and ecs_family are ignored",
+            ),
+            ("aws tag_key=k service=hidden", "service is ignored"),
+            ("aws tag_key=k addr_type=hidden", "addr_type is ignored"),
+            (
+                "aws tag_key=k service=ecs addr_type=public_v4",
+                "addr_type is ignored",
+            ),
+            (
+                "aws tag_key=k secret_access_key=hidden",
+                "the credentials are ignored",
+            ),
+            (
+                "aws tag_key=k session_token=hidden",
+                "the credentials are ignored",
+            ),
+            (
+                "azure tag_name=a tag_value=b msft_telemetry_opt_in=true",
+                "msft_telemetry_opt_in is ignored",
+            ),
+        ] {
+            let text = format!("data_dir = \"/d\"\nretry_join = [\"provider={entry}\"]");
+            let warnings = crate::testing::load_text("a.hcl", &text).unwrap().warnings;
+            let [warning] = &warnings[..] else {
+                panic!("{entry}: {warnings:?}")
+            };
+            assert!(warning.starts_with("retry_join: provider="), "{warning}");
+            assert!(
+                warning.contains(wanted) && !warning.contains("hidden"),
+                "{warning}"
+            );
+        }
+    }
+}

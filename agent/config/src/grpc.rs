@@ -1,0 +1,155 @@
+//! The gRPC server: its listen addresses and keepalive. Pure. Its TLS settings are in [`super::tls`].
+
+use std::time::Duration;
+
+use super::build::{SECOND, at_least};
+use super::http::addresses;
+use super::layer::Layer;
+use super::{AutoEncrypt, Error, HttpAddress, Ports};
+
+/// The port that `-dev` opens, as in Consul.
+const DEV_PORT: u16 = 8502;
+
+/// Settings of the gRPC server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Grpc {
+    /// Listen addresses without TLS. Keys `client_addr`, `addresses.grpc`, `ports.grpc`. Default none.
+    pub addresses: Vec<HttpAddress>,
+    /// Listen addresses with TLS. Keys `client_addr`, `addresses.grpc_tls`, `ports.grpc_tls`. Default none.
+    pub tls_addresses: Vec<HttpAddress>,
+    /// Whether `addresses` are open only because of `-dev`.
+    pub is_dev_default: bool,
+    /// How long a connection may be silent before it is pinged. Key `performance.grpc_keepalive_interval`. Less than 1s
+    /// counts as 1s. Default 30s.
+    pub keepalive_interval: Duration,
+    /// How long the reply to a ping may take before the connection is closed. Key `performance.grpc_keepalive_timeout`.
+    /// Less than 1s counts as 1s. Default 20s.
+    pub keepalive_timeout: Duration,
+}
+
+pub(super) fn check(layer: &Layer, ports: &Ports) -> Result<Grpc, Error> {
+    let (given, performance) = (&layer.addresses, &layer.performance);
+    let time = |key, value, default| {
+        at_least(key, value, default, Duration::ZERO).map(|time| time.max(SECOND))
+    };
+    Ok(Grpc {
+        addresses: addresses(layer, "addresses.grpc", &given.grpc, ports.grpc)?,
+        tls_addresses: addresses(layer, "addresses.grpc_tls", &given.grpc_tls, ports.grpc_tls)?,
+        is_dev_default: ports.grpc.is_some() && layer.ports.grpc.is_none(),
+        keepalive_interval: time(
+            "performance.grpc_keepalive_interval",
+            performance.grpc_keepalive_interval,
+            SECOND * 30,
+        )?,
+        keepalive_timeout: time(
+            "performance.grpc_keepalive_timeout",
+            performance.grpc_keepalive_timeout,
+            SECOND * 20,
+        )?,
+    })
+}
+
+/// The port without TLS that is opened, given the configured `ports`.
+pub(super) fn plaintext_port(
+    layer: &Layer,
+    ports: &Ports,
+    auto: &AutoEncrypt,
+    warnings: &mut Vec<String>,
+) -> Option<u16> {
+    // Before Consul 1.14, a certificate meant TLS on `ports.grpc`. Such a configuration must not send keys in the clear.
+    if layer.ports.grpc_tls.is_none() && super::tls::grpc_has_certificate(layer, auto) {
+        if ports.grpc.is_some() {
+            warnings.push(
+                "ports.grpc stays closed, because it has no TLS and a certificate is configured: use ports.grpc_tls, or set that to -1 to confirm gRPC without TLS"
+                    .to_owned(),
+            );
+        }
+        return None;
+    }
+    // An agent with another HTTP port is probably one of several on its machine.
+    let is_default = layer.dev == Some(true)
+        && layer.ports.grpc.is_none()
+        && layer.ports.http.is_none()
+        && ![ports.https, ports.grpc_tls, ports.dns, ports.serf_wan].contains(&Some(DEV_PORT))
+        && ![ports.server, ports.serf_lan].contains(&DEV_PORT);
+    ports.grpc.or(is_default.then_some(DEV_PORT))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::load_text;
+    use crate::{FlagSettings, Loaded, load};
+
+    const CERTIFICATE: &str = r#"tls { defaults { cert_file = "c" key_file = "k" } }"#;
+
+    fn loaded(text: &str) -> Loaded {
+        load_text("a.hcl", &format!("data_dir = \"/d\" {text}")).unwrap()
+    }
+
+    #[test]
+    fn grpc_is_off_unless_configured_or_in_the_only_dev_agent() {
+        let server = loaded("server = true").config;
+        assert_eq!(
+            (server.grpc.addresses, server.grpc.tls_addresses),
+            (vec![], vec![])
+        );
+        for (text, wanted) in [
+            ("", Some(8502)),
+            ("ports { grpc = -1 }", None),
+            ("ports { http = 9500 }", None),
+            ("ports { https = 8502 }", None),
+            ("ports { http = 9500 grpc = 9502 }", Some(9502)),
+            (CERTIFICATE, None),
+        ] {
+            let mut flags = FlagSettings::default();
+            flags.layer.dev = Some(true);
+            flags.hcl.push(text.to_owned());
+            let config = load(&[], &flags, &crate::testing::machine())
+                .unwrap()
+                .config;
+            assert_eq!(config.ports.grpc, wanted, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_port_that_was_meant_to_have_tls_stays_closed() {
+        let old = loaded(&format!("ports {{ grpc = 8502 }} {CERTIFICATE}"));
+        assert_eq!(old.config.grpc.addresses, []);
+        assert!(old.warnings[0].starts_with("ports.grpc stays closed"));
+        let confirmed = loaded(&format!(
+            "ports {{ grpc = 8502 grpc_tls = -1 }} {CERTIFICATE}"
+        ));
+        assert_eq!(
+            (confirmed.config.ports.grpc, confirmed.warnings),
+            (Some(8502), vec![])
+        );
+    }
+
+    #[test]
+    fn unusable_tls_settings_are_warnings_and_admit_nobody() {
+        for (tls, wanted) in [
+            ("", "there is no certificate"),
+            (r#"cert_file = "c""#, "no key_file provided"),
+            (
+                r#"cert_file = "c" key_file = "k" verify_incoming = true"#,
+                "no ca_file",
+            ),
+        ] {
+            let found = loaded(&format!(
+                "ports {{ grpc_tls = 8503 }} tls {{ grpc {{ {tls} }} }}"
+            ));
+            assert_eq!(found.config.tls.grpc, None);
+            assert!(found.warnings[0].contains(wanted), "{:?}", found.warnings);
+        }
+    }
+
+    #[test]
+    fn the_automatic_certificate_is_used_on_request_only() {
+        let client = r#"ports { grpc_tls = 8503 } auto_encrypt { tls = true } tls { defaults { ca_file = "ca" }"#;
+        assert_eq!(loaded(&format!("{client} }}")).config.tls.grpc, None);
+        let tls = loaded(&format!("{client} grpc {{ use_auto_cert = true }} }}"))
+            .config
+            .tls;
+        assert!(tls.grpc.is_some() && tls.grpc_uses_auto_cert);
+    }
+}

@@ -1,0 +1,92 @@
+//! `docs/reference/configuration-keys.md`.
+
+use std::fmt::Write as _;
+
+use agent_types::live_keys::is_live_in_this_release;
+
+use super::{ALSO_ENABLED, Effect, KEYS};
+
+const HEAD: &str = "\
+<!-- Printed by `agent validate -keys`; do not edit. `make fix` writes it. -->
+# Configuration keys
+
+What `agent` does with every key that Consul's documentation has named since 1.0. [configuration.md](../operate/configuration.md)
+explains files, defaults that differ, and this project's own keys.
+
+A key includes everything below it. Keys outside this list are errors.
+
+| effect | meaning |
+| --- | --- |
+| used | has Consul's meaning; a change needs a restart |
+| used, reloadable | has Consul's meaning; `agent reload` applies a change |
+| deprecated | has the meaning of its new name; the log warns |
+| no effect | the log warns if the key is enabled |
+| accepted | has no effect and causes no warning, as in Consul |
+| always on | the log warns if the key is false |
+| refused | the agent does not start, because it would be less safe than requested |
+
+| key | effect |
+| --- | --- |
+";
+
+/// Keys that Consul also applies to `/v1/agent/metrics`.
+const PUSH_ONLY: [&str; 4] = [
+    "telemetry.filter_default",
+    "telemetry.metrics_prefix",
+    "telemetry.prefix_filter",
+    "telemetry.statsite_prefix",
+];
+
+/// The page.
+pub fn page() -> String {
+    let mut page = HEAD.to_owned();
+    for (key, effect) in KEYS {
+        let mut text = describe(key, *effect);
+        if PUSH_ONLY.contains(key) {
+            text.push_str(", only for [pushed metrics](../operate/monitoring.md#names-and-filters): it does not apply to `/v1/agent/metrics`");
+        }
+        // Writing to a string cannot fail.
+        let _ = writeln!(page, "| `{key}` | {text} |");
+    }
+    page
+}
+
+/// Whether a reload applies the key, or a block that contains it.
+fn is_reloadable(key: &str) -> bool {
+    let mut blocks = key.match_indices('.').map(|(end, _)| &key[..end]);
+    is_live_in_this_release(key) || blocks.any(is_live_in_this_release)
+}
+
+fn describe(key: &str, effect: Effect) -> String {
+    match effect {
+        Effect::Used if is_reloadable(key) => "used, reloadable".to_owned(),
+        Effect::Used => "used".to_owned(),
+        Effect::Renamed(new) => {
+            let also = ALSO_ENABLED.iter().find(|(old, _)| *old == key);
+            let also = also.map(|(_, enabled)| format!(", and sets `{enabled}`"));
+            format!("deprecated: `{new}`{}", also.unwrap_or_default())
+        }
+        Effect::Warned(why) | Effect::Removed(why) => format!("no effect: {why}"),
+        Effect::AlwaysOn(why) => format!("always on: {why}"),
+        Effect::Ignored(why) => format!("accepted: {why}"),
+        Effect::Refused(why) => format!("refused: {why}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_page_under_docs_is_what_is_printed() {
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../docs/reference/configuration-keys.md"
+        );
+        let written = std::fs::read_to_string(path).unwrap_or_default();
+        assert!(
+            written == page(),
+            "docs/reference/configuration-keys.md is stale: run `make fix`, or `agent validate -keys > docs/reference/configuration-keys.md`"
+        );
+    }
+}

@@ -1,0 +1,138 @@
+//! Remembers where each key was set, because most values are validated after all files have been merged. Pure.
+
+use std::collections::BTreeMap;
+
+use super::Error;
+use super::layer::Layer;
+use agent_types::document::{Node, Position, Value};
+
+/// A position in a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Place {
+    file: String,
+    at: Position,
+}
+
+impl Place {
+    /// An error at this place.
+    pub(super) fn error(&self, message: impl Into<String>) -> Error {
+        Error::File {
+            file: self.file.clone(),
+            place: self.at.to_string(),
+            message: message.into(),
+        }
+    }
+}
+
+impl std::fmt::Display for Place {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}:{}", self.file, self.at)
+    }
+}
+
+/// The place of each key's value in the last file that sets it, by key path.
+#[derive(Debug, Default)]
+pub(super) struct Places(BTreeMap<String, Place>);
+
+impl Places {
+    /// Adds the keys of a file, which override those of earlier ones.
+    pub(super) fn add(&mut self, file: &str, root: &Node) {
+        self.add_below("", file, root);
+    }
+
+    fn add_below(&mut self, prefix: &str, file: &str, node: &Node) {
+        match &node.value {
+            Value::Object(entries) => {
+                for entry in entries {
+                    let path = format!("{prefix}{}", entry.key.to_ascii_lowercase());
+                    let place = Place {
+                        file: file.to_owned(),
+                        at: entry.node.at,
+                    };
+                    self.add_below(&format!("{path}."), file, &entry.node);
+                    self.0.insert(path, place);
+                }
+            }
+            Value::List(nodes) => {
+                for node in nodes {
+                    self.add_below(prefix, file, node);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Forgets a key that a flag overrides.
+    pub(super) fn forget(&mut self, path: &str) {
+        self.0.remove(path);
+    }
+
+    /// Adds the place of the first key that the error names.
+    pub(super) fn locate(&self, error: Error) -> Error {
+        let message = match error {
+            Error::Invalid(message) => message,
+            other => return other,
+        };
+        let mut words = message.split(|c: char| !c.is_ascii_alphanumeric() && !"._".contains(c));
+        let place = words.find_map(|word| self.find(word.trim_matches('.')));
+        match place {
+            Some(place) => place.error(message.clone()),
+            None => Error::Invalid(message),
+        }
+    }
+
+    /// Finds a key by its path, or by its last part if no other word looks like it.
+    fn find(&self, word: &str) -> Option<&Place> {
+        let below = |path: &str| path.rsplit('.').next() == Some(word);
+        self.0.get(word).or_else(|| {
+            let mut all = self.0.iter().filter(|_| word.contains('_'));
+            all.find(|(path, _)| below(path)).map(|(_, place)| place)
+        })
+    }
+}
+
+/// Notes in the definitions of a file where they are.
+pub(super) fn mark_definitions(layer: &mut Layer, file: &str, root: &Node) {
+    let places = |key: &str| -> Vec<Place> {
+        let Value::Object(entries) = &root.value else {
+            return Vec::new();
+        };
+        let mut entries = entries.iter();
+        let entry = entries.find(|entry| entry.key.eq_ignore_ascii_case(key));
+        let nodes: &[Node] = match entry.map(|entry| &entry.node) {
+            Some(Node {
+                value: Value::List(nodes),
+                ..
+            }) => nodes,
+            Some(one) => std::slice::from_ref(one),
+            None => &[],
+        };
+        let place = |node: &Node| Place {
+            file: file.to_owned(),
+            at: node.at,
+        };
+        nodes.iter().map(place).collect()
+    };
+    mark(
+        layer.service.iter_mut().map(|d| &mut d.place),
+        places("service"),
+    );
+    mark(
+        layer.services.iter_mut().map(|d| &mut d.place),
+        places("services"),
+    );
+    mark(
+        layer.check.iter_mut().map(|d| &mut d.place),
+        places("check"),
+    );
+    mark(
+        layer.checks.iter_mut().map(|d| &mut d.place),
+        places("checks"),
+    );
+}
+
+fn mark<'a>(definitions: impl Iterator<Item = &'a mut Option<Place>>, places: Vec<Place>) {
+    for (definition, place) in definitions.zip(places) {
+        *definition = Some(place);
+    }
+}

@@ -1,0 +1,236 @@
+//! Definitions of services and checks, from configuration files and the API: parsing and validation. Pure.
+//!
+//! Both sources use Consul's fields: `DeregisterCriticalServiceAfter` in JSON is `deregister_critical_service_after` in
+//! a file. `shape.rs` normalizes both to the same form, which is also the persisted one.
+
+mod check;
+pub mod form;
+mod mesh;
+mod ports;
+mod service;
+mod shape;
+mod sidecar;
+#[cfg(test)]
+mod tests;
+pub mod unknown_fields;
+
+pub use check::{CheckDefinition, Http, Kind, Tls};
+pub use mesh::parse as parse_mesh;
+pub use ports::{PortFields, read as read_ports};
+pub use service::ServiceDefinition;
+pub use sidecar::{Sidecar, choose_port, sidecar_id};
+
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use agent_types::{Secret, name};
+
+use shape::{UnknownKeys, normalize};
+
+/// Why a definition is invalid. The texts are Consul's where Consul has the same check.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// It cannot be decoded.
+    #[error("Request decode failed: {0}")]
+    Decode(String),
+    /// A service without a name.
+    #[error("Missing service name")]
+    NoServiceName,
+    /// A check without a name.
+    #[error("Missing check name")]
+    NoCheckName,
+    /// An unknown status.
+    #[error("Bad check status")]
+    BadStatus,
+    /// Invalid or contradictory settings of a check.
+    #[error("Invalid check: {0}")]
+    Check(String),
+    /// Invalid or contradictory settings of a service.
+    #[error("{0}")]
+    Service(String),
+}
+
+/// Reads the fields of a normalized definition.
+///
+/// # Errors
+/// Names the first field with a wrong value, which serde does not.
+fn read_fields<T: DeserializeOwned>(definition: &Value) -> Result<T, Error> {
+    let error = match T::deserialize(definition) {
+        Ok(fields) => return Ok(fields),
+        Err(error) => error,
+    };
+    let alone = |(key, value): (&String, &Value)| {
+        let read = |value: Value| {
+            T::deserialize(Value::Object([(key.clone(), value)].into_iter().collect()))
+        };
+        let error = read(value.clone()).err()?.to_string();
+        let unquoted = serde_json::from_str::<Value>(value.as_str().unwrap_or_default());
+        // A duration without its unit has a message of its own.
+        let is_quoted = !error.starts_with("time: ")
+            && unquoted.is_ok_and(|value| !value.is_null() && read(value).is_ok());
+        Some(match key.as_str() {
+            // The value is a secret.
+            "token" => format!("{key}: expected a string"),
+            key if is_quoted => {
+                format!("{key}: found a string: remove the quotes")
+            }
+            key if read(Value::Array(vec![value.clone()])).is_ok() => {
+                format!("{key}: expected a list, as in {key} = [\"a\", \"b\"]")
+            }
+            key => format!("{key}: {error}"),
+        })
+    };
+    let named = definition.as_object().into_iter().flatten().find_map(alone);
+    Err(Error::Decode(named.unwrap_or_else(|| error.to_string())))
+}
+
+/// The definition of a service or a check in the normalized form, before validation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RawDefinition(pub Value);
+
+impl RawDefinition {
+    /// Parses a service definition from the API. Unknown fields are ignored; those with a value are returned.
+    ///
+    /// # Errors
+    /// When it is not an object.
+    pub fn service(value: Value) -> Result<(Self, Vec<String>), Error> {
+        let mut names = Vec::new();
+        let unknown = &mut UnknownKeys::Collect(&mut names);
+        let mut normalized = normalize(value, shape::SERVICE, unknown).map_err(Error::Decode)?;
+        sidecar::normalize_block(&mut normalized, unknown).map_err(Error::Decode)?;
+        check_service_names(&normalized).map_err(Error::Service)?;
+        Ok((Self(normalized), names))
+    }
+
+    /// Parses a check definition from the API. Unknown fields are ignored; those with a value are returned.
+    ///
+    /// # Errors
+    /// When it is not an object.
+    pub fn check(value: Value) -> Result<(Self, Vec<String>), Error> {
+        let mut names = Vec::new();
+        let unknown = &mut UnknownKeys::Collect(&mut names);
+        let normalized = normalize(value, shape::CHECK, unknown).map_err(Error::Decode)?;
+        check_names(&normalized, id_fields(&normalized)).map_err(Error::Check)?;
+        Ok((Self(normalized), names))
+    }
+
+    /// Parses a service definition from a configuration file, where unknown fields are an error.
+    ///
+    /// # Errors
+    /// The first invalid field.
+    pub fn service_in_file(value: Value) -> Result<Self, String> {
+        let mut normalized = normalize(value, shape::SERVICE, &mut UnknownKeys::Reject)?;
+        sidecar::normalize_block(&mut normalized, &mut UnknownKeys::Reject)?;
+        check_service_names(&normalized)?;
+        Ok(Self(normalized))
+    }
+
+    /// Parses a check definition from a configuration file, where unknown fields are an error.
+    ///
+    /// # Errors
+    /// The first invalid field.
+    pub fn check_in_file(value: Value) -> Result<Self, String> {
+        let normalized = normalize(value, shape::CHECK, &mut UnknownKeys::Reject)?;
+        check_names(&normalized, id_fields(&normalized))?;
+        Ok(Self(normalized))
+    }
+
+    /// A definition that was persisted in the normalized form.
+    pub fn persisted(mut definition: Value) -> Self {
+        ports::fit_persisted(&mut definition);
+        for field in ["connect", "proxy"] {
+            // Earlier versions persisted forms that clients cannot read. What has no clear meaning stays.
+            if let Some(value) = definition.get_mut(field)
+                && let Ok(fitted) = mesh::with_api_names(value.clone())
+            {
+                *value = fitted;
+            }
+        }
+        Self(definition)
+    }
+
+    /// Separates the service from the sidecar that its `SidecarService` block requests.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn split(&self) -> Result<(Self, Option<Sidecar>), Error> {
+        let (service, sidecar) = sidecar::split(&self.0)?;
+        Ok((Self(service), sidecar))
+    }
+
+    /// Sets the token, unless the definition contains one.
+    #[must_use]
+    pub fn with_default_token(mut self, token: &Secret) -> Self {
+        let own_token = self.0.get("token").and_then(Value::as_str).unwrap_or("");
+        if own_token.is_empty()
+            && !token.0.is_empty()
+            && let Some(fields) = self.0.as_object_mut()
+        {
+            fields.insert("token".to_owned(), Value::String(token.0.clone()));
+        }
+        self
+    }
+
+    /// The services that the definition registers: the service and its sidecar, if any. The sidecar's port is not
+    /// final.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn services(&self) -> Result<Vec<ServiceDefinition>, Error> {
+        let (own, sidecar) = self.split()?;
+        let mut all = vec![own.to_service()?];
+        if let Some(sidecar) = sidecar {
+            // Any port will do: the real one is assigned at registration.
+            all.push(sidecar.with_port(1).to_service()?);
+        }
+        Ok(all)
+    }
+
+    /// Validates it as a service.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn to_service(&self) -> Result<ServiceDefinition, Error> {
+        service::read(&self.0)
+    }
+
+    /// Validates it as a check outside a service definition.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn to_check(&self) -> Result<CheckDefinition, Error> {
+        check::read_standalone(&self.0)
+    }
+}
+
+/// Fields with the id of a check. Without one, its name is the id.
+fn id_fields(check: &Value) -> &'static [&'static str] {
+    let has = |key: &str| check[key].as_str().is_some_and(|id| !id.is_empty());
+    match has("checkid") || has("id") {
+        true => &["checkid", "id"],
+        false => &["name"],
+    }
+}
+
+/// Refuses a service with names that no request can contain. Nobody could look it up or remove it.
+fn check_service_names(service: &Value) -> Result<(), String> {
+    check_names(service, &["id", "name"])?;
+    let checks = service["checks"].as_array().into_iter().flatten();
+    for check in checks.chain(service.get("check")) {
+        check_names(check, &["checkid", "id"])?;
+    }
+    Ok(())
+}
+
+fn check_names(definition: &Value, keys: &[&str]) -> Result<(), String> {
+    for key in keys {
+        if let Some(text) = definition[*key].as_str()
+            && !name::is_printable(text)
+        {
+            return Err(format!(
+                "{key} {text:?} contains a newline, a tab or another character that is not allowed in a request: remove it"
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,178 @@
+//! The forms that the values of fields have in Consul's API. Pure.
+//!
+//! Typed clients, such as all those in Go, refuse a whole response if one value in it has another form. One service
+//! with such a value would hide all others from them, so it must not get into the catalog.
+
+use std::time::Duration;
+
+use serde_json::{Map, Value};
+
+use super::shape::kind;
+use agent_types::duration;
+
+/// What a field contains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Form {
+    /// A string.
+    Text,
+    /// A number.
+    Number,
+    /// A boolean.
+    Switch,
+    /// A text with a unit. Numbers are nanoseconds.
+    Time,
+    /// An object.
+    Object,
+    /// A list of texts.
+    Texts,
+    /// A list of objects.
+    Objects,
+    /// An object whose values are lists of texts.
+    Header,
+}
+
+impl Form {
+    /// Brings a value into this form if its meaning is clear: a file has a single block where the API has a list, and
+    /// quotes numbers. Null stays, because it leaves a field unset.
+    ///
+    /// # Errors
+    /// What is expected, and what was found.
+    pub fn fit(self, value: Value) -> Result<Value, String> {
+        let fits = match (self, &value) {
+            (_, Value::Null)
+            | (Self::Text, Value::String(_))
+            | (Self::Switch, Value::Bool(_))
+            | (Self::Object, Value::Object(_)) => true,
+            // Clients in Go refuse 80.0 for an integer.
+            (Self::Number, Value::Number(number)) => number.is_i64(),
+            (Self::Texts, Value::Array(items)) => items.iter().all(Value::is_string),
+            (Self::Objects, Value::Array(items)) => items.iter().all(Value::is_object),
+            _ => false,
+        };
+        if fits {
+            return Ok(value);
+        }
+        let found = kind(&value);
+        let fitted = match (self, value) {
+            (Self::Text, value @ (Value::Number(_) | Value::Bool(_))) => {
+                Some(Value::String(value.to_string()))
+            }
+            (Self::Number, Value::String(text)) => text.parse::<i64>().ok().map(Value::from),
+            (Self::Number, Value::Number(number)) => number
+                .as_f64()
+                .filter(|number| number.fract() == 0.0 && number.abs() < 9e15)
+                .map(|number| Value::from(number as i64)),
+            (Self::Switch, Value::String(text)) => text.parse::<bool>().ok().map(Value::from),
+            (Self::Time, value) => return time(&value),
+            (Self::Header, Value::Object(fields)) => {
+                let fields = fields.into_iter();
+                let fields = fields.map(|(name, value)| Ok((name, Self::Texts.fit(value)?)));
+                let fields = fields.collect::<Result<Map<_, _>, String>>()?;
+                Some(Value::Object(fields))
+            }
+            // Some languages have no empty objects.
+            (Self::Object, Value::Array(mut items)) if items.len() <= 1 => {
+                let only = items.pop().unwrap_or_else(|| Value::Object(Map::new()));
+                Some(only).filter(Value::is_object)
+            }
+            (Self::Texts, value @ Value::String(_)) | (Self::Objects, value @ Value::Object(_)) => {
+                Some(Value::Array(vec![value]))
+            }
+            _ => None,
+        };
+        fitted.ok_or_else(|| format!("expected {}, found {found}", self.name()))
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Text => "a string",
+            Self::Number => "a number",
+            Self::Switch => "true or false",
+            Self::Time => "a duration such as \"10s\"",
+            Self::Object => "an object",
+            Self::Texts => "a list of strings",
+            Self::Objects => "a list of objects",
+            Self::Header => "an object with lists of strings",
+        }
+    }
+}
+
+fn time(value: &Value) -> Result<Value, String> {
+    let time = match value {
+        // Some clients send every field.
+        Value::String(text) if text.is_empty() => Duration::ZERO,
+        Value::String(text) => duration::parse(text).map_err(|error| error.to_string())?,
+        Value::Number(number) => {
+            let whole = number.as_f64().filter(|n| (0.0..9.2e18).contains(n));
+            let nanoseconds = number.as_u64().or(whole.map(|n| n as u64));
+            Duration::from_nanos(nanoseconds.ok_or("the duration is out of range")?)
+        }
+        other => {
+            let (wanted, found) = (Form::Time.name(), kind(other));
+            return Err(format!("expected {wanted}, found {found}"));
+        }
+    };
+    Ok(Value::String(duration::print(time)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn values_get_the_form_that_clients_expect() {
+        for (form, value, expected) in [
+            (Form::Text, json!(600), json!("600")),
+            (Form::Number, json!("9191"), json!(9191)),
+            (Form::Number, json!(9191.0), json!(9191)),
+            (Form::Switch, json!("true"), json!(true)),
+            (Form::Time, json!(10_000_000_000_u64), json!("10s")),
+            (Form::Time, json!("90s"), json!("1m30s")),
+            (Form::Time, json!(""), json!("0s")),
+            (Form::Object, json!([{"a": 1}]), json!({"a": 1})),
+            (Form::Object, json!([]), json!({})),
+            (Form::Texts, json!("a"), json!(["a"])),
+            (Form::Objects, json!({"a": 1}), json!([{"a": 1}])),
+            (
+                Form::Header,
+                json!({"a": ["b"], "c": "d"}),
+                json!({"a": ["b"], "c": ["d"]}),
+            ),
+            (Form::Objects, json!(null), json!(null)),
+        ] {
+            assert_eq!(form.fit(value.clone()), Ok(expected), "{form:?} {value}");
+        }
+    }
+
+    #[test]
+    fn other_values_are_refused_with_what_is_expected() {
+        for (form, value, expected) in [
+            (Form::Text, json!(["a"]), "expected a string, found a list"),
+            (
+                Form::Number,
+                json!("x"),
+                "expected a number, found a string",
+            ),
+            (
+                Form::Time,
+                json!("5"),
+                "time: missing unit in duration \"5\": units are h, m, s, ms, us and ns",
+            ),
+            (Form::Time, json!(-1), "the duration is out of range"),
+            (
+                Form::Objects,
+                json!(["a"]),
+                "expected a list of objects, found a list",
+            ),
+            (
+                Form::Header,
+                json!({"a": 1}),
+                "expected a list of strings, found a number",
+            ),
+        ] {
+            assert_eq!(form.fit(value.clone()), Err(expected.to_owned()), "{value}");
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Restores of snapshots that Consul wrote: what only this program can judge of the converted state, and what users are
+//! told about it.
+
+use serde::{Deserialize, Serialize};
+
+use agent_ca as ca;
+use agent_client::archive::About;
+use agent_consul_snapshot::{Converted, Error, LeftOut, LeftOutItem, Record, convert_with};
+use agent_state::{AclCommand, AclToken, Command, ImportedAcl, Stamped, Store};
+
+pub use agent_consul_snapshot::is_archive;
+
+/// For rows that are restored, although this version cannot use them. A policy that were left out could have had a `deny`
+/// rule: so requests with it are refused instead.
+const WITHOUT_EFFECT: &str = "restored, but this version cannot use it";
+
+/// A snapshot of Consul, ready to be restored.
+pub struct ConsulSnapshot {
+    /// Its metadata.
+    pub about: About,
+    /// Its state.
+    pub store: Store,
+    /// What has no place in the state, or no effect.
+    pub left_out: Vec<LeftOutItem>,
+}
+
+/// The answer to a restore of a snapshot of Consul. Consul's clients ignore it.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct RestoreReport {
+    /// What changes for the user, one sentence each.
+    pub notes: Vec<String>,
+    /// What has no place here.
+    pub left_out: Vec<LeftOutItem>,
+}
+
+/// Reads and converts a snapshot of Consul.
+///
+/// # Errors
+/// When it is truncated, damaged or too large.
+pub fn read(archive: &[u8]) -> Result<ConsulSnapshot, Error> {
+    read_with(archive, |_| {})
+}
+
+/// As [`read`], and passes each of Consul's records to `each`.
+///
+/// # Errors
+/// As for [`read`].
+pub fn read_with(archive: &[u8], each: impl FnMut(&Record)) -> Result<ConsulSnapshot, Error> {
+    let Converted {
+        about,
+        mut rows,
+        mut left_out,
+    } = convert_with(archive, each)?;
+    if let Some(acl) = &rows.acl {
+        check_acl(acl, &mut left_out);
+    }
+    if let Some((config, roots)) = rows.ca.take() {
+        match ca::adopt(&config, &roots) {
+            Ok(config) => rows.ca = Some((config, roots)),
+            Err(error) => {
+                let reason = "this cluster keeps its own CA";
+                left_out.add("ConnectCAConfig", reason, &error.to_string());
+            }
+        }
+    }
+    Ok(ConsulSnapshot {
+        about,
+        store: Store::import(rows),
+        left_out: left_out.items(),
+    })
+}
+
+/// Names the ACL rows that this version would not accept from a client.
+fn check_acl(acl: &ImportedAcl, left_out: &mut LeftOut) {
+    let mut check = |kind: &str, name: &str, step: AclCommand| {
+        // At the end of time, no token is a new one, for which more rules hold.
+        if let Some(why) = agent_acl::invalid_step(&step, u64::MAX) {
+            left_out.add(kind, WITHOUT_EFFECT, &format!("{name}: {why}"));
+        }
+    };
+    let cas = 0;
+    for token in &acl.tokens {
+        let (name, token) = (token.accessor.to_string(), Box::new(token.clone()));
+        check("ACLToken", &name, AclCommand::SetToken { token, cas });
+    }
+    for policy in &acl.policies {
+        let (name, policy) = (&policy.name, Box::new(policy.clone()));
+        check("ACLPolicy", name, AclCommand::SetPolicy { policy, cas });
+    }
+    for role in &acl.roles {
+        let (name, role) = (&role.name, Box::new(role.clone()));
+        check("ACLRole", name, AclCommand::SetRole { role, cas });
+    }
+    for method in &acl.methods {
+        let (name, method) = (&method.name, Box::new(method.clone()));
+        check("ACLAuthMethod", name, AclCommand::SetMethod { method, cas });
+    }
+    for rule in &acl.rules {
+        let (name, rule) = (rule.id.to_string(), Box::new(rule.clone()));
+        check(
+            "ACLBindingRule",
+            &name,
+            AclCommand::SetBindingRule { rule, cas },
+        );
+    }
+}
+
+/// Adds a token to the state of a snapshot, unless that has its secret.
+pub fn add_token(store: &mut Store, token: AclToken) {
+    let add = Stamped {
+        unix_ms: token.created_ms,
+        command: Command::Acl(AclCommand::set_token(Box::new(token), 0)),
+    };
+    store.apply(store.last_index() + 1, &add);
+}
+
+impl ConsulSnapshot {
+    /// Adds the initial management token of the servers' configuration, unless the snapshot has it. The leader creates a
+    /// missing one, but only some time after a restore.
+    pub fn add_initial_token(&mut self, token: AclToken) {
+        // Without ACLs in the snapshot, the cluster keeps its own.
+        if !self.store.acl().is_empty() {
+            add_token(&mut self.store, token);
+        }
+    }
+
+    /// What the client with this token is told once the snapshot is restored. `acl`: whether ACLs are enabled here.
+    pub fn report(&self, token: &str, acl: bool) -> RestoreReport {
+        let mut notes = vec![
+            "Nodes of the other cluster whose agents are not in this cluster are removed within a minute, and their sessions are invalidated."
+                .to_owned(),
+        ];
+        if acl && !self.store.acl().is_empty() {
+            let fate = match self.store.acl().token_of(token) {
+                Some(_) => "The token of this request is among them.",
+                None => {
+                    "The token of this request is not among them: it is invalid now, unless it is the initial management token in the servers' configuration."
+                }
+            };
+            notes.push(format!(
+                "The ACL tokens are now those of the snapshot. {fate}"
+            ));
+        }
+        RestoreReport {
+            notes,
+            left_out: self.left_out.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use agent_consul_snapshot::convert;
+
+    const WITH_ACLS: &[u8] = include_bytes!("../../../tests/consul-snapshots/with-acls.snap");
+
+    #[test]
+    fn everything_in_a_snapshot_of_consul_can_be_used() {
+        let snapshot = read(WITH_ACLS).expect("readable");
+        let is_unusable = |item: &LeftOutItem| {
+            item.reason == WITHOUT_EFFECT || item.kind.starts_with("ConnectCA")
+        };
+        let left_out = &snapshot.left_out;
+        assert!(!left_out.iter().any(is_unusable), "{left_out:?}");
+        let config = snapshot.store.ca_config().expect("an authority");
+        assert_eq!(config.provider, "consul");
+        assert_eq!(ca::current(&snapshot.store).map(|_| ()), Ok(()));
+    }
+
+    #[test]
+    fn the_client_learns_what_becomes_of_its_token() {
+        let snapshot = read(WITH_ACLS).expect("readable");
+        let note = |token: &str| snapshot.report(token, true).notes.pop().expect("a note");
+        let known = note("5f0b7c1e-0000-4000-8000-000000000001");
+        assert!(known.ends_with("is among them."), "{known}");
+        let unknown = note("another");
+        assert!(unknown.contains("is not among them"), "{unknown}");
+        assert_eq!(snapshot.report("another", false).notes.len(), 1);
+    }
+
+    #[test]
+    fn the_initial_management_token_is_among_the_restored_ones() {
+        let token = |secret: &str| AclToken {
+            accessor: uuid::Uuid::from_u128(1),
+            secret: secret.to_owned(),
+            ..AclToken::default()
+        };
+        let mut snapshot = read(WITH_ACLS).expect("readable");
+        snapshot.add_initial_token(token("initial"));
+        assert!(snapshot.store.acl().token_of("initial").is_some());
+
+        let mut snapshot = read(WITH_ACLS).expect("readable");
+        let known = "5f0b7c1e-0000-4000-8000-000000000001";
+        let before = snapshot.store.acl().token_of(known).expect("a token");
+        snapshot.add_initial_token(token(known));
+        assert_eq!(snapshot.store.acl().token_of(known), Some(before));
+
+        let file = include_bytes!("../../../tests/consul-snapshots/without-acls.snap");
+        let mut snapshot = read(file).expect("readable");
+        snapshot.add_initial_token(token("initial"));
+        assert!(snapshot.store.acl().is_empty());
+    }
+
+    #[test]
+    fn an_unknown_provider_is_left_out() {
+        let mut rows = convert(WITH_ACLS).expect("readable").rows;
+        let (config, roots) = rows.ca.take().expect("an authority");
+        assert!(ca::adopt(&config, &roots).is_ok());
+        let config = agent_state::CaConfig {
+            provider: "vault".into(),
+            ..config
+        };
+        let refused = ca::adopt(&config, &roots);
+        assert_eq!(refused, Err(ca::Error::Provider("vault".into())));
+    }
+}

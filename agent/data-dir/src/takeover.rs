@@ -1,0 +1,234 @@
+//! Takes over the data directory of a Consul agent. `docs/internals/takeover.md` shows why no write is lost.
+//!
+//! Consul's Raft data and gossip snapshots move into [`FORMER`]. Its node ID, keyring and tokens are used where they are,
+//! and its services and checks are copied.
+
+pub mod awaited;
+pub mod consul_raft;
+pub mod plan;
+pub mod probe;
+mod server;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+
+use crate::RAFT;
+use agent_config::Config;
+use agent_env::{Env, bounded_file};
+use agent_local::consul_files::{self, REGISTRATIONS, Registrations};
+use plan::Plan;
+
+/// Directory with the plan, the last snapshot, and what was moved out of the way.
+pub const FORMER: &str = "before-takeover";
+
+/// The gossip snapshots in `serf/`. That of the LAN pool is last, because moving it completes a takeover.
+const GOSSIP_SNAPSHOTS: [&str; 2] = ["remote.snapshot", "local.snapshot"];
+
+/// Has the time at which Consul's server last ran. It refuses to start after `server_rejoin_age_max`, a week by default.
+const LAST_SEEN: &str = "server_metadata.json";
+
+/// Term of the state that the former leader starts with. An elected leader writes its entries in a later one.
+const FOUNDING_TERM: u64 = 1;
+
+/// Most members of Consul's gossip snapshot that a client without `retry_join` tries.
+const REMEMBERED_MAX: usize = 32;
+
+/// How to give up a takeover before the new cluster has formed.
+pub const CANCEL: &str = "Nothing is lost. To start over, stop the servers that were swapped, run 'agent takeover undo -data-dir=DIR' on them, and start Consul on all servers.";
+
+/// Why a directory is not taken over.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum Error {
+    #[error("cannot {action} {path}: {source}")]
+    File {
+        action: &'static str,
+        path: PathBuf,
+        source: io::Error,
+    },
+    #[error(
+        "{0} has the Raft data of a Consul server, and starting without that data could form an empty cluster. To bring it over:
+  1. Start Consul again on all servers, and run 'agent takeover prepare' on each.
+  2. Replace Consul with this binary on all servers but the leader.
+  3. On the leader, run 'agent takeover save'. Then replace Consul there, and on the clients.
+The guide is docs/start/migration.md. To start without Consul's data, run 'agent operator raft set-aside -data-dir={0}'."
+    )]
+    NotPrepared(PathBuf),
+    #[error("{0} is in use, so Consul may still be running on this data directory: stop it first")]
+    Running(String),
+    #[error(
+        "Consul has begun an election since 'agent takeover prepare' (term {prepared}, now {found}), so {leader} may lack writes. {CANCEL}"
+    )]
+    Election {
+        prepared: u64,
+        found: u64,
+        leader: String,
+    },
+    #[error(
+        "this server was Consul's leader, and 'agent takeover save' has not succeeded here. {CANCEL}"
+    )]
+    NotSaved,
+    #[error(
+        "Consul has written to its log since 'agent takeover save', so the snapshot may lack writes. Start Consul again, stop what writes to it, and repeat 'agent takeover save'."
+    )]
+    Written,
+    #[error(
+        "Consul could still accept writes, because these servers are not waiting for its data: {0}. Replace Consul there, or see in their logs why they do not start, and try again. {CANCEL}"
+    )]
+    NotWaiting(String),
+    #[error("{0} has no data of Consul that was taken over: nothing was changed")]
+    NotTakenOver(PathBuf),
+    #[error(transparent)]
+    Registrations(#[from] consul_files::Error),
+}
+
+/// Takes over the locked data directory if Consul was the last to use it. Returns addresses to join in that case.
+pub async fn at_start(env: &Env, config: &Config) -> Result<Vec<SocketAddr>, Error> {
+    let directory = &config.data_dir;
+    let plan = if config.server {
+        server::pending_plan(env, directory)?
+    } else {
+        None
+    };
+    let remembered = consul_members(directory);
+    if plan.is_none() && remembered.is_none() {
+        return Ok(prepared_servers(config));
+    }
+    // A client of Consul locks no file.
+    let address = config.gossip_bind();
+    if TcpListener::bind(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse) {
+        return Err(Error::Running(address.to_string()));
+    }
+    let registrations = Registrations::read(directory)?;
+    if let Some(plan) = &plan {
+        server::replace_raft(env, config, plan).await?;
+    }
+    put_aside(env, directory, &directory.join(REGISTRATIONS))?;
+    let stored = registrations.store(env, directory, &config.services, &config.checks);
+    stored.map_err(failed("copy Consul's services and checks in", directory))?;
+    for name in GOSSIP_SNAPSHOTS {
+        put_aside(env, directory, &directory.join("serf").join(name))?;
+    }
+    tracing::info!(target: "agent", "took over the data directory of Consul, with {registrations}");
+    Ok(match plan {
+        // `retry_join` may name only servers that start later.
+        Some(plan) => plan.others().map(|server| server.gossip).collect(),
+        None if config.retry_join.is_empty() => {
+            [prepared_servers(config), remembered.unwrap_or_default()].concat()
+        }
+        None => Vec::new(),
+    })
+}
+
+/// Gives a locked directory back to Consul, with today's services and checks. Returns where its own Raft data is now.
+pub fn undo(env: &Env, directory: &Path) -> Result<Option<PathBuf>, Error> {
+    let former = directory.join(FORMER);
+    let is_taken_over = former.exists() || directory.join(REGISTRATIONS).exists();
+    if !is_taken_over && consul_members(directory).is_none() {
+        return Err(Error::NotTakenOver(directory.to_owned()));
+    }
+    Plan::remove(env, directory)?;
+    let mut aside = None;
+    if has_former_raft(directory) {
+        put_aside(env, directory, &directory.join(LAST_SEEN))?;
+        if crate::has_raft(directory) {
+            let moved = crate::move_raft_aside(directory, &env.clock.unix_ms().to_string());
+            aside = Some(moved.map_err(failed("move the Raft data in", directory))?);
+        }
+        rename(env, &former.join(RAFT), &directory.join(RAFT))?;
+    }
+    if consul_members(directory).is_none() && directory.join(REGISTRATIONS).exists() {
+        consul_files::write_back(env, directory)?;
+        for name in GOSSIP_SNAPSHOTS {
+            if former.join(name).exists() {
+                rename(env, &former.join(name), &directory.join("serf").join(name))?;
+            }
+        }
+    }
+    Ok(aside)
+}
+
+/// Whether a stopped server may have an entry of an elected leader. A majority has one once a write has been acknowledged.
+pub async fn may_have_writes(env: &Env, directory: &Path) -> bool {
+    let last = crate::clone::last_entry(env, directory).await;
+    !last.is_ok_and(|last| last.is_none_or(|last| last.term <= FOUNDING_TERM))
+}
+
+/// Whether a takeover has moved Consul's Raft data out of the way.
+pub fn has_former_raft(directory: &Path) -> bool {
+    directory.join(FORMER).join(RAFT).exists()
+}
+
+/// The servers that a client without `retry_join` knew at `agent takeover prepare`, until it has joined or left a cluster.
+fn prepared_servers(config: &Config) -> Vec<SocketAddr> {
+    let snapshot =
+        bounded_file::read(config.data_dir.join("serf/local.snapshot")).unwrap_or_default();
+    let snapshot: serde_json::Value = serde_json::from_slice(&snapshot).unwrap_or_default();
+    if config.retry_join.is_empty() && snapshot["cluster"].is_null() && snapshot["left"] != true {
+        plan::read_servers(&config.data_dir)
+    } else {
+        Vec::new()
+    }
+}
+
+/// The members that Consul remembers; `None` unless Consul was the last to use the directory.
+fn consul_members(directory: &Path) -> Option<Vec<SocketAddr>> {
+    match bounded_file::read(directory.join("serf/local.snapshot")) {
+        Ok(bytes) if !bytes.is_empty() => parse_members(&String::from_utf8_lossy(&bytes)),
+        _ => (!directory.join(REGISTRATIONS).exists() && consul_files::exist(directory))
+            .then(Vec::new),
+    }
+}
+
+/// Reads a gossip snapshot of Consul, which appends its lines to whatever it finds.
+fn parse_members(snapshot: &str) -> Option<Vec<SocketAddr>> {
+    let (mut members, mut is_of_consul) = (BTreeMap::new(), false);
+    for line in snapshot.lines() {
+        match line.split_once(": ").unwrap_or((line, "")) {
+            ("alive", member) => members.extend(member.rsplit_once(' ')),
+            ("not-alive", name) => drop(members.remove(name)),
+            ("leave", _) => members.clear(),
+            ("clock", _) => {}
+            _ => continue,
+        }
+        is_of_consul = true;
+    }
+    let addresses = members.values().filter_map(|address| address.parse().ok());
+    is_of_consul.then(|| addresses.take(REMEMBERED_MAX).collect())
+}
+
+/// Moves `path`, if it exists, into [`FORMER`], where it replaces that of an earlier takeover.
+fn put_aside(env: &Env, directory: &Path, path: &Path) -> Result<(), Error> {
+    let Some(name) = path.file_name().filter(|_| path.exists()) else {
+        return Ok(());
+    };
+    let to = create_former(directory)?.join(name);
+    if to.is_dir() {
+        fs::remove_dir_all(&to).map_err(failed("remove", &to))?;
+    }
+    rename(env, path, &to)
+}
+
+fn create_former(directory: &Path) -> Result<PathBuf, Error> {
+    let former = directory.join(FORMER);
+    fs::create_dir_all(&former).map_err(failed("create", &former))?;
+    Ok(former)
+}
+
+fn rename(env: &Env, from: &Path, to: &Path) -> Result<(), Error> {
+    crate::clone::rename(env, from, to).map_err(failed("move", from))
+}
+
+fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error + use<> {
+    let path = path.to_owned();
+    move |source| Error::File {
+        action,
+        path,
+        source,
+    }
+}

@@ -1,0 +1,69 @@
+//! Nodes of Consul whose agents have not joined the new cluster yet. Pure.
+//!
+//! They keep their instances and sessions until a deadline. It is in their metadata, which each agent replaces with its own.
+
+use std::sync::Arc;
+
+use jiff::Timestamp;
+
+use agent_state::{Answer, CheckStatus, Command, Node, Query, Register, SERF_HEALTH, Store};
+
+/// Metadata key by which these nodes are listed, with the value `true`.
+const AWAITED: &str = "consul-awaited";
+/// Metadata key of the deadline, in RFC 3339 format.
+const DEADLINE: &str = "consul-awaited-until";
+
+/// Time for swapping all hosts. Nobody checks the instances of a missing host, so it must not be much longer.
+const WAIT_SECONDS: u64 = 15 * 60;
+
+/// The commands that mark the nodes of all living agents.
+pub(super) fn marks(store: &Store, unix_ms: u64) -> Vec<Command> {
+    let deadline = time(unix_ms / 1000 + WAIT_SECONDS).to_string();
+    let is_alive = |node: &&str| {
+        let node = (*node).to_owned();
+        matches!(store.query(&Query::NodeChecks { node }), Answer::Checks(checks)
+            if checks.iter().any(|check| check.check_id == SERF_HEALTH && check.status == CheckStatus::Passing))
+    };
+    let names = store.gossip_nodes_after("").filter(is_alive);
+    let marks = names.filter_map(|name| row(store, name)).map(|node| {
+        let mut node = Arc::unwrap_or_clone(node);
+        node.meta.insert(AWAITED.to_owned(), true.to_string());
+        node.meta.insert(DEADLINE.to_owned(), deadline.clone());
+        Command::Register(Box::new(Register {
+            node,
+            skip_node_update: false,
+            services: Vec::new(),
+            checks: Vec::new(),
+        }))
+    });
+    marks.collect()
+}
+
+/// The query for all marked nodes.
+pub fn query() -> Query {
+    let meta = [(AWAITED.to_owned(), true.to_string())].into();
+    Query::Nodes { meta }
+}
+
+/// When a marked node is removed, unless its agent has joined.
+pub fn deadline(node: &Node) -> Option<Timestamp> {
+    node.meta.get(DEADLINE)?.parse().ok()
+}
+
+/// Whether a node stays in the catalog although gossip does not know it.
+pub fn is_awaited(store: &Store, name: &str, unix_ms: u64) -> bool {
+    let deadline = row(store, name).and_then(|node| deadline(&node));
+    deadline.is_some_and(|deadline| time(unix_ms / 1000) < deadline)
+}
+
+fn row(store: &Store, name: &str) -> Option<Arc<Node>> {
+    let node = name.to_owned();
+    match store.query(&Query::Node { node }) {
+        Answer::Node(row) => row,
+        _ => None,
+    }
+}
+
+fn time(unix_seconds: u64) -> Timestamp {
+    Timestamp::from_second(unix_seconds.cast_signed()).unwrap_or(Timestamp::MAX)
+}

@@ -1,0 +1,136 @@
+//! What `agent takeover` leaves in the data directory of a Consul agent for the first start of this agent.
+
+use std::fs;
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use uuid::Uuid;
+
+use super::{Error, FORMER, create_former, failed};
+use agent_client::archive::ARCHIVE_BYTES_MAX;
+use agent_env::{Env, bounded_file, write_atomic};
+
+const PLAN: &str = "plan.json";
+const SNAPSHOT: &str = "consul.snap";
+const SERVERS: &str = "servers.json";
+
+/// Consul's cluster at `agent takeover prepare`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Plan {
+    /// Node ID of this server.
+    pub own: Uuid,
+    /// Consul's leader.
+    pub leader: Server,
+    /// Sorted by node ID.
+    pub followers: Vec<Server>,
+    /// The leader's Raft term.
+    pub term: u64,
+    /// Set on the leader, by `agent takeover save`.
+    pub saved: Option<Fence>,
+}
+
+/// A server in Consul's Raft configuration.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Server {
+    /// Node ID.
+    pub id: Uuid,
+    /// Node name.
+    pub name: String,
+    /// Address of its server port.
+    pub address: SocketAddr,
+    /// Address of its LAN gossip port.
+    pub gossip: SocketAddr,
+}
+
+/// Why Consul has acknowledged no write after the saved snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fence {
+    /// The leader has no quorum, because its followers run this agent.
+    NoQuorum,
+    /// The leader is the only voter, so its log must still have this fingerprint when it has stopped.
+    SameLog(u64),
+}
+
+impl Plan {
+    /// ID of the new cluster: the same on all servers that were prepared under one leader.
+    ///
+    /// It has UUID version 4, like those of upgraded clusters, so no default quota refuses what Consul accepted.
+    pub fn cluster(&self) -> Uuid {
+        let mut hash = Sha256::new_with_prefix(self.term.to_be_bytes());
+        for server in self.servers() {
+            hash.update(format!("{} {} ", server.id, server.address));
+        }
+        let hash = hash.finalize();
+        uuid::Builder::from_random_bytes(std::array::from_fn(|at| hash[at])).into_uuid()
+    }
+
+    /// Whether this directory is the leader's.
+    pub fn is_leader(&self) -> bool {
+        self.own == self.leader.id
+    }
+
+    /// All servers of the cluster.
+    pub fn servers(&self) -> impl Iterator<Item = &Server> {
+        std::iter::once(&self.leader).chain(&self.followers)
+    }
+
+    pub(super) fn others(&self) -> impl Iterator<Item = &Server> {
+        self.servers().filter(|server| server.id != self.own)
+    }
+
+    /// Reads the plan of a data directory, if it has one.
+    pub fn read(directory: &Path) -> Result<Option<Self>, Error> {
+        let path = directory.join(FORMER).join(PLAN);
+        match bounded_file::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => read.map(Some).map_err(failed("read", &path)),
+        }
+    }
+
+    /// Stores the plan in a data directory.
+    pub fn write(&self, env: &Env, directory: &Path) -> Result<(), Error> {
+        let text = format!("{:#}\n", serde_json::json!(self));
+        write(env, directory, PLAN, text.as_bytes())
+    }
+
+    pub(super) fn remove(env: &Env, directory: &Path) -> Result<(), Error> {
+        let former = directory.join(FORMER);
+        match fs::remove_file(former.join(PLAN)).and_then(|()| env.disk.sync_dir(&former)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(failed("remove the plan in", &former)),
+        }
+    }
+}
+
+/// Stores the last snapshot of Consul.
+pub fn write_snapshot(env: &Env, directory: &Path, archive: &[u8]) -> Result<(), Error> {
+    write(env, directory, SNAPSHOT, archive)
+}
+
+pub(super) fn read_snapshot(directory: &Path) -> Result<Vec<u8>, Error> {
+    let path = directory.join(FORMER).join(SNAPSHOT);
+    bounded_file::read_up_to(&path, ARCHIVE_BYTES_MAX as u64).map_err(failed("read", &path))
+}
+
+/// Stores the gossip addresses of the servers, for a client.
+pub fn write_servers(env: &Env, directory: &Path, servers: &[SocketAddr]) -> Result<(), Error> {
+    write(
+        env,
+        directory,
+        SERVERS,
+        serde_json::json!(servers).to_string().as_bytes(),
+    )
+}
+
+pub(super) fn read_servers(directory: &Path) -> Vec<SocketAddr> {
+    let bytes = bounded_file::read(directory.join(FORMER).join(SERVERS)).unwrap_or_default();
+    serde_json::from_slice(&bytes).unwrap_or_default()
+}
+
+fn write(env: &Env, directory: &Path, name: &str, content: &[u8]) -> Result<(), Error> {
+    let path = create_former(directory)?.join(name);
+    write_atomic(&*env.disk, &path, content).map_err(failed("write", &path))
+}

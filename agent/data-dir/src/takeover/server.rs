@@ -1,0 +1,132 @@
+//! Replaces the Raft data of a Consul server: on the leader with its last snapshot, on a follower with an empty log that
+//! can only join the new cluster.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use super::consul_raft::{BOLT_DB, ConsulRaft};
+use super::plan::{self, Fence, Plan};
+use super::{Error, FORMER, awaited, failed, has_former_raft, probe, rename};
+use crate::RAFT;
+use crate::consul_snapshot;
+use agent_config::Config;
+use agent_env::Env;
+use agent_state::{Command, Outcome, RestoreCommand, Stamped, Store};
+
+/// The new Raft data, until it has taken the place of Consul's.
+pub(super) const UNFINISHED: &str = "raft.takeover";
+
+/// The plan, if the directory has Raft data of Consul that is to be replaced. Completes an interrupted replacement.
+pub(super) fn pending_plan(env: &Env, directory: &Path) -> Result<Option<Plan>, Error> {
+    let (new, raft) = (directory.join(UNFINISHED), directory.join(RAFT));
+    if new.exists() && !raft.exists() && has_former_raft(directory) {
+        rename(env, &new, &raft)?;
+    }
+    if ConsulRaft::find(directory).is_none() {
+        return Ok(None);
+    }
+    match Plan::read(directory)? {
+        None if crate::cluster(directory).is_some() => {
+            tracing::warn!(
+                target: "agent",
+                "{} also has the Raft data of a Consul server, which is not used: docs/start/migration.md shows how to bring data over",
+                raft.display()
+            );
+            Ok(None)
+        }
+        None => Err(Error::NotPrepared(directory.to_owned())),
+        plan => Ok(plan),
+    }
+}
+
+/// Checks that the last snapshot lacks no write, as far as this server can tell, and replaces the Raft data.
+pub(super) async fn replace_raft(env: &Env, config: &Config, plan: &Plan) -> Result<(), Error> {
+    let directory = &config.data_dir;
+    let consul =
+        ConsulRaft::find(directory).ok_or_else(|| Error::NotPrepared(directory.clone()))?;
+    let _lock = consul.lock()?;
+    let new = directory.join(UNFINISHED);
+    if new.exists() {
+        fs::remove_dir_all(&new).map_err(failed("remove", &new))?;
+    }
+    if plan.is_leader() {
+        write_leader(env, directory, plan, &consul).await?;
+    } else {
+        let (prepared, found, leader) = (plan.term, consul.term()?, plan.leader.name.clone());
+        if found != prepared {
+            return Err(Error::Election {
+                prepared,
+                found,
+                leader,
+            });
+        }
+        agent_raft::clone::write_empty(env, &new, plan.cluster()).map_err(failed("write", &new))?;
+        tracing::info!(target: "agent", "waiting for Consul's data: run 'agent takeover save' on {leader}, and replace Consul there");
+    }
+    // Consul cannot open a directory as its log. Otherwise it would start here without data, and could form a cluster.
+    let guarded = fs::create_dir(new.join(BOLT_DB)).and_then(|()| env.disk.sync_dir(&new));
+    guarded.map_err(failed("write", &new))?;
+    rename(
+        env,
+        &directory.join(RAFT),
+        &directory.join(FORMER).join(RAFT),
+    )?;
+    rename(env, &new, &directory.join(RAFT))
+}
+
+async fn write_leader(
+    env: &Env,
+    directory: &Path,
+    plan: &Plan,
+    consul: &ConsulRaft,
+) -> Result<(), Error> {
+    match plan.saved {
+        None => return Err(Error::NotSaved),
+        Some(Fence::SameLog(saved)) if consul.fingerprint()? != saved => {
+            return Err(Error::Written);
+        }
+        Some(_) => {}
+    }
+    let store = first_state(&plan::read_snapshot(directory)?, env.clock.unix_ms());
+    let store = store.map_err(failed("convert the snapshot in", &directory.join(FORMER)))?;
+    // Again, because the followers may have gone back to Consul since the snapshot was saved.
+    let followers = probe::waiting_followers(env, plan).await?;
+    let (new, own) = (directory.join(UNFINISHED), probe::peer(&plan.leader));
+    let written =
+        agent_raft::clone::write_founder(env, &new, plan.cluster(), store, own, followers);
+    written.await.map_err(failed("write", &new))
+}
+
+/// The state of the new cluster. It is restored at the index after Consul's last one, so that no result has a lower index
+/// than it had there.
+pub(super) fn first_state(archive: &[u8], unix_ms: u64) -> io::Result<Store> {
+    let snapshot = consul_snapshot::read(archive).map_err(io::Error::other)?;
+    for item in snapshot.left_out.iter().filter(|item| item.is_loss()) {
+        tracing::warn!(target: "agent", %item, "Not restored from the Consul snapshot");
+    }
+    let bytes = bytes::Bytes::from(snapshot.store.encode());
+    let (id, crc32c) = (uuid::Uuid::nil(), crc32c::crc32c(&bytes));
+    let restore = [
+        RestoreCommand::Part {
+            id,
+            number: 0,
+            bytes,
+        },
+        RestoreCommand::Commit {
+            id,
+            parts: 1,
+            crc32c,
+        },
+    ];
+    let marks = awaited::marks(&snapshot.store, unix_ms);
+    let index = snapshot.about.index + 1;
+    drop(snapshot);
+    let mut store = Store::default();
+    for command in restore.into_iter().map(Command::Restore).chain(marks) {
+        if let Outcome::Error { text, .. } = store.apply(index, &Stamped { unix_ms, command }) {
+            return Err(io::Error::other(text));
+        }
+    }
+    Ok(store)
+}

@@ -1,0 +1,270 @@
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use uuid::Uuid;
+
+use super::consul_raft::{ConsulRaft, sample};
+use super::plan::{Fence, Server};
+use super::*;
+use agent_config::testing::load_text;
+
+const SNAPSHOT: &[u8] = include_bytes!("../../../../tests/consul-snapshots/with-acls.snap");
+
+/// The data directory of a stopped Consul agent, which as a server is in term 7.
+struct Host {
+    directory: TempDir,
+    config: Config,
+}
+
+impl Host {
+    fn new(server: bool) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let text =
+            json!({"server": server, "bind_addr": "127.0.0.1", "data_dir": directory.path()});
+        let mut config = load_text("a.json", &text.to_string()).unwrap().config;
+        config.ports.serf_lan = 0;
+        let host = Self { directory, config };
+        host.write(
+            "serf/local.snapshot",
+            "alive: a b 127.0.0.2:8301\nalive: c 127.0.0.3:8301\nnot-alive: c\n",
+        );
+        if server {
+            host.write("raft/raft.db", sample(7, 4));
+        }
+        host
+    }
+
+    fn path(&self) -> &Path {
+        self.directory.path()
+    }
+
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        let path = self.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+
+    fn stored(&self, name: &str) -> Value {
+        let bytes = fs::read(self.path().join(REGISTRATIONS).join(name));
+        bytes.map_or(Value::Null, |bytes| serde_json::from_slice(&bytes).unwrap())
+    }
+
+    /// Prepares server `own` of the servers 1 to `count`, of which 1 leads.
+    fn prepare(&self, own: u8, count: u8, saved: Option<Fence>) -> Plan {
+        let plan = Plan {
+            own: server(own).id,
+            leader: server(1),
+            followers: (2..=count).map(server).collect(),
+            term: 7,
+            saved,
+        };
+        plan.write(&Env::real(), self.path()).unwrap();
+        plan::write_snapshot(&Env::real(), self.path(), SNAPSHOT).unwrap();
+        plan
+    }
+
+    async fn start(&self) -> Result<Vec<SocketAddr>, Error> {
+        at_start(&Env::real(), &self.config).await
+    }
+}
+
+fn server(number: u8) -> Server {
+    // Nothing can listen on port 0.
+    let address = ([127, 0, 0, number], 0).into();
+    Server {
+        id: Uuid::from_u128(number.into()),
+        name: format!("s{number}"),
+        address,
+        gossip: address,
+    }
+}
+
+#[tokio::test]
+async fn unprepared_server_starts_only_if_it_has_a_cluster_of_its_own() {
+    let host = Host::new(true);
+    assert!(matches!(host.start().await, Err(Error::NotPrepared(_))));
+    assert!(!host.path().join(FORMER).exists());
+    agent_raft::clone::write_empty(&Env::real(), &host.path().join(RAFT), Uuid::max()).unwrap();
+    host.start().await.unwrap();
+    assert_eq!(crate::cluster(host.path()), Some(Uuid::max()));
+}
+
+#[tokio::test]
+async fn follower_starts_only_if_consul_has_stopped_in_the_prepared_term() {
+    let host = Host::new(true);
+    let plan = host.prepare(2, 3, None);
+    let running = ConsulRaft::find(host.path()).unwrap().lock().unwrap();
+    assert!(matches!(host.start().await, Err(Error::Running(_))));
+    drop(running);
+    host.write("raft/raft.db", sample(8, 5));
+    assert!(matches!(
+        host.start().await,
+        Err(Error::Election { found: 8, .. })
+    ));
+    host.write("raft/raft.db", sample(7, 5));
+    assert_eq!(
+        host.start().await.unwrap(),
+        [server(1).gossip, server(3).gossip]
+    );
+
+    // A crash between the two renames.
+    fs::rename(host.path().join(RAFT), host.path().join(server::UNFINISHED)).unwrap();
+    host.start().await.unwrap();
+    assert_eq!(crate::cluster(host.path()), Some(plan.cluster()));
+
+    host.write(LAST_SEEN, r#"{"last_seen_unix": 1}"#);
+    undo(&Env::real(), host.path()).unwrap();
+    assert!(!host.path().join(LAST_SEEN).exists());
+    assert_eq!(
+        fs::read(host.path().join("raft/raft.db")).unwrap(),
+        sample(7, 5)
+    );
+    assert!(matches!(host.start().await, Err(Error::NotPrepared(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_needs_a_snapshot_and_waiting_followers() {
+    let host = Host::new(true);
+    host.prepare(1, 3, None);
+    assert!(matches!(host.start().await, Err(Error::NotSaved)));
+    host.prepare(1, 3, Some(Fence::NoQuorum));
+    assert!(matches!(host.start().await, Err(Error::NotWaiting(_))));
+    assert!(ConsulRaft::find(host.path()).is_some());
+}
+
+#[tokio::test]
+async fn only_server_starts_only_with_the_log_of_its_snapshot() {
+    let host = Host::new(true);
+    let fingerprint = ConsulRaft::find(host.path())
+        .unwrap()
+        .fingerprint()
+        .unwrap();
+    host.prepare(1, 1, Some(Fence::SameLog(fingerprint)));
+    host.write("raft/raft.db", sample(7, 5));
+    assert!(matches!(host.start().await, Err(Error::Written)));
+    host.write("raft/raft.db", sample(7, 4));
+    host.start().await.unwrap();
+    assert!(!may_have_writes(&Env::real(), host.path()).await);
+    let last = crate::clone::last_entry(&Env::real(), host.path()).await;
+    assert!(
+        last.unwrap().unwrap().index > crate::consul_snapshot::read(SNAPSHOT).unwrap().about.index
+    );
+}
+
+#[tokio::test]
+async fn follower_responds_only_to_a_leader_with_the_same_plan() {
+    let plan = Host::new(true).prepare(2, 3, None);
+    let later = Plan {
+        term: 8,
+        ..plan.clone()
+    };
+    let (env, listener) = (
+        Env::real(),
+        tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(),
+    );
+    let address = listener.local_addr().unwrap();
+    for (asking, number, expected) in [(&plan, 2, Some(42)), (&later, 2, None), (&plan, 3, None)] {
+        let respond = async {
+            let stream = Box::new(listener.accept().await.unwrap().0);
+            probe::intercept(stream, plan.cluster(), plan.own, 42)
+                .await
+                .unwrap();
+        };
+        let asked = Server {
+            address,
+            ..server(number)
+        };
+        let (response, ()) = tokio::join!(probe::ask(&env, asking.cluster(), &asked), respond);
+        assert_eq!(response.ok(), expected);
+    }
+}
+
+#[test]
+fn nodes_of_agents_are_awaited_for_fifteen_minutes() {
+    let store = server::first_state(SNAPSHOT, 0).unwrap();
+    let node = store.gossip_nodes_after("").next().unwrap();
+    assert!(awaited::is_awaited(&store, node, 899_000));
+    assert!(!awaited::is_awaited(&store, node, 900_000));
+    assert_ne!(store.acl().bootstrapped(), 0);
+}
+
+#[tokio::test]
+async fn registrations_are_copied_once_and_given_back_as_they_are_then() {
+    let host = Host::new(false);
+    for (name, file) in [
+        (
+            "services/1",
+            json!({"Token": "t", "Service": {"ID": "web1", "Service": "web", "Tags": null,
+            "Weights": {"Passing": 3, "Warning": 0}, "Proxy": {"Mode": "", "Expose": {}}, "CreateIndex": 0}}),
+        ),
+        (
+            "services/2",
+            json!({"Service": {"ID": "old", "Service": "old"}}),
+        ),
+        (
+            "checks/1",
+            json!({"Check": {"CheckID": "beat", "Name": "b", "ServiceID": "web1", "Status": "passing"},
+            "ChkType": {"CheckID": "", "TTL": 9_000_000_000_u64, "Interval": 0, "Status": "passing"}}),
+        ),
+        (
+            "checks/2",
+            json!({"Check": {"CheckID": "_node_maintenance", "Notes": "why"}, "ChkType": null}),
+        ),
+        (
+            "checks/state/1",
+            json!({"CheckID": "beat", "Status": "warning", "Output": "o", "Expires": 5}),
+        ),
+    ] {
+        host.write(name, file.to_string());
+    }
+    let assert_stored = || {
+        let web = json!({"id": "web1", "name": "web", "token": "t", "weights": {"passing": 3, "warning": 0}});
+        assert_eq!(host.stored("services/web1")["Definition"], web);
+        assert_eq!(
+            host.stored("checks/beat")["Definition"]["serviceid"],
+            "web1"
+        );
+        assert_eq!(
+            host.stored("checks/_node_maintenance")["Definition"]["notes"],
+            "why"
+        );
+        let state =
+            json!({"CheckID": "beat", "Status": "warning", "Output": "o", "ExpiresUnixMs": 5000});
+        assert_eq!(host.stored("checks/state/beat"), state);
+        assert_eq!(host.stored("services/old"), Value::Null);
+    };
+    assert_eq!(host.start().await.unwrap(), [([127, 0, 0, 2], 8301).into()]);
+    fs::remove_file(host.path().join("registrations/services/old")).unwrap();
+    assert_eq!(host.start().await.unwrap(), []);
+    assert_stored();
+    undo(&Env::real(), host.path()).unwrap();
+    assert_eq!(host.start().await.unwrap().len(), 1);
+    assert_stored();
+    assert_eq!(host.stored("checks/beat")["Definition"]["token"], "t");
+}
+
+#[tokio::test]
+async fn no_service_is_taken_over_without_its_check() {
+    let host = Host::new(false);
+    host.write(
+        "checks/1",
+        r#"{"Check": {"CheckID": "c", "Name": "c"}, "ChkType": {"NewKind": "x"}}"#,
+    );
+    assert!(matches!(host.start().await, Err(Error::Registrations(_))));
+}
+
+#[tokio::test]
+async fn client_looks_for_the_prepared_servers_until_it_has_a_cluster() {
+    let (host, servers) = (Host::new(false), [server(1).gossip]);
+    undo(&Env::real(), host.path()).unwrap();
+    plan::write_servers(&Env::real(), host.path(), &servers).unwrap();
+    assert!(host.start().await.unwrap().starts_with(&servers));
+    assert_eq!(host.start().await.unwrap(), servers);
+    host.write("serf/local.snapshot", r#"{"cluster": "c"}"#);
+    assert_eq!(host.start().await.unwrap(), []);
+}
+
+#[test]
+fn recovery_token_that_consul_before_1_11_has_stored_is_read() {
+    let tokens: agent_config::Tokens = serde_json::from_str(r#"{"agent_master": "t"}"#).unwrap();
+    assert_eq!(tokens.agent_recovery.0, "t");
+}

@@ -1,0 +1,131 @@
+//! Limit of open connections, per client address and in total. The HTTP API and the server port use one each.
+//!
+//! The submodules keep connections within the limit of open files.
+
+mod listener;
+mod server_port;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::{Descriptors, Shortage};
+
+pub use listener::{LimitedListener, Protocol, refuse};
+pub use server_port::{HandshakeSlot, ServerPort};
+
+/// Shortest time between two warnings about the same limit.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Counts open connections by client address and refuses those over the limit.
+pub struct ConnectionLimit {
+    /// Largest number of connections of all clients together.
+    max: u32,
+    open: Arc<Mutex<Open>>,
+}
+
+#[derive(Debug, Default)]
+struct Open {
+    total: u32,
+    by_client: BTreeMap<IpAddr, u32>,
+}
+
+/// Permit for one connection; dropping it releases the connection's slot.
+#[derive(Debug)]
+pub struct ConnectionPermit {
+    open: Arc<Mutex<Open>>,
+    client: IpAddr,
+}
+
+impl ConnectionLimit {
+    /// Allows at most `max` connections of all clients together.
+    pub fn new(max: u32) -> Self {
+        Self {
+            max,
+            open: Arc::default(),
+        }
+    }
+
+    /// Permits a connection, or returns `None` when the client has `max_per_client` already (0: no limit per client) or the
+    /// total limit is reached.
+    pub fn take(&self, client: IpAddr, max_per_client: u32) -> Option<ConnectionPermit> {
+        let mut open = lock(&self.open);
+        let of_client = open.by_client.get(&client).copied().unwrap_or(0);
+        if (max_per_client != 0 && of_client >= max_per_client) || open.total >= self.max {
+            return None;
+        }
+        open.by_client.insert(client, of_client + 1);
+        open.total += 1;
+        drop(open);
+        let open = self.open.clone();
+        Some(ConnectionPermit { open, client })
+    }
+}
+
+impl Drop for ConnectionPermit {
+    fn drop(&mut self) {
+        let mut open = lock(&self.open);
+        open.total -= 1;
+        if let Some(count) = open.by_client.get_mut(&self.client) {
+            *count -= 1;
+            if *count == 0 {
+                open.by_client.remove(&self.client);
+            }
+        }
+    }
+}
+
+/// A warning about a limit, which is logged at most once a minute.
+#[derive(Default)]
+pub struct LimitWarning(Mutex<Option<Instant>>);
+
+impl LimitWarning {
+    /// A warning that has not been logged yet.
+    pub const fn new() -> Self {
+        Self(Mutex::new(None))
+    }
+
+    /// Whether to warn now. The next warning is then due in a minute.
+    pub fn is_due(&self) -> bool {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = last.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+        if is_due {
+            *last = Some(Instant::now());
+        }
+        is_due
+    }
+
+    /// Warns that the limit of open files is reached. `effect` is what the agent does about it.
+    pub fn log(&self, effect: &str, descriptors: &Descriptors) {
+        if self.is_due() {
+            let (limit, remedy) = (descriptors.limit(), Shortage::Descriptors.remedy());
+            tracing::warn!(target: "agent", "{effect}: the rest of the limit of {limit} open files is reserved; close idle connections, or {remedy}");
+        }
+    }
+}
+
+fn lock(open: &Mutex<Open>) -> MutexGuard<'_, Open> {
+    // The counts are consistent even after a panic: nothing between their changes can panic.
+    open.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_apply_per_client_and_in_total_and_closed_connections_free_their_slots() {
+        let limit = ConnectionLimit::new(3);
+        let [one, two] = [1, 2].map(|last| IpAddr::from([127, 0, 0, last]));
+        let first = limit.take(one, 2).expect("the first");
+        let _second = limit.take(one, 2).expect("the second");
+        assert!(limit.take(one, 2).is_none(), "over the client's limit");
+        let _other = limit.take(two, 2).expect("another client");
+        assert!(limit.take(two, 0).is_none(), "over the total limit");
+        drop(first);
+        assert!(limit.take(two, 0).is_some(), "a slot is free again");
+    }
+}

@@ -1,0 +1,161 @@
+//! Shares the server port between Raft and the requests of agents, so that Raft gets through however many connect.
+//!
+//! The purpose of a connection is known only after its handshake. So no connection is refused before that: when no
+//! descriptor is left, the oldest handshake ends instead. That of a server takes milliseconds, and silent ones seconds.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::CancellationToken;
+
+use super::LimitWarning;
+use crate::{DescriptorPermit, DescriptorUse, Descriptors};
+
+/// Most connections for requests. Each client with a blocking query has one to the leader.
+const CALLS_MAX: usize = 65_536;
+
+/// Most connections whose purpose is not known yet.
+const HANDSHAKES_MAX: usize = 8192;
+
+/// The limits of one server port.
+pub struct ServerPort {
+    descriptors: Descriptors,
+    handshakes: Mutex<Handshakes>,
+    calls: Arc<Semaphore>,
+    warning: LimitWarning,
+}
+
+#[derive(Default)]
+struct Handshakes {
+    next: u64,
+    /// Oldest first.
+    running: BTreeMap<u64, (CancellationToken, Option<DescriptorPermit>)>,
+}
+
+/// The slot of a connection whose purpose is not known yet.
+pub struct HandshakeSlot {
+    port: Arc<ServerPort>,
+    number: u64,
+    displaced: CancellationToken,
+}
+
+/// The slot of a connection for requests.
+pub struct CallSlot {
+    _descriptor: DescriptorPermit,
+    _count: Option<OwnedSemaphorePermit>,
+}
+
+impl ServerPort {
+    /// Most open connections, with room for those of servers beside all others.
+    pub const CONNECTIONS_MAX: u32 = (CALLS_MAX + HANDSHAKES_MAX) as u32 + 1024;
+
+    /// A port without connections.
+    pub fn new(descriptors: Descriptors) -> Arc<Self> {
+        Arc::new(Self {
+            descriptors,
+            handshakes: Mutex::default(),
+            calls: Arc::new(Semaphore::new(CALLS_MAX)),
+            warning: LimitWarning::new(),
+        })
+    }
+
+    /// Gives a new connection a slot, if necessary that of the oldest handshake.
+    pub async fn begin_handshake(self: &Arc<Self>) -> HandshakeSlot {
+        let displaced = CancellationToken::new();
+        let (number, has_displaced) = {
+            let mut handshakes = self.handshakes();
+            let mut permit = self.descriptors.take(DescriptorUse::Handshake);
+            let is_full = permit.is_none() || handshakes.running.len() >= HANDSHAKES_MAX;
+            if is_full && let Some((_, (oldest, freed))) = handshakes.running.pop_first() {
+                oldest.cancel();
+                permit = freed;
+            }
+            let number = handshakes.next;
+            handshakes.next += 1;
+            let entry = (displaced.clone(), permit);
+            handshakes.running.insert(number, entry);
+            (number, is_full)
+        };
+        let slot = HandshakeSlot {
+            port: self.clone(),
+            number,
+            displaced,
+        };
+        if has_displaced {
+            // Its descriptor is free only when its task has run.
+            tokio::task::yield_now().await;
+        }
+        slot
+    }
+
+    /// Gives a connection for requests a slot; `None` if there is none left. Servers have some for themselves, because
+    /// they forward requests to the leader.
+    pub fn admit_calls(&self, is_server: impl FnOnce() -> bool) -> Option<CallSlot> {
+        let count = self.calls.clone().try_acquire_owned().ok();
+        let descriptor = self.descriptors.take(DescriptorUse::AgentCalls);
+        let lacks_descriptor = descriptor.is_none();
+        let descriptor = descriptor.filter(|_| count.is_some()).or_else(|| {
+            let take = || self.descriptors.take(DescriptorUse::ServerCalls);
+            is_server().then(take).flatten()
+        });
+        if descriptor.is_none() && lacks_descriptor {
+            let effect = "refusing connections from other agents";
+            self.warning.log(effect, &self.descriptors);
+        }
+        Some(CallSlot {
+            _descriptor: descriptor?,
+            _count: count,
+        })
+    }
+
+    fn handshakes(&self) -> MutexGuard<'_, Handshakes> {
+        // A panic leaves no change half done.
+        self.handshakes
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl HandshakeSlot {
+    /// Runs the handshake, and frees the slot. `None` if a newer connection has taken the slot.
+    pub async fn run<T>(self, handshake: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            done = handshake => Some(done),
+            () = self.displaced.cancelled() => None,
+        }
+    }
+}
+
+impl Drop for HandshakeSlot {
+    fn drop(&mut self) {
+        self.port.handshakes().running.remove(&self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn servers_get_through_when_clients_have_taken_all_descriptors() {
+        let port = ServerPort::new(Descriptors::with_limit(256));
+        let clients: Vec<_> = std::iter::from_fn(|| port.admit_calls(|| false)).collect();
+        assert_eq!(clients.len(), 100);
+        assert!(port.admit_calls(|| true).is_some());
+
+        let mut silent = Vec::new();
+        for _ in 0..6 {
+            silent.push(port.begin_handshake().await);
+        }
+        let has_ended = |slot: HandshakeSlot| slot.run(pending::<()>()).now_or_never().is_some();
+        let ended: Vec<_> = silent.into_iter().map(has_ended).collect();
+        assert_eq!(ended, [true, true, false, false, false, false]);
+        assert!(port.handshakes().running.is_empty());
+    }
+}

@@ -1,0 +1,143 @@
+//! What the HTTP API needs from a node.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use agent_acl::SharedResolvedToken;
+use agent_acl::login::{Login, LoginResponse, OidcCallback, OidcMethod, OidcStart};
+use agent_acl::replication::ReplicationStatus;
+use agent_ca::{SharedLeaf, Update};
+use agent_gossip::{JoinError, KeyringOp, Member, UserEvent};
+use agent_leader::autopilot::ClusterHealth;
+use agent_local::Local;
+use agent_node::recent_events::Events;
+use agent_node::{
+    CacheControl, ClusterObservations, Datacenter, Error as NodeError, Found, Gauge, Node, PeerRef,
+    PoolKeys, RaftServer, ReadOptions, Reply, Snapshot, TokenUse,
+};
+use agent_rpc::traffic::Sample;
+use agent_rpc::{ProxyList, StateReport, StateUsage, TrafficReport};
+use agent_state::{AclToken, Command, Outcome, Query, Session};
+use agent_types::coordinate::Coordinate;
+
+use super::GaugeSource;
+
+/// Declares [`Api`] and implements it for [`Node`] by the methods of the same names.
+macro_rules! api_of_node {
+    (
+        $(async fn $waits:ident(&self $(, $argument:ident: $of:ty)*) -> $later:ty;)*
+        $(fn $answers:ident(&self $(, $given:ident: $type:ty)*) -> $now:ty;)*
+    ) => {
+        /// What the API needs from a node: methods of [`Node`] with the same names. Tests use a fake.
+        pub trait Api: Send + Sync + Sized + 'static {
+            $(
+                #[doc = concat!("See [`Node::", stringify!($waits), "`].")]
+                fn $waits(&self $(, $argument: $of)*) -> impl Future<Output = $later> + Send;
+            )*
+            $(
+                #[doc = concat!("See [`Node::", stringify!($answers), "`].")]
+                fn $answers(&self $(, $given: $type)*) -> $now;
+            )*
+            /// See [`Node::find`].
+            fn find<'a>(
+                &'a self,
+                query: &'a Query,
+                options: &'a ReadOptions,
+                cache: Option<CacheControl>,
+            ) -> impl Future<Output = Result<Found, NodeError>> + Send + 'a;
+            /// [`Node::gauges`] for a stream that outlives the request.
+            fn later_gauges(&self) -> GaugeSource;
+        }
+
+        impl Api for Node {
+            $(
+                fn $waits(&self $(, $argument: $of)*) -> impl Future<Output = $later> + Send {
+                    Node::$waits(self $(, $argument)*)
+                }
+            )*
+            $(
+                fn $answers(&self $(, $given: $type)*) -> $now {
+                    Node::$answers(self $(, $given)*)
+                }
+            )*
+            fn find<'a>(
+                &'a self,
+                query: &'a Query,
+                options: &'a ReadOptions,
+                cache: Option<CacheControl>,
+            ) -> impl Future<Output = Result<Found, NodeError>> + Send + 'a {
+                Node::find(self, query, options, cache)
+            }
+            fn later_gauges(&self) -> GaugeSource {
+                let node = self.clone();
+                Box::new(move || node.gauges())
+            }
+        }
+    };
+}
+
+api_of_node! {
+    async fn keyring(&self, op: KeyringOp, own_only: bool) -> Result<Vec<PoolKeys>, NodeError>;
+    async fn holder(&self) -> Result<Option<SharedResolvedToken>, NodeError>;
+    async fn holder_of_report(&self) -> Result<Option<SharedResolvedToken>, NodeError>;
+    async fn datacenters(&self) -> Result<Vec<Datacenter>, NodeError>;
+    async fn join_wan(&self, address: &str) -> Result<usize, JoinError>;
+    async fn force_leave_wan(&self, name: &str, prune: bool) -> Result<(), NodeError>;
+    async fn propose(&self, command: Command) -> Result<Outcome, NodeError>;
+    async fn read(&self, query: Query, options: ReadOptions) -> Result<Reply, NodeError>;
+    async fn join(&self, address: &str) -> Result<usize, JoinError>;
+    async fn leave(&self) -> Result<(), NodeError>;
+    async fn force_leave(&self, name: &str, prune: bool) -> Result<(), NodeError>;
+    async fn leader_address(&self) -> Result<Option<SocketAddr>, NodeError>;
+    async fn peer_addresses(&self) -> Result<Vec<SocketAddr>, NodeError>;
+    async fn raft_configuration(&self, stale: bool) -> Result<(Vec<RaftServer>, u64), NodeError>;
+    async fn remove_peer(&self, peer: PeerRef) -> Result<(), NodeError>;
+    async fn transfer_leader(&self, id: Option<Uuid>) -> Result<(), NodeError>;
+    async fn verify_state(&self) -> Result<StateReport, NodeError>;
+    async fn renew_session(&self, id: Uuid) -> Result<Option<Arc<Session>>, NodeError>;
+    async fn health(&self) -> Result<ClusterHealth, NodeError>;
+    async fn observe_cluster(&self) -> Result<ClusterObservations, NodeError>;
+    async fn proxy_status(&self) -> Result<ProxyList, NodeError>;
+    async fn traffic(&self, all_servers: bool) -> Result<TrafficReport, NodeError>;
+    async fn state_usage(&self, is_detailed: bool) -> Result<StateUsage, NodeError>;
+    async fn fire(&self, event: UserEvent) -> Result<(), NodeError>;
+    async fn update_coordinate(&self, node: &str, place: Coordinate) -> Result<(), NodeError>;
+    async fn set_ca_config(&self, update: Update) -> Result<bool, NodeError>;
+    async fn acl_replication_status(&self) -> Result<ReplicationStatus, NodeError>;
+    async fn login(&self, login: Login) -> Result<LoginResponse, NodeError>;
+    async fn oidc_methods(&self) -> Result<Vec<OidcMethod>, NodeError>;
+    async fn oidc_login_page(&self, start: OidcStart) -> Result<String, NodeError>;
+    async fn oidc_callback(&self, callback: OidcCallback) -> Result<LoginResponse, NodeError>;
+    async fn logout(&self) -> Result<(), NodeError>;
+    async fn leaf(&self, service: &str, min_index: u64, wait: Duration) -> Result<(SharedLeaf, bool), NodeError>;
+    async fn save(&self, stale: bool) -> Result<Snapshot, NodeError>;
+    fn for_datacenter(&self, datacenter: &str) -> Self;
+    fn with_token(&self, secret: &str) -> Self;
+    fn sample_request(&self, secret: &str, now: Instant) -> Option<Box<Sample>>;
+    fn admits_client(&self, secret: &str, address: Option<IpAddr>) -> bool;
+    fn is_bad_news(&self, command: &Command) -> bool;
+    fn for_audit(&self, secret: &str) -> Self;
+    fn as_agent(&self) -> Self;
+    fn set_token(&self, of: TokenUse, secret: &str) -> Result<(), NodeError>;
+    fn secret(&self) -> String;
+    fn initial_token(&self) -> Option<AclToken>;
+    fn announced_primary(&self) -> Option<String>;
+    fn wan_members(&self) -> Vec<Arc<Member>>;
+    fn members(&self) -> Vec<Arc<Member>>;
+    fn linger_after_leave(&self) -> ();
+    fn local_member(&self) -> Arc<Member>;
+    fn local(&self) -> &Local;
+    fn events(&self) -> &Events;
+    fn coordinate(&self) -> Coordinate;
+    fn meta(&self) -> BTreeMap<String, String>;
+    fn not_ready(&self) -> Option<String>;
+    fn not_live(&self) -> Option<String>;
+    fn servers_support(&self, tag: &str) -> bool;
+    fn gauges(&self) -> Vec<Gauge>;
+    fn info(&self) -> BTreeMap<String, BTreeMap<String, String>>;
+}

@@ -1,0 +1,457 @@
+//! Blocking queries and consistency modes: the query parameters that all reads share.
+
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{Either, ready};
+
+use super::error::Error;
+use super::request::Params;
+use super::{Api, Server, Settings};
+use agent_env::Random;
+use agent_node::translate;
+use agent_node::{self as node, CacheControl, Consistency, Found, ReadOptions, Reply};
+use agent_state::{Answer, Mergeable, Query};
+use agent_types::duration;
+
+mod headers;
+
+use headers::has_effective;
+pub(super) use headers::{
+    BodyMeta, FILTERED_BY_ACLS, Headers, INDEX, effective, set_leader_headers,
+};
+
+/// How a request reads, by its parameters and the agent's settings.
+pub(super) struct Read {
+    options: ReadOptions,
+    /// For `?cached`, on an endpoint that has it.
+    cache: Option<CacheControl>,
+    /// Whether the response has `X-Consul-Effective-Consistency`.
+    has_effective: bool,
+}
+
+impl Read {
+    /// # Errors
+    /// 400 for invalid parameters.
+    pub(super) fn new<A: Api>(
+        server: &Server<A>,
+        params: &Params,
+        query: &Query,
+    ) -> Result<Self, Error> {
+        let settings = server.settings();
+        check_scope(settings, params)?;
+        let mut read = Self {
+            options: options(settings, server.random(), params)?,
+            cache: None,
+            has_effective: has_effective(query),
+        };
+        if is_cached(query) {
+            // As in Consul: the entries of these are refreshed in the background, so a client never gives up on one.
+            let control = if settings.server {
+                params.cache_control
+            } else {
+                CacheControl::default()
+            };
+            read.use_cache(server, params, control);
+        }
+        let (options, may_be_old) = (&mut read.options, settings.discovery_max_stale);
+        if !may_be_old.is_zero()
+            && options.consistency == Consistency::Default
+            && query.is_of_catalog()
+            && !params.has("leader")
+        {
+            options.consistency = Consistency::Stale;
+            // `?cached` asks for the last known result, whatever its age.
+            options.max_stale = read.cache.is_none().then_some(may_be_old);
+        }
+        Ok(read)
+    }
+
+    /// A read for a prepared query, which ignores `?index=` and `?wait=`.
+    ///
+    /// # Errors
+    /// 400 for invalid parameters.
+    pub(super) fn for_prepared_query<A: Api>(
+        server: &Server<A>,
+        params: &Params,
+    ) -> Result<Self, Error> {
+        let mut read = Self {
+            options: options_without_wait(server, params)?,
+            cache: None,
+            has_effective: true,
+        };
+        read.use_cache(server, params, params.cache_control);
+        Ok(read)
+    }
+
+    fn use_cache<A: Api>(&mut self, server: &Server<A>, params: &Params, control: CacheControl) {
+        if !(server.settings().use_cache && params.has("cached")) {
+            return;
+        }
+        self.cache = Some(control);
+        if has_own_state(server) && self.options.consistency == Consistency::Default {
+            // The state of a server is its cache, and the last contact with the leader its age. Within
+            // `stale-if-error` it does not try the leader, with which it has no contact.
+            self.options.consistency = Consistency::Stale;
+            let seconds = control
+                .max_age
+                .map(|age| age.max(control.stale_if_error.unwrap_or(0)));
+            self.options.max_stale = seconds.map(|seconds| Duration::from_secs(seconds.into()));
+        }
+    }
+
+    /// Whether the request has `?index=`.
+    pub(super) fn blocks(&self) -> bool {
+        self.options.min_index > 0
+    }
+
+    pub(super) fn consistency(&self) -> Consistency {
+        self.options.consistency
+    }
+
+    /// Waits until the query can be answered.
+    pub(super) fn find<'a, A: Api>(
+        &'a self,
+        server: &'a Server<A>,
+        query: &'a Query,
+    ) -> impl Future<Output = Result<Found, node::Error>> + Send + 'a {
+        let found = server.api().find(query, &self.options, self.cache);
+        match self.blocks() {
+            true => Either::Left(until_shutdown(server, found)),
+            false => Either::Right(found),
+        }
+    }
+
+    /// The headers for what was found, with this index.
+    pub(super) fn headers<A: Api>(&self, server: &Server<A>, found: &Found, index: u64) -> Headers {
+        let is_own = has_own_state(server) && self.options.consistency == Consistency::Stale;
+        let age = if is_own {
+            Some(found.last_contact)
+        } else {
+            found.cache_age
+        };
+        Headers {
+            has_effective: self.has_effective,
+            cached: self
+                .cache
+                .map(|_| (age.is_some(), age.unwrap_or_default().as_secs())),
+            translated: server.settings().translate_wan_addrs,
+            ..Headers::new(
+                index,
+                found.known_leader,
+                found.last_contact,
+                self.options.consistency,
+            )
+        }
+    }
+}
+
+fn has_own_state<A: Api>(server: &Server<A>) -> bool {
+    server.settings().server && !server.is_remote_datacenter()
+}
+
+/// An answer with the addresses that this agent's clients can reach.
+pub(super) fn translated<A: Api>(server: &Server<A>, mut answer: Answer) -> Answer {
+    if server.settings().translate_wan_addrs && server.is_remote_datacenter() {
+        translate::to_wan(&mut answer);
+    }
+    answer
+}
+
+/// Reads from the node. Blocks if the request has `?index=`.
+pub(super) fn read<'s, A: Api>(
+    server: &'s Server<A>,
+    params: &Params,
+    query: Query,
+) -> impl Future<Output = Result<(Answer, Headers), Error>> + Send + use<'s, A> {
+    let read = match Read::new(server, params, &query) {
+        Ok(read) => read,
+        Err(error) => return Either::Right(Either::Left(ready(Err(error)))),
+    };
+    if read.cache.is_some() {
+        return Either::Right(Either::Right(Box::pin(async move {
+            let found = read.find(server, &query).await?;
+            let headers = read.headers(server, &found, found.index(&query));
+            let reply = found.reply(&query).await;
+            Ok((
+                translated(server, reply.answer),
+                headers.filtered(server, reply.filtered),
+            ))
+        })));
+    }
+    let (blocks, has_effective, consistency) =
+        (read.blocks(), read.has_effective, read.consistency());
+    let reply = server.api().read(query, read.options);
+    let reply = match blocks {
+        true => Either::Left(until_shutdown(server, reply)),
+        false => Either::Right(reply),
+    };
+    Either::Left(reply.map(move |reply| {
+        let reply = reply?;
+        let headers = Headers {
+            has_effective,
+            translated: server.settings().translate_wan_addrs,
+            ..Headers::new(
+                reply.index,
+                reply.known_leader,
+                reply.last_contact,
+                consistency,
+            )
+        };
+        Ok((
+            translated(server, reply.answer),
+            headers.filtered(server, reply.filtered),
+        ))
+    }))
+}
+
+/// Waits for a reply, but at most until the shutdown begins: a query may block for minutes.
+///
+/// Not an `async fn`, which would store the future twice while it waits.
+fn until_shutdown<'s, A: Api, T, F>(
+    server: &'s Server<A>,
+    reply: F,
+) -> impl Future<Output = Result<T, node::Error>> + Send + use<'s, A, T, F>
+where
+    F: Future<Output = Result<T, node::Error>> + Send,
+{
+    let mut reply = Box::pin(reply);
+    let mut stopped = Box::pin(server.shutdown().cancelled());
+    poll_fn(move |context| match reply.as_mut().poll(context) {
+        Poll::Ready(reply) => Poll::Ready(reply),
+        Poll::Pending => {
+            let stopped = stopped.as_mut().poll(context);
+            stopped.map(|()| Err(node::Error::ShuttingDown))
+        }
+    })
+}
+
+/// Refuses `?ns=` and `?partition=`, which need Consul Enterprise.
+///
+/// # Errors
+/// 400 with Consul's text.
+pub(super) fn check_scope(_: &Settings, params: &Params) -> Result<(), Error> {
+    for (name, what) in [("ns", "Namespaces"), ("partition", "Partitions")] {
+        if params.non_empty(name).is_some() {
+            return Err(Error::bad_request(format!(
+                "Invalid query parameter: \"{name}\" - {what} are a Consul Enterprise feature"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The reply to a query that never blocks, and its consistency mode: `?index=` and `?wait=` are ignored.
+pub(super) async fn reply_now<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    query: Query,
+) -> Result<(Reply, Consistency), Error> {
+    let options = options_without_wait(server, params)?;
+    let consistency = options.consistency;
+    Ok((server.api().read(query, options).await?, consistency))
+}
+
+fn options_without_wait<A: Api>(server: &Server<A>, params: &Params) -> Result<ReadOptions, Error> {
+    let mut options = options(server.settings(), server.random(), params)?;
+    (options.min_index, options.wait) = Default::default();
+    Ok(options)
+}
+
+/// Reads more data for a response, without blocking.
+///
+/// Uses the consistency mode of the first read, so that this read does not lack what the first one found.
+pub(super) async fn read_now<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    query: Query,
+) -> Result<Answer, Error> {
+    let (reply, _) = reply_now(server, params, query).await?;
+    Ok(reply.answer)
+}
+
+/// The read options from `?stale`, `?consistent`, `?max_stale=`, `?index=` and `?wait=`.
+pub(super) fn options(
+    settings: &Settings,
+    random: &dyn Random,
+    params: &Params,
+) -> Result<ReadOptions, Error> {
+    let max_stale = match params.non_empty("max_stale") {
+        None => None,
+        Some(text) => Some(
+            duration::parse(text)
+                .map_err(|_| Error::bad_request(format!("Invalid max_stale value {text:?}")))?,
+        ),
+    };
+    let stale = params.has("stale") || max_stale.is_some();
+    let consistent = params.has("consistent");
+    if consistent && (stale || params.has("cached")) {
+        let other = if stale { "stale" } else { "cached" };
+        return Err(Error::bad_request(format!(
+            "Cannot specify ?{other} with ?consistent, conflicting semantics."
+        )));
+    }
+    let consistency = match (stale, consistent) {
+        (true, _) => Consistency::Stale,
+        (_, true) => Consistency::Consistent,
+        _ => Consistency::Default,
+    };
+    let (min_index, wait) = wait(settings, random, params, false)?;
+    Ok(ReadOptions {
+        consistency,
+        min_index,
+        wait,
+        max_stale,
+    })
+}
+
+/// The index that a blocking query waits for, and the longest time, with jitter.
+///
+/// Without `?index=` the time is zero, unless `always` is set.
+pub(super) fn wait(
+    settings: &Settings,
+    random: &dyn Random,
+    params: &Params,
+    always: bool,
+) -> Result<(u64, Duration), Error> {
+    let wait = requested_wait(settings, params)?;
+    let min_index = match params.non_empty("index") {
+        None => 0,
+        Some(text) => {
+            super::request::parse_u64(text).map_err(|_| Error::bad_request("Invalid index"))?
+        }
+    };
+    if min_index == 0 && !always {
+        return Ok((0, Duration::ZERO));
+    }
+    // Jitter: queries that started together should not time out together.
+    Ok((min_index, wait + random.time_below(wait / JITTER_FRACTION)))
+}
+
+/// The longest time of a blocking query, without jitter.
+pub(super) fn requested_wait(settings: &Settings, params: &Params) -> Result<Duration, Error> {
+    let requested = match params.non_empty("wait") {
+        None => Duration::ZERO,
+        Some(text) => duration::parse(text).map_err(|_| Error::bad_request("Invalid wait time"))?,
+    };
+    Ok(match requested.is_zero() {
+        true => settings.default_query_time,
+        false => requested.min(settings.max_query_time),
+    })
+}
+
+/// A blocking query may exceed its time limit by up to one part in this many. Consul's value.
+const JITTER_FRACTION: u32 = 16;
+
+/// Whether Consul's agents cache this read for `?cached`.
+fn is_cached(query: &Query) -> bool {
+    match query {
+        Query::Merged(query) => !matches!(query, Mergeable::Node { .. }),
+        Query::Services { .. }
+        | Query::Instances { .. }
+        | Query::ServiceNodes { .. }
+        | Query::ServiceHealth { .. }
+        | Query::MeshHealth { .. }
+        | Query::IngressHealth { .. }
+        | Query::Chain(_) => true,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::settings;
+
+    /// Always the largest number.
+    struct Most;
+
+    impl Random for Most {
+        fn next_u64(&self) -> u64 {
+            u64::MAX
+        }
+    }
+
+    fn parse(query: &str) -> Result<ReadOptions, Error> {
+        options(&settings(), &Most, &Params::parse(query))
+    }
+
+    fn refused(query: &str) -> String {
+        let error = parse(query).unwrap_err();
+        assert_eq!(error.status, hyper::StatusCode::BAD_REQUEST);
+        error.text.into_owned()
+    }
+
+    #[test]
+    fn waits_have_consuls_default_cap_and_jitter() {
+        let wait = |query: &str| parse(query).unwrap().wait;
+        let with_jitter = |seconds: u64| {
+            let most = Duration::from_secs(seconds) + Duration::from_secs(seconds) / 16;
+            most - Duration::from_micros(1)
+        };
+        assert_eq!(wait("index=5"), with_jitter(300));
+        assert_eq!(wait("index=5&wait=0"), with_jitter(300));
+        assert_eq!(wait("index=5&wait="), with_jitter(300));
+        assert_eq!(wait("index=5&wait=32s"), with_jitter(32));
+        assert_eq!(wait("index=5&wait=11m"), with_jitter(600));
+        // Index 0 never waits.
+        assert_eq!(wait("wait=10s"), Duration::ZERO);
+        assert_eq!(parse("index=0&wait=10s").unwrap().min_index, 0);
+        assert_eq!(parse("index=7").unwrap().min_index, 7);
+    }
+
+    #[test]
+    fn bad_values_are_refused() {
+        assert_eq!(refused("index=x"), "Invalid index");
+        assert_eq!(refused("index=-1"), "Invalid index");
+        assert_eq!(refused("wait=5"), "Invalid wait time");
+        assert_eq!(refused("wait=abc&index=1"), "Invalid wait time");
+        assert_eq!(refused("wait=-5s&index=1"), "Invalid wait time");
+        assert_eq!(refused("max_stale=x"), "Invalid max_stale value \"x\"");
+        assert_eq!(
+            refused("stale&consistent"),
+            "Cannot specify ?stale with ?consistent, conflicting semantics."
+        );
+        assert_eq!(
+            refused("max_stale=5s&consistent"),
+            "Cannot specify ?stale with ?consistent, conflicting semantics."
+        );
+        assert_eq!(
+            refused("cached&consistent"),
+            "Cannot specify ?cached with ?consistent, conflicting semantics."
+        );
+    }
+
+    #[test]
+    fn consistency_is_chosen_by_presence() {
+        let consistency = |query: &str| parse(query).unwrap().consistency;
+        assert_eq!(consistency(""), Consistency::Default);
+        assert_eq!(consistency("leader"), Consistency::Default);
+        assert_eq!(consistency("stale"), Consistency::Stale);
+        assert_eq!(consistency("stale=false"), Consistency::Stale);
+        assert_eq!(consistency("consistent"), Consistency::Consistent);
+        let options = parse("max_stale=10s").unwrap();
+        assert_eq!(options.consistency, Consistency::Stale);
+        assert_eq!(options.max_stale, Some(Duration::from_secs(10)));
+    }
+
+    #[test]
+    fn other_editions_are_refused() {
+        let check = |query: &str| check_scope(&settings(), &Params::parse(query));
+        assert_eq!(check("dc=dc1"), Ok(()));
+        assert_eq!(
+            check("ns=x"),
+            Err(Error::bad_request(
+                "Invalid query parameter: \"ns\" - Namespaces are a Consul Enterprise feature"
+            ))
+        );
+        assert_eq!(
+            check("partition=x"),
+            Err(Error::bad_request(
+                "Invalid query parameter: \"partition\" - Partitions are a Consul Enterprise feature"
+            ))
+        );
+    }
+}

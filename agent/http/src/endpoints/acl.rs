@@ -1,0 +1,341 @@
+//! `/v1/acl/`: tokens, policies, roles, auth methods and binding rules, in Consul's JSON.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use uuid::Uuid;
+
+use super::catalog::unexpected;
+use super::unsupported;
+use crate::blocking::{Headers, check_scope, read};
+use crate::error::Error;
+use crate::json;
+use crate::request::{Params, Request};
+use crate::response::Response;
+use crate::server::route::Acl;
+use crate::{Api, Server};
+use agent_node::ReadOptions;
+use agent_state::{
+    AclAnswer, AclCommand, AclGrants, AclPolicy, AclQuery, AclRole, Answer, Command, NodeIdentity,
+    Outcome, Query, Refusal, ServiceIdentity, TemplatedPolicy,
+};
+use objects::Names;
+
+mod auth_methods;
+mod login;
+mod objects;
+mod policies;
+mod replication;
+mod roles;
+mod templates;
+mod tokens;
+
+/// Fields of ACL objects that the server sets, and that programs send back.
+const IGNORED_FIELDS: &[&str] = &[
+    "hash",
+    "createtime",
+    "authmethod",
+    "templateid",
+    "id",
+    "expandedpolicies",
+    "expandedroles",
+    "agentacldefaultpolicy",
+    "agentacldownpolicy",
+    "resolvedbyagent",
+];
+
+/// Handles all routes under `/v1/acl/`.
+pub(crate) async fn handle<A: Api>(
+    server: &Server<A>,
+    route: Acl,
+    request: Request,
+    rest: String,
+) -> Result<Response, Error> {
+    if !server.settings().acl {
+        return Err(unsupported::acl_disabled());
+    }
+    check_scope(server.settings(), &request.params)?;
+    let primary = match replication::is_of_primary(route, request.method.as_str()) {
+        true => replication::primary(server).await?,
+        false => None,
+    };
+    let server = primary.as_ref().unwrap_or(server);
+    match route {
+        Acl::Bootstrap => tokens::bootstrap(server, request).await,
+        Acl::Login => login::login(server, request).await,
+        Acl::OidcAuthUrl => login::oidc_auth_url(server, request).await,
+        Acl::OidcCallback => login::oidc_callback(server, request).await,
+        Acl::OidcMethods => login::oidc_methods(server, &request).await,
+        Acl::Logout => login::logout(server, &request).await,
+        Acl::Replication => replication::show(server, &request).await,
+        Acl::Tokens => tokens::list(server, &request).await,
+        Acl::TokenCreate => tokens::create(server, request).await,
+        Acl::TokenSelf => tokens::own(server, &request).await,
+        Acl::Token => tokens::one(server, request, rest).await,
+        Acl::Policies => policies::list(server, &request).await,
+        Acl::PolicyCreate => policies::create(server, request).await,
+        Acl::PolicyByName => objects::show_named::<AclPolicy, A>(server, &request, rest).await,
+        Acl::Policy => policies::one(server, request, rest).await,
+        Acl::Roles => roles::list(server, &request).await,
+        Acl::RoleCreate => roles::create(server, request).await,
+        Acl::RoleByName => objects::show_named::<AclRole, A>(server, &request, rest).await,
+        Acl::Role => roles::one(server, request, rest).await,
+        Acl::AuthMethods => auth_methods::list(server, &request).await,
+        Acl::AuthMethodCreate => auth_methods::create(server, request).await,
+        Acl::AuthMethod => auth_methods::one(server, request, rest).await,
+        Acl::BindingRules => auth_methods::rules(server, &request).await,
+        Acl::BindingRuleCreate => auth_methods::create_rule(server, request).await,
+        Acl::BindingRule => auth_methods::one_rule(server, request, rest).await,
+        Acl::TemplatedPolicies => Ok(templates::list(server, &request)),
+        Acl::TemplatedPolicyByName => templates::named(server, &request, &rest),
+        Acl::TemplatedPolicyPreview => templates::preview(server, request, &rest).await,
+    }
+}
+
+/// Reads ACL objects for a response, with its headers. Honours the request's consistency mode and `?index=`.
+async fn read_acl<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    query: AclQuery,
+) -> Result<(AclAnswer, Headers), Error> {
+    match read(server, params, Query::Acl(query)).await? {
+        (Answer::Acl(answer), headers) => Ok((answer, headers)),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Reads ACL objects from the leader, in order to change them.
+async fn read_acl_now<A: Api>(server: &Server<A>, query: AclQuery) -> Result<AclAnswer, Error> {
+    let reply = server.api().read(Query::Acl(query), ReadOptions::default());
+    match reply.await?.answer {
+        Answer::Acl(answer) => Ok(answer),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Proposes a change; false if the object was modified concurrently.
+async fn change<A: Api>(server: &Server<A>, step: AclCommand) -> Result<bool, Error> {
+    match server.propose(Command::Acl(step)).await? {
+        Outcome::Error {
+            code: Refusal::AclChanged,
+            ..
+        } => Ok(false),
+        Outcome::Error {
+            code: Refusal::AclBootstrapped,
+            text,
+        } => Err(Error {
+            status: hyper::StatusCode::FORBIDDEN,
+            text: text.into(),
+        }),
+        Outcome::Error { text, .. } => Err(Error::internal(text)),
+        _ => Ok(true),
+    }
+}
+
+fn changed_again() -> Error {
+    Error::internal("the object is being modified concurrently: try again")
+}
+
+/// Reads and decodes the request's JSON body.
+async fn decode_body<A: Api, T: DeserializeOwned>(
+    server: &Server<A>,
+    request: &mut Request,
+) -> Result<T, Error> {
+    let body = request.json_body(server.settings()).await?;
+    json::decode_strict(&body, IGNORED_FIELDS)
+}
+
+fn parse_id(text: &str, what: &str) -> Result<Uuid, Error> {
+    Uuid::try_parse(text)
+        .map_err(|_| Error::bad_request(format!("Invalid {what} {text:?}: not a UUID")))
+}
+
+/// A reference to another ACL object, by id or by name.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct LinkBody {
+    id: String,
+    name: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct ServiceBody {
+    servicename: String,
+    datacenters: Vec<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct NodeBody {
+    nodename: String,
+    datacenter: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct TemplatedBody {
+    templatename: String,
+    templatevariables: VariablesBody,
+    datacenters: Vec<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct VariablesBody {
+    name: String,
+}
+
+/// The permissions of a token or role in a request.
+struct GrantsBody {
+    policies: Vec<LinkBody>,
+    serviceidentities: Vec<ServiceBody>,
+    nodeidentities: Vec<NodeBody>,
+    templatedpolicies: Vec<TemplatedBody>,
+}
+
+impl GrantsBody {
+    /// Resolves the names of policies to ids.
+    async fn into_grants<A: Api>(self, server: &Server<A>) -> Result<AclGrants, Error> {
+        let policies = objects::ids_of::<AclPolicy, A>(server, self.policies).await?;
+        let services = self.serviceidentities.into_iter();
+        let nodes = self.nodeidentities.into_iter();
+        let templated = self.templatedpolicies.into_iter();
+        Ok(AclGrants {
+            policies,
+            service_identities: services
+                .map(|one| ServiceIdentity {
+                    service_name: one.servicename,
+                    datacenters: one.datacenters,
+                })
+                .collect(),
+            node_identities: nodes
+                .map(|one| NodeIdentity {
+                    node_name: one.nodename,
+                    datacenter: one.datacenter,
+                })
+                .collect(),
+            templated_policies: templated
+                .map(|one| TemplatedPolicy {
+                    template_name: one.templatename,
+                    name: one.templatevariables.name,
+                    datacenters: one.datacenters,
+                })
+                .collect(),
+        })
+    }
+}
+
+#[derive(Serialize)]
+struct Link<'a> {
+    #[serde(rename = "ID")]
+    id: Uuid,
+    #[serde(rename = "Name")]
+    name: &'a str,
+}
+
+/// References with names. Objects that no longer exist are left out.
+fn links<'a>(ids: &[Uuid], names: &'a Names) -> Vec<Link<'a>> {
+    let links = ids.iter().filter_map(|id| {
+        let name = names.get(id)?;
+        Some(Link { id: *id, name })
+    });
+    links.collect()
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ServiceView<'a> {
+    service_name: &'a str,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    datacenters: &'a [String],
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct NodeView<'a> {
+    node_name: &'a str,
+    datacenter: &'a str,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct TemplatedView<'a> {
+    template_name: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    template_variables: Option<VariablesView<'a>>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    datacenters: &'a [String],
+}
+
+/// Unlike everything else here, Consul shows this key in lower case.
+#[derive(Serialize)]
+struct VariablesView<'a> {
+    name: &'a str,
+}
+
+/// The permissions of a token or role in a response.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct GrantsView<'a> {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    policies: Vec<Link<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    service_identities: Vec<ServiceView<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    node_identities: Vec<NodeView<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    templated_policies: Vec<TemplatedView<'a>>,
+}
+
+impl<'a> GrantsView<'a> {
+    fn of(grants: &'a AclGrants, names: &'a Names) -> Self {
+        let services = grants.service_identities.iter();
+        let nodes = grants.node_identities.iter();
+        let templated = grants.templated_policies.iter();
+        Self {
+            policies: links(&grants.policies, names),
+            service_identities: services
+                .map(|one| ServiceView {
+                    service_name: &one.service_name,
+                    datacenters: &one.datacenters,
+                })
+                .collect(),
+            node_identities: nodes
+                .map(|one| NodeView {
+                    node_name: &one.node_name,
+                    datacenter: &one.datacenter,
+                })
+                .collect(),
+            templated_policies: templated
+                .map(|one| TemplatedView {
+                    template_name: &one.template_name,
+                    template_variables: (!one.name.is_empty())
+                        .then_some(VariablesView { name: &one.name }),
+                    datacenters: &one.datacenters,
+                })
+                .collect(),
+        }
+    }
+}
+
+/// The `Hash` field: changes with the content.
+fn hash(content: &impl Serialize) -> String {
+    let bytes = postcard::to_stdvec(content).unwrap_or_default();
+    STANDARD.encode(Sha256::digest(&bytes))
+}
+
+fn hash_of_policy(policy: &AclPolicy) -> String {
+    hash(&(
+        &policy.name,
+        &policy.description,
+        &policy.rules,
+        &policy.datacenters,
+    ))
+}
+
+fn hash_of_role(role: &AclRole) -> String {
+    hash(&(&role.name, &role.description, &role.grants))
+}

@@ -1,0 +1,377 @@
+//! `/v1/acl/auth-method` and `/v1/acl/binding-rule`: logins with external identities.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use uuid::Uuid;
+
+use super::objects::{self, AclObject, Names};
+use super::{VariablesView, changed_again, decode_body, read_acl, read_acl_now};
+use crate::error::Error;
+use crate::json::JsonDuration;
+use crate::request::Request;
+use crate::response::Response;
+use crate::{Api, Server};
+use agent_state::{AclAnswer, AclBindingRule, AclCommand, AclMethod, AclQuery};
+use agent_types::duration;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct MethodView<'a> {
+    name: &'a str,
+    #[serde(rename = "Type")]
+    kind: &'a str,
+    display_name: &'a str,
+    description: &'a str,
+    #[serde(rename = "MaxTokenTTL")]
+    max_ttl: String,
+    token_locality: &'a str,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    token_name_format: String,
+    /// Not in lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    config: Option<Value>,
+    create_index: u64,
+    modify_index: u64,
+}
+
+impl<'a> MethodView<'a> {
+    fn of(method: &'a AclMethod) -> Self {
+        let mut config: Map<String, Value> =
+            serde_json::from_str(&method.config).unwrap_or_default();
+        let name_format = config.remove(AclMethod::TOKEN_NAME_FORMAT);
+        Self {
+            name: &method.name,
+            kind: &method.kind,
+            display_name: &method.display_name,
+            description: &method.description,
+            max_ttl: duration::print(Duration::from_millis(method.max_ttl_ms)),
+            token_locality: &method.token_locality,
+            token_name_format: match name_format {
+                Some(Value::String(format)) => format,
+                _ => String::new(),
+            },
+            config: Some(Value::Object(config)),
+            create_index: method.create_index,
+            modify_index: method.modify_index,
+        }
+    }
+}
+
+impl AclObject for AclMethod {
+    const NOUN: &'static str = "auth method";
+
+    type Key = String;
+    type View<'a> = MethodView<'a>;
+
+    fn key(&self) -> String {
+        self.name.clone()
+    }
+
+    fn modify_index(&self) -> u64 {
+        self.modify_index
+    }
+
+    fn view<'a>(&'a self, _: &'a Names) -> MethodView<'a> {
+        MethodView::of(self)
+    }
+
+    fn query(name: String) -> AclQuery {
+        AclQuery::Method(name)
+    }
+
+    fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)> {
+        match answer {
+            AclAnswer::Methods(rows) => Some((rows, Names::new())),
+            _ => None,
+        }
+    }
+
+    fn set(method: Box<Self>, cas: u64) -> AclCommand {
+        AclCommand::SetMethod { method, cas }
+    }
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct MethodBody {
+    name: String,
+    #[serde(rename = "type")]
+    kind: String,
+    displayname: String,
+    description: String,
+    maxtokenttl: JsonDuration,
+    tokenlocality: String,
+    tokennameformat: String,
+    config: Map<String, Value>,
+}
+
+impl MethodBody {
+    fn into_method(self) -> Result<AclMethod, Error> {
+        let JsonDuration(ttl) = self.maxtokenttl;
+        const NAME_FORMAT: &str = AclMethod::TOKEN_NAME_FORMAT;
+        let mut config = self.config;
+        if config
+            .keys()
+            .any(|key| key.eq_ignore_ascii_case(NAME_FORMAT))
+        {
+            return Err(Error::bad_request(format!(
+                "{NAME_FORMAT} is a top-level field, not a key of Config"
+            )));
+        }
+        if !self.tokennameformat.is_empty() {
+            config.insert(NAME_FORMAT.to_owned(), self.tokennameformat.into());
+        }
+        Ok(AclMethod {
+            name: self.name,
+            kind: self.kind,
+            display_name: self.displayname,
+            description: self.description,
+            max_ttl_ms: u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX),
+            token_locality: match self.tokenlocality.as_str() {
+                "" => "local".to_owned(),
+                _ => self.tokenlocality,
+            },
+            config: Value::Object(config).to_string(),
+            ..AclMethod::default()
+        })
+    }
+}
+
+pub(super) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let (answer, headers) = read_acl(server, &request.params, AclQuery::Methods).await?;
+    let (found, _) = objects::rows::<AclMethod, A>(server, answer)?;
+    let views = found.iter().map(|row| MethodView {
+        config: None,
+        token_name_format: String::new(),
+        ..MethodView::of(row)
+    });
+    Ok(headers.add_to(server.json(&request.params, &views.collect::<Vec<_>>())))
+}
+
+/// Also replaces a method of that name, as Consul does: consul-k8s creates its methods at every upgrade.
+pub(super) async fn create<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    let sent: MethodBody = decode_body(server, &mut request).await?;
+    let method = sent.into_method()?;
+    if stored_name(server, &method.name).await?.is_none()
+        && let Some(created) = objects::write(server, &request, method.clone(), 0).await?
+    {
+        return Ok(created);
+    }
+    replace(server, &request, method).await
+}
+
+/// The name of an auth method in the spelling that commands need; `None` if there is no such method.
+async fn stored_name<A: Api>(server: &Server<A>, name: &str) -> Result<Option<String>, Error> {
+    let answer = read_acl_now(server, AclQuery::Method(name.to_owned())).await?;
+    let (found, _) = objects::rows::<AclMethod, A>(server, answer)?;
+    Ok(found.first().map(|method| method.key()))
+}
+
+async fn replace<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    method: AclMethod,
+) -> Result<Response, Error> {
+    objects::replace(server, request, method.key(), |known: &AclMethod| {
+        if !method.kind.is_empty() && method.kind != known.kind {
+            return Err(Error::bad_request(
+                "Changing an auth method's type is not permitted",
+            ));
+        }
+        Ok(AclMethod {
+            name: known.key(),
+            kind: known.kind.clone(),
+            ..method.clone()
+        })
+    })
+    .await
+}
+
+pub(super) async fn one<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    name: String,
+) -> Result<Response, Error> {
+    if name.is_empty() {
+        return Err(Error::bad_request("Missing auth method Name"));
+    }
+    match request.method.as_str() {
+        "PUT" => {
+            let sent: MethodBody = decode_body(server, &mut request).await?;
+            if !sent.name.is_empty() && !sent.name.eq_ignore_ascii_case(&name) {
+                return Err(Error::bad_request(
+                    "Auth Method Name in URL and payload do not match",
+                ));
+            }
+            let mut method = sent.into_method()?;
+            method.name = name;
+            replace(server, &request, method).await
+        }
+        "DELETE" => {
+            let name = stored_name(server, &name).await?.unwrap_or(name);
+            let step = AclCommand::DeleteMethod(name.clone());
+            objects::delete::<AclMethod, A>(server, &request, name, step).await
+        }
+        _ => objects::show::<AclMethod, A>(server, &request, AclQuery::Method(name)).await,
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct RuleView<'a> {
+    #[serde(rename = "ID")]
+    id: Uuid,
+    description: &'a str,
+    auth_method: &'a str,
+    selector: &'a str,
+    bind_type: &'a str,
+    bind_name: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bind_vars: Option<VariablesView<'a>>,
+    create_index: u64,
+    modify_index: u64,
+}
+
+impl<'a> RuleView<'a> {
+    fn of(rule: &'a AclBindingRule) -> Self {
+        let name = rule.bind_vars.get("name");
+        Self {
+            id: rule.id,
+            description: &rule.description,
+            auth_method: &rule.auth_method,
+            selector: &rule.selector,
+            bind_type: &rule.bind_type,
+            bind_name: &rule.bind_name,
+            bind_vars: name.map(|name| VariablesView { name }),
+            create_index: rule.create_index,
+            modify_index: rule.modify_index,
+        }
+    }
+}
+
+impl AclObject for AclBindingRule {
+    const NOUN: &'static str = "binding rule";
+
+    type Key = Uuid;
+    type View<'a> = RuleView<'a>;
+
+    fn key(&self) -> Uuid {
+        self.id
+    }
+
+    fn modify_index(&self) -> u64 {
+        self.modify_index
+    }
+
+    fn view<'a>(&'a self, _: &'a Names) -> RuleView<'a> {
+        RuleView::of(self)
+    }
+
+    fn query(id: Uuid) -> AclQuery {
+        AclQuery::BindingRule(id)
+    }
+
+    fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)> {
+        match answer {
+            AclAnswer::BindingRules(rows) => Some((rows, Names::new())),
+            _ => None,
+        }
+    }
+
+    fn set(rule: Box<Self>, cas: u64) -> AclCommand {
+        AclCommand::SetBindingRule { rule, cas }
+    }
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct RuleBody {
+    id: String,
+    description: String,
+    authmethod: String,
+    selector: String,
+    bindtype: String,
+    bindname: String,
+    bindvars: BTreeMap<String, String>,
+}
+
+impl RuleBody {
+    fn into_rule(self, id: Uuid) -> AclBindingRule {
+        AclBindingRule {
+            id,
+            description: self.description,
+            auth_method: self.authmethod,
+            selector: self.selector,
+            bind_type: self.bindtype,
+            bind_name: self.bindname,
+            bind_vars: self.bindvars,
+            ..AclBindingRule::default()
+        }
+    }
+}
+
+pub(super) async fn rules<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    let method = request.params.non_empty("authmethod").map(str::to_owned);
+    let query = AclQuery::BindingRules(method);
+    let (answer, headers) = read_acl(server, &request.params, query).await?;
+    let (found, _) = objects::rows::<AclBindingRule, A>(server, answer)?;
+    let views: Vec<_> = found.iter().map(|row| RuleView::of(row)).collect();
+    Ok(headers.add_to(server.json(&request.params, &views)))
+}
+
+pub(super) async fn create_rule<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    let sent: RuleBody = decode_body(server, &mut request).await?;
+    objects::refuse_id::<AclBindingRule>(&sent.id)?;
+    let mut rule = sent.into_rule(server.random().uuid());
+    if let Some(name) = stored_name(server, &rule.auth_method).await? {
+        rule.auth_method = name;
+    }
+    let written = objects::write(server, &request, rule, 0).await?;
+    written.ok_or_else(changed_again)
+}
+
+pub(super) async fn one_rule<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    rest: String,
+) -> Result<Response, Error> {
+    let id = objects::id_in_path::<AclBindingRule>(&rest)?;
+    match request.method.as_str() {
+        "PUT" => {
+            let sent: RuleBody = decode_body(server, &mut request).await?;
+            let rule = sent.into_rule(id);
+            objects::replace(server, &request, id, |known: &AclBindingRule| {
+                if !rule.auth_method.is_empty()
+                    && !rule.auth_method.eq_ignore_ascii_case(&known.auth_method)
+                {
+                    return Err(Error::bad_request(
+                        "the AuthMethod field of a binding rule cannot be changed",
+                    ));
+                }
+                Ok(AclBindingRule {
+                    auth_method: known.auth_method.clone(),
+                    ..rule.clone()
+                })
+            })
+            .await
+        }
+        "DELETE" => {
+            let step = AclCommand::DeleteBindingRule(id);
+            objects::delete::<AclBindingRule, A>(server, &request, id, step).await
+        }
+        _ => objects::show::<AclBindingRule, A>(server, &request, AclQuery::BindingRule(id)).await,
+    }
+}

@@ -1,0 +1,145 @@
+//! `/v1/acl/login`, `/v1/acl/oidc/` and `/v1/acl/logout`: creates a token for an external identity, and deletes it.
+
+use std::collections::BTreeMap;
+
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+
+use super::IGNORED_FIELDS;
+use super::tokens::TokenView;
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::Response;
+use crate::{Api, Server, json};
+use agent_acl::login::{Login, OidcCallback, OidcStart};
+use agent_state::ANONYMOUS_SECRET;
+use agent_types::Secret;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Body {
+    authmethod: String,
+    bearertoken: String,
+    meta: BTreeMap<String, String>,
+}
+
+pub(super) async fn login<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    let body = request.json_body(server.settings()).await?;
+    let (sent, unknown) = json::decode_with_unknown::<Body>(&body, IGNORED_FIELDS)?;
+    let login = Login {
+        method: sent.authmethod,
+        bearer: Secret(sent.bearertoken),
+        meta: sent.meta,
+    };
+    if let Some(why) = login.invalid() {
+        return Err(Error::bad_request(why));
+    }
+    let done = server.api().login(login).await?;
+    let view = TokenView::of(&done.token, &done.names);
+    let response = server.json(&request.params, &view);
+    Ok(server.with_warning("/v1/acl/login", unknown, response))
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StartBody {
+    authmethod: String,
+    redirecturi: String,
+    clientnonce: String,
+    meta: BTreeMap<String, String>,
+}
+
+/// `POST /v1/acl/oidc/auth-url`: the address of a provider's login page.
+pub(super) async fn oidc_auth_url<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    #[derive(Serialize)]
+    struct View {
+        #[serde(rename = "AuthURL")]
+        url: String,
+    }
+    let body = request.json_body(server.settings()).await?;
+    let (sent, unknown) = json::decode_with_unknown::<StartBody>(&body, IGNORED_FIELDS)?;
+    let start = OidcStart {
+        method: sent.authmethod,
+        redirect_uri: sent.redirecturi,
+        client_nonce: sent.clientnonce,
+        meta: sent.meta,
+    };
+    if let Some(why) = start.invalid() {
+        return Err(Error::bad_request(why));
+    }
+    let url = server.api().oidc_login_page(start).await?;
+    let response = server.json(&request.params, &View { url });
+    Ok(server.with_warning("/v1/acl/oidc/auth-url", unknown, response))
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct CallbackBody {
+    authmethod: String,
+    state: String,
+    code: String,
+    clientnonce: String,
+}
+
+/// `POST /v1/acl/oidc/callback`: creates a token for somebody whom a provider sent back.
+pub(super) async fn oidc_callback<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    // Pages send along what the provider has added to the URL.
+    let body = request.json_body(server.settings()).await?;
+    let added = ["iss", "scope", "session_state"];
+    let (sent, unknown): (CallbackBody, _) = json::decode_with_unknown(&body, &added)?;
+    let callback = OidcCallback {
+        method: sent.authmethod,
+        state: Secret(sent.state),
+        code: Secret(sent.code),
+        client_nonce: sent.clientnonce,
+    };
+    if let Some(why) = callback.invalid() {
+        return Err(Error::bad_request(why));
+    }
+    let done = server.api().oidc_callback(callback).await?;
+    let view = TokenView::of(&done.token, &done.names);
+    let response = server.json(&request.params, &view);
+    Ok(server.with_warning("/v1/acl/oidc/callback", unknown, response))
+}
+
+/// `GET /v1/internal/ui/oidc-auth-methods`: how people can log in, for those who have not yet.
+pub(super) async fn oidc_methods<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    #[derive(Serialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct View<'a> {
+        name: &'a str,
+        display_name: &'a str,
+    }
+    let methods = server.api().oidc_methods().await?;
+    let views = methods.iter().map(|method| View {
+        name: &method.name,
+        display_name: &method.display_name,
+    });
+    Ok(server.json(&request.params, &views.collect::<Vec<_>>()))
+}
+
+pub(super) async fn logout<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    if server.api().secret() == ANONYMOUS_SECRET {
+        return Err(Error {
+            status: StatusCode::UNAUTHORIZED,
+            text: "Supplied token does not exist".into(),
+        });
+    }
+    server.api().logout().await?;
+    Ok(server.json(&request.params, &true))
+}

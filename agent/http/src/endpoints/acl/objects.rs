@@ -1,0 +1,246 @@
+//! Generic operations on ACL objects: find, show, write, replace and delete.
+
+use std::sync::Arc;
+
+use hyper::StatusCode;
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::{LinkBody, change, changed_again, parse_id, read_acl, read_acl_now};
+use crate::endpoints::catalog::unexpected;
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::Response;
+use crate::{Api, Server};
+/// Names of referenced objects, by id; empty for types without references.
+pub(super) use agent_state::AclNames as Names;
+use agent_state::{AclAnswer, AclCommand, AclQuery};
+
+/// Maximum number of attempts when an object is modified concurrently.
+const TRIES: u32 = 8;
+
+/// A type of ACL object: token, policy, role, auth method or binding rule.
+pub(super) trait AclObject: Clone {
+    /// The type's name in error messages.
+    const NOUN: &'static str;
+
+    /// The key in request paths.
+    type Key: Clone;
+
+    /// The JSON representation.
+    type View<'a>: Serialize
+    where
+        Self: 'a;
+
+    fn key(&self) -> Self::Key;
+    fn modify_index(&self) -> u64;
+    fn view<'a>(&'a self, names: &'a Names) -> Self::View<'a>;
+
+    fn query(key: Self::Key) -> AclQuery;
+    /// The objects in an answer; `None` if it contains another type.
+    fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)>;
+    fn set(row: Box<Self>, cas: u64) -> AclCommand;
+
+    /// The IDs of the policies and roles that it links to.
+    fn links(&self) -> Vec<Uuid> {
+        Vec::new()
+    }
+
+    /// Removes the links to deleted objects that `stored` has too. `names` are those of its other links.
+    fn drop_dead_links(&mut self, _stored: &Self, _names: &Names) {}
+
+    /// Whether the object has expired, and is treated as missing.
+    fn is_over(&self, _now_ms: u64) -> bool {
+        false
+    }
+
+    fn missing() -> Error {
+        Error {
+            status: StatusCode::NOT_FOUND,
+            text: format!("Requested {} does not exist: ACL not found", Self::NOUN).into(),
+        }
+    }
+}
+
+/// A type whose objects have an id and a name, by which others refer to them.
+pub(super) trait NamedAclObject: AclObject<Key = Uuid> {
+    fn query_named(name: String) -> AclQuery;
+}
+
+/// The objects in an answer that have not expired.
+pub(super) fn rows<K: AclObject, A: Api>(
+    server: &Server<A>,
+    answer: AclAnswer,
+) -> Result<(Vec<Arc<K>>, Names), Error> {
+    let (mut rows, names) = K::rows(answer).ok_or_else(unexpected)?;
+    rows.retain(|row| !row.is_over(server.unix_ms()));
+    Ok((rows, names))
+}
+
+/// The only object in an answer.
+pub(super) fn only<K: AclObject, A: Api>(
+    server: &Server<A>,
+    answer: AclAnswer,
+) -> Result<(Arc<K>, Names), Error> {
+    let (mut rows, names) = rows(server, answer)?;
+    Ok((rows.pop().ok_or_else(K::missing)?, names))
+}
+
+/// Reads the current object from the leader.
+pub(super) async fn find<K: AclObject, A: Api>(
+    server: &Server<A>,
+    key: K::Key,
+) -> Result<(Arc<K>, Names), Error> {
+    only(server, read_acl_now(server, K::query(key)).await?)
+}
+
+/// As [`find`], for an object that is about to be deleted.
+pub(super) async fn find_to_delete<K: AclObject, A: Api>(
+    server: &Server<A>,
+    key: K::Key,
+) -> Result<Arc<K>, Error> {
+    match find::<K, A>(server, key).await {
+        Ok((row, _)) => Ok(row),
+        Err(error) if error == K::missing() => Err(Error::not_found(format!(
+            "Cannot find {} to delete",
+            K::NOUN
+        ))),
+        Err(error) => Err(error),
+    }
+}
+
+/// Responds with the only object that the query returns.
+pub(super) async fn show<K: AclObject, A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    query: AclQuery,
+) -> Result<Response, Error> {
+    let (answer, headers) = read_acl(server, &request.params, query).await?;
+    let (row, names) = only::<K, A>(server, answer)?;
+    Ok(headers.add_to(server.json(&request.params, &row.view(&names))))
+}
+
+/// Responds with the object of that name.
+pub(super) async fn show_named<K: NamedAclObject, A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    name: String,
+) -> Result<Response, Error> {
+    if name.is_empty() {
+        return Err(Error::bad_request(format!("Missing {} Name", K::NOUN)));
+    }
+    show::<K, A>(server, request, K::query_named(name)).await
+}
+
+/// Writes an object and responds with it; `None` if it was modified concurrently.
+pub(super) async fn write<K: AclObject, A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    row: K,
+    cas: u64,
+) -> Result<Option<Response>, Error> {
+    if !change(server, K::set(Box::new(row.clone()), cas)).await? {
+        return Ok(None);
+    }
+    let (row, names) = read_back(server, row).await;
+    Ok(Some(server.json(&request.params, &row.view(&names))))
+}
+
+/// Reads an object that was just written, for its indexes and the names of its links. The write stays a success without
+/// them: it may have taken the caller's own permission, and the response may have the only copy of a secret.
+pub(super) async fn read_back<K: AclObject, A: Api>(server: &Server<A>, row: K) -> (Arc<K>, Names) {
+    let key = row.key();
+    find::<K, A>(server, key).await.unwrap_or_else(|_| {
+        let names: Names = row
+            .links()
+            .into_iter()
+            .map(|id| (id, String::new()))
+            .collect();
+        (Arc::new(row), names)
+    })
+}
+
+/// Replaces an object by the result of `make`, and responds with it.
+pub(super) async fn replace<K: AclObject, A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    key: K::Key,
+    make: impl Fn(&K) -> Result<K, Error>,
+) -> Result<Response, Error> {
+    for _ in 0..TRIES {
+        let (known, names) = find::<K, A>(server, key.clone()).await?;
+        let mut row = make(&known)?;
+        row.drop_dead_links(&known, &names);
+        let written = write(server, request, row, known.modify_index());
+        if let Some(response) = written.await? {
+            return Ok(response);
+        }
+    }
+    Err(changed_again())
+}
+
+/// [`AclObject::drop_dead_links`] for one list of links.
+pub(super) fn drop_dead(links: &mut Vec<Uuid>, stored: &[Uuid], names: &Names) {
+    links.retain(|id| names.contains_key(id) || !stored.contains(id));
+}
+
+/// Deletes an object by a command.
+pub(super) async fn delete<K: AclObject, A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    key: K::Key,
+    step: AclCommand,
+) -> Result<Response, Error> {
+    find_to_delete::<K, A>(server, key).await?;
+    change(server, step).await?;
+    Ok(server.json(&request.params, &true))
+}
+
+/// Parses the id in a path.
+pub(super) fn id_in_path<K: AclObject<Key = Uuid>>(rest: &str) -> Result<Uuid, Error> {
+    let what = format!("{} ID", K::NOUN);
+    match rest {
+        "" => Err(Error::bad_request(format!("Missing {what}"))),
+        id => parse_id(id, &what),
+    }
+}
+
+/// Refuses an id in the body of a create request.
+pub(super) fn refuse_id<K: AclObject>(id: &str) -> Result<(), Error> {
+    match id {
+        "" => Ok(()),
+        _ => Err(Error::bad_request(format!(
+            "Cannot specify the ID when creating a new {}",
+            K::NOUN
+        ))),
+    }
+}
+
+/// Resolves references to ids, without duplicates.
+pub(super) async fn ids_of<K: NamedAclObject, A: Api>(
+    server: &Server<A>,
+    links: Vec<LinkBody>,
+) -> Result<Vec<Uuid>, Error> {
+    let mut ids = Vec::new();
+    for link in links {
+        let id = match link.id.as_str() {
+            "" => id_of::<K, A>(server, link.name).await?,
+            id => parse_id(id, &format!("{} ID", K::NOUN))?,
+        };
+        if !ids.contains(&id) {
+            ids.push(id);
+        }
+    }
+    Ok(ids)
+}
+
+async fn id_of<K: NamedAclObject, A: Api>(server: &Server<A>, name: String) -> Result<Uuid, Error> {
+    let answer = read_acl_now(server, K::query_named(name.clone())).await?;
+    match rows::<K, A>(server, answer)?.0.pop() {
+        Some(row) => Ok(row.key()),
+        None => Err(Error::internal(format!(
+            "No such ACL {} with name {name:?}",
+            K::NOUN
+        ))),
+    }
+}

@@ -1,0 +1,199 @@
+//! `/v1/acl/policy` and `/v1/acl/policies`.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::objects::{self, AclObject, NamedAclObject, Names};
+use super::{changed_again, decode_body, hash_of_policy, read_acl};
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::{Response, Value};
+use crate::{Api, Server};
+use agent_acl::Rules;
+use agent_state::{AclAnswer, AclCommand, AclPolicy, AclQuery};
+
+/// Longest warning about a policy. Proxies limit the size of headers.
+const WARNING_CHARS_MAX: usize = 1000;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct PolicyView<'a> {
+    #[serde(rename = "ID")]
+    id: Uuid,
+    name: &'a str,
+    description: &'a str,
+    /// Not in lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rules: Option<&'a str>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    datacenters: &'a [String],
+    hash: String,
+    create_index: u64,
+    modify_index: u64,
+}
+
+impl<'a> PolicyView<'a> {
+    pub(super) fn of(policy: &'a AclPolicy) -> Self {
+        Self {
+            id: policy.id,
+            name: &policy.name,
+            description: &policy.description,
+            rules: Some(&policy.rules),
+            datacenters: &policy.datacenters,
+            hash: hash_of_policy(policy),
+            create_index: policy.create_index,
+            modify_index: policy.modify_index,
+        }
+    }
+}
+
+impl AclObject for AclPolicy {
+    const NOUN: &'static str = "policy";
+
+    type Key = Uuid;
+    type View<'a> = PolicyView<'a>;
+
+    fn key(&self) -> Uuid {
+        self.id
+    }
+
+    fn modify_index(&self) -> u64 {
+        self.modify_index
+    }
+
+    fn view<'a>(&'a self, _: &'a Names) -> PolicyView<'a> {
+        PolicyView::of(self)
+    }
+
+    fn query(id: Uuid) -> AclQuery {
+        AclQuery::Policy(id)
+    }
+
+    fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)> {
+        match answer {
+            AclAnswer::Policies(rows) => Some((rows, Names::new())),
+            _ => None,
+        }
+    }
+
+    fn set(policy: Box<Self>, cas: u64) -> AclCommand {
+        AclCommand::SetPolicy { policy, cas }
+    }
+}
+
+impl NamedAclObject for AclPolicy {
+    fn query_named(name: String) -> AclQuery {
+        AclQuery::PolicyNamed(name)
+    }
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Body {
+    id: String,
+    name: String,
+    description: String,
+    rules: String,
+    datacenters: Vec<String>,
+}
+
+impl Body {
+    fn into_policy(self, id: Uuid) -> AclPolicy {
+        AclPolicy {
+            id,
+            name: self.name,
+            description: self.description,
+            rules: self.rules,
+            datacenters: self.datacenters,
+            ..AclPolicy::default()
+        }
+    }
+}
+
+pub(super) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let (answer, headers) = read_acl(server, &request.params, AclQuery::Policies).await?;
+    let (mut found, _) = objects::rows::<AclPolicy, A>(server, answer)?;
+    found.sort_by_cached_key(|row| row.name.to_lowercase());
+    let views = found.iter().map(|row| PolicyView {
+        rules: None,
+        ..PolicyView::of(row)
+    });
+    Ok(headers.add_to(server.json(&request.params, &views.collect::<Vec<_>>())))
+}
+
+pub(super) async fn create<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    let body: Body = decode_body(server, &mut request).await?;
+    objects::refuse_id::<AclPolicy>(&body.id)?;
+    let policy = body.into_policy(server.random().uuid());
+    let written = objects::write(server, &request, policy.clone(), 0).await?;
+    Ok(with_warning(written.ok_or_else(changed_again)?, &policy))
+}
+
+/// Names the rules that have no effect, in the log and in the header `X-Consul-ACL-Warning`.
+fn with_warning(mut response: Response, policy: &AclPolicy) -> Response {
+    let rules = Rules::parse(&policy.rules).unwrap_or_default();
+    let warnings: Vec<_> = rules.warnings().iter().map(ToString::to_string).collect();
+    if !warnings.is_empty() {
+        let text = warnings.join("; ");
+        let is_printable = |c: char| if matches!(c, ' '..='~') { c } else { '?' };
+        let text: String = text
+            .chars()
+            .take(WARNING_CHARS_MAX)
+            .map(is_printable)
+            .collect();
+        tracing::warn!(target: "acl", "policy {:?}: {text}", policy.name);
+        response.set("X-Consul-ACL-Warning", Value::Text(text));
+    }
+    response
+}
+
+pub(super) async fn one<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    rest: String,
+) -> Result<Response, Error> {
+    let id = objects::id_in_path::<AclPolicy>(&rest)?;
+    match request.method.as_str() {
+        "PUT" => {
+            let sent: Body = decode_body(server, &mut request).await?;
+            if !sent.id.is_empty() && sent.id != rest {
+                return Err(Error::bad_request(
+                    "Policy ID in URL and payload do not match",
+                ));
+            }
+            let policy = sent.into_policy(id);
+            if let Some(builtin) = AclPolicy::builtin().iter().find(|row| row.id == id) {
+                refuse_change(builtin, &policy)?;
+                return Ok(server.json(&request.params, &PolicyView::of(builtin)));
+            }
+            let written = objects::replace(server, &request, id, |_| Ok(policy.clone()));
+            Ok(with_warning(written.await?, &policy))
+        }
+        "DELETE" => {
+            objects::delete::<AclPolicy, A>(server, &request, id, AclCommand::DeletePolicy(id))
+                .await
+        }
+        _ => objects::show::<AclPolicy, A>(server, &request, AclQuery::Policy(id)).await,
+    }
+}
+
+/// A built-in policy is accepted only as it was read.
+fn refuse_change(builtin: &AclPolicy, sent: &AclPolicy) -> Result<(), Error> {
+    let fields = [
+        ("Rules", sent.rules == builtin.rules),
+        ("Datacenters", sent.datacenters == builtin.datacenters),
+        ("Name", sent.name == builtin.name),
+        ("Description", sent.description == builtin.description),
+    ];
+    match fields.iter().find(|(_, is_same)| !is_same) {
+        Some((field, _)) => Err(Error::internal(format!(
+            "Changing the {field} for the builtin policies is not permitted"
+        ))),
+        None => Ok(()),
+    }
+}

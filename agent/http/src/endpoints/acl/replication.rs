@@ -1,0 +1,123 @@
+//! ACL replication: its status, and which writes are forwarded to the primary datacenter.
+
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::{Acl, AclAnswer, AclQuery, read_acl_now};
+use crate::endpoints::connect::time;
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::Response;
+use crate::{Api, Server};
+use agent_acl::replication::ReplicationStatus;
+
+/// `/v1/acl/replication`.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct View<'a> {
+    enabled: bool,
+    running: bool,
+    source_datacenter: &'a str,
+    replication_type: &'static str,
+    replicated_index: u64,
+    replicated_role_index: u64,
+    replicated_token_index: u64,
+    last_success: String,
+    last_error: String,
+    last_error_message: &'a str,
+}
+
+pub(super) async fn show<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    const NEVER: &str = "0001-01-01T00:00:00Z";
+    let at = |time_ms: Option<u64>| time_ms.map_or_else(|| NEVER.to_owned(), time);
+    let copying = match server.is_of_primary() {
+        true => ReplicationStatus::default(),
+        false => server.api().acl_replication_status().await?,
+    };
+    let view = View {
+        enabled: copying.enabled,
+        running: copying.enabled,
+        source_datacenter: &copying.source,
+        replication_type: match (copying.enabled, copying.is_without_tokens()) {
+            (false, _) => "",
+            (true, false) => "tokens",
+            (true, true) => "policies",
+        },
+        replicated_index: copying.policies,
+        replicated_role_index: copying.roles,
+        replicated_token_index: match copying.is_without_tokens() {
+            true => 0,
+            false => copying.tokens,
+        },
+        last_success: at(copying.success_ms),
+        last_error: at(copying.error_ms),
+        last_error_message: &copying.error,
+    };
+    Ok(server.json(&request.params, &view))
+}
+
+/// Whether a request writes objects that are replicated from the primary datacenter. Token handlers decide for
+/// themselves.
+pub(super) fn is_of_primary(route: Acl, method: &str) -> bool {
+    let is_read = matches!(method, "GET" | "HEAD");
+    match route {
+        Acl::Bootstrap | Acl::PolicyCreate | Acl::Policy | Acl::RoleCreate | Acl::Role => !is_read,
+        Acl::Login
+        | Acl::OidcAuthUrl
+        | Acl::OidcCallback
+        | Acl::OidcMethods
+        | Acl::Logout
+        | Acl::Replication
+        | Acl::Tokens
+        | Acl::TokenCreate
+        | Acl::TokenSelf
+        | Acl::Token
+        | Acl::Policies
+        | Acl::PolicyByName
+        | Acl::Roles
+        | Acl::RoleByName
+        | Acl::AuthMethods
+        | Acl::AuthMethodCreate
+        | Acl::AuthMethod
+        | Acl::BindingRules
+        | Acl::BindingRuleCreate
+        | Acl::BindingRule
+        | Acl::TemplatedPolicies
+        | Acl::TemplatedPolicyByName
+        | Acl::TemplatedPolicyPreview => false,
+    }
+}
+
+/// The API of the primary datacenter, if the request's datacenter replicates from it.
+pub(super) async fn primary<A: Api>(server: &Server<A>) -> Result<Option<Server<A>>, Error> {
+    if server.is_of_primary() {
+        return Ok(None);
+    }
+    let replicates = server.api().acl_replication_status().await?.enabled;
+    Ok(replicates.then(|| server.for_datacenter(&server.primary_datacenter())))
+}
+
+/// The API of the primary datacenter, if the request's datacenter has no tokens and resolves them there.
+pub(super) async fn token_source<A: Api>(server: &Server<A>) -> Option<Server<A>> {
+    if server.is_of_primary() {
+        return None;
+    }
+    // Without a leader, stale reads still get what this datacenter has.
+    let status = server.api().acl_replication_status().await.ok()?;
+    let primary = &server.primary_datacenter();
+    (status.is_without_tokens()).then(|| server.for_datacenter(primary))
+}
+
+/// The API of the primary datacenter, if a token must be changed there; `None` for local tokens.
+pub(super) async fn owner<A: Api>(
+    server: &Server<A>,
+    accessor: Uuid,
+) -> Result<Option<Server<A>>, Error> {
+    if server.is_of_primary() {
+        return Ok(None);
+    }
+    match read_acl_now(server, AclQuery::Token(accessor)).await? {
+        AclAnswer::Tokens(rows, _) if rows.iter().any(|row| row.local) => Ok(None),
+        _ => primary(server).await,
+    }
+}

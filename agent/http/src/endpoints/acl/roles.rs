@@ -1,0 +1,168 @@
+//! `/v1/acl/role` and `/v1/acl/roles`.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::objects::{self, AclObject, NamedAclObject, Names};
+use super::{
+    GrantsBody, GrantsView, LinkBody, NodeBody, ServiceBody, TemplatedBody, changed_again,
+    decode_body, hash_of_role, parse_id, read_acl,
+};
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::Response;
+use crate::{Api, Server};
+use agent_state::{AclAnswer, AclCommand, AclQuery, AclRole};
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct RoleView<'a> {
+    #[serde(rename = "ID")]
+    id: Uuid,
+    name: &'a str,
+    description: &'a str,
+    #[serde(flatten)]
+    grants: GrantsView<'a>,
+    hash: String,
+    create_index: u64,
+    modify_index: u64,
+}
+
+impl<'a> RoleView<'a> {
+    pub(super) fn of(role: &'a AclRole, names: &'a Names) -> Self {
+        Self {
+            id: role.id,
+            name: &role.name,
+            description: &role.description,
+            grants: GrantsView::of(&role.grants, names),
+            hash: hash_of_role(role),
+            create_index: role.create_index,
+            modify_index: role.modify_index,
+        }
+    }
+}
+
+impl AclObject for AclRole {
+    const NOUN: &'static str = "role";
+
+    type Key = Uuid;
+    type View<'a> = RoleView<'a>;
+
+    fn key(&self) -> Uuid {
+        self.id
+    }
+
+    fn modify_index(&self) -> u64 {
+        self.modify_index
+    }
+
+    fn view<'a>(&'a self, names: &'a Names) -> RoleView<'a> {
+        RoleView::of(self, names)
+    }
+
+    fn query(id: Uuid) -> AclQuery {
+        AclQuery::Role(id)
+    }
+
+    fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)> {
+        match answer {
+            AclAnswer::Roles(rows, names) => Some((rows, names)),
+            _ => None,
+        }
+    }
+
+    fn set(role: Box<Self>, cas: u64) -> AclCommand {
+        AclCommand::SetRole { role, cas }
+    }
+
+    fn links(&self) -> Vec<Uuid> {
+        self.grants.policies.clone()
+    }
+
+    fn drop_dead_links(&mut self, stored: &Self, names: &Names) {
+        objects::drop_dead(&mut self.grants.policies, &stored.grants.policies, names);
+    }
+}
+
+impl NamedAclObject for AclRole {
+    fn query_named(name: String) -> AclQuery {
+        AclQuery::RoleNamed(name)
+    }
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Body {
+    id: String,
+    name: String,
+    description: String,
+    policies: Vec<LinkBody>,
+    serviceidentities: Vec<ServiceBody>,
+    nodeidentities: Vec<NodeBody>,
+    templatedpolicies: Vec<TemplatedBody>,
+}
+
+impl Body {
+    async fn into_role<A: Api>(self, server: &Server<A>, id: Uuid) -> Result<AclRole, Error> {
+        let grants = GrantsBody {
+            policies: self.policies,
+            serviceidentities: self.serviceidentities,
+            nodeidentities: self.nodeidentities,
+            templatedpolicies: self.templatedpolicies,
+        };
+        Ok(AclRole {
+            id,
+            name: self.name,
+            description: self.description,
+            grants: grants.into_grants(server).await?,
+            ..AclRole::default()
+        })
+    }
+}
+
+pub(super) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let policy = request.params.non_empty("policy");
+    let policy = policy.map(|id| parse_id(id, "policy ID")).transpose()?;
+    let (answer, headers) = read_acl(server, &request.params, AclQuery::Roles(policy)).await?;
+    let (mut found, names) = objects::rows::<AclRole, A>(server, answer)?;
+    found.sort_by_cached_key(|row| row.name.to_lowercase());
+    let views: Vec<_> = found.iter().map(|row| RoleView::of(row, &names)).collect();
+    Ok(headers.add_to(server.json(&request.params, &views)))
+}
+
+pub(super) async fn create<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    let body: Body = decode_body(server, &mut request).await?;
+    objects::refuse_id::<AclRole>(&body.id)?;
+    let role = body.into_role(server, server.random().uuid()).await?;
+    let written = objects::write(server, &request, role, 0).await?;
+    written.ok_or_else(changed_again)
+}
+
+pub(super) async fn one<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    rest: String,
+) -> Result<Response, Error> {
+    let id = objects::id_in_path::<AclRole>(&rest)?;
+    match request.method.as_str() {
+        "PUT" => {
+            let sent: Body = decode_body(server, &mut request).await?;
+            if !sent.id.is_empty() && sent.id != rest {
+                return Err(Error::bad_request(
+                    "Role ID in URL and payload do not match",
+                ));
+            }
+            let role = sent.into_role(server, id).await?;
+            objects::replace(server, &request, id, |_| Ok(role.clone())).await
+        }
+        "DELETE" => {
+            objects::delete::<AclRole, A>(server, &request, id, AclCommand::DeleteRole(id)).await
+        }
+        _ => objects::show::<AclRole, A>(server, &request, AclQuery::Role(id)).await,
+    }
+}

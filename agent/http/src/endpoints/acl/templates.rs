@@ -1,0 +1,110 @@
+//! `/v1/acl/templated-policies`: policies that are rendered from a template.
+
+use std::collections::BTreeMap;
+
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use uuid::Uuid;
+
+use super::decode_body;
+use super::policies::PolicyView;
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::Response;
+use crate::{Api, Server};
+use agent_acl::{TEMPLATES, Template, template, templates_of};
+use agent_state::{AclGrants, AclPolicy};
+
+/// The JSON schema of the variables of a template that takes a name.
+const NAMED: &str = r#"{"type":"object","properties":{"name":{"type":"string","minLength":1}},"required":["name"]}"#;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct View {
+    template_name: &'static str,
+    schema: &'static str,
+    template: &'static str,
+    description: &'static str,
+}
+
+impl View {
+    fn of(template: &Template) -> Self {
+        Self {
+            template_name: template.name,
+            schema: if template.is_named() { NAMED } else { "" },
+            template: template.rules,
+            description: template.description,
+        }
+    }
+}
+
+pub(super) fn list<A: Api>(server: &Server<A>, request: &Request) -> Response {
+    let all = TEMPLATES.iter().map(|one| (one.name, View::of(one)));
+    server.json(&request.params, &all.collect::<BTreeMap<_, _>>())
+}
+
+fn find(name: &str) -> Result<&'static Template, Error> {
+    if name.is_empty() {
+        return Err(Error::bad_request("Missing templated policy Name"));
+    }
+    template(name).ok_or_else(|| Error {
+        status: StatusCode::BAD_REQUEST,
+        text: format!("Invalid templated policy Name: {name}").into(),
+    })
+}
+
+pub(super) fn named<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    name: &str,
+) -> Result<Response, Error> {
+    Ok(server.json(&request.params, &View::of(find(name)?)))
+}
+
+/// Renders the policy that the template would give to a token.
+pub(super) async fn preview<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    name: &str,
+) -> Result<Response, Error> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Variables {
+        name: String,
+    }
+    let template = find(name)?;
+    let variables = match template.is_named() {
+        true => decode_body(server, &mut request).await?,
+        false => Variables::default(),
+    };
+    let policy = synthetic_policy(template, &variables.name)?;
+    Ok(server.json(&request.params, &PolicyView::of(&policy)))
+}
+
+/// The policies that the identities and templated policies of a token or a role stand for.
+pub(super) fn synthetic_policies(grants: &AclGrants) -> Vec<AclPolicy> {
+    let policies = templates_of(grants).filter_map(|(name, variable, datacenters)| {
+        Some(AclPolicy {
+            datacenters: datacenters.to_vec(),
+            ..synthetic_policy(template(name)?, variable).ok()?
+        })
+    });
+    policies.collect()
+}
+
+fn synthetic_policy(template: &Template, variable: &str) -> Result<AclPolicy, Error> {
+    let name = template.name;
+    let rules = template
+        .render(variable)
+        .map_err(|error| Error::bad_request(error.to_string()))?;
+    let digest = Sha256::digest(rules.as_bytes());
+    let id = Uuid::from_slice(&digest[..16]).unwrap_or_default();
+    Ok(AclPolicy {
+        id,
+        name: format!("synthetic-policy-{}", id.simple()),
+        description: format!("synthetic policy generated from templated policy: {name}"),
+        rules,
+        ..AclPolicy::default()
+    })
+}

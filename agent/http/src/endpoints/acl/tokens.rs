@@ -1,0 +1,540 @@
+//! `/v1/acl/token`, `/v1/acl/tokens` and `/v1/acl/bootstrap`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::objects::{self, AclObject, Names};
+use super::policies::PolicyView;
+use super::roles::RoleView;
+use super::templates::synthetic_policies;
+use super::{
+    GrantsBody, GrantsView, IGNORED_FIELDS, Link, LinkBody, NodeBody, ServiceBody, TemplatedBody,
+    change, changed_again, decode_body, hash, links, parse_id, read_acl, read_acl_now, replication,
+};
+use crate::blocking::Headers;
+use crate::endpoints::connect::time;
+use crate::error::{Error, wrong_method};
+use crate::json::{self, JsonDuration};
+use crate::request::Request;
+use crate::response::Response;
+use crate::{Api, Server};
+use agent_state::{
+    ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, AclAnswer, AclCommand, AclGrants, AclPolicy, AclQuery,
+    AclRole, AclToken, GLOBAL_MANAGEMENT, TokenFilter,
+};
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct TokenView<'a> {
+    /// Only for the bootstrap token: the old name of `SecretID`.
+    #[serde(rename = "ID", skip_serializing_if = "Option::is_none")]
+    id: Option<&'a str>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    name: &'a str,
+    #[serde(rename = "AccessorID")]
+    accessor: Uuid,
+    #[serde(rename = "SecretID")]
+    secret: &'a str,
+    description: &'a str,
+    #[serde(flatten)]
+    grants: GrantsView<'a>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    roles: Vec<Link<'a>>,
+    local: bool,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    auth_method: &'a str,
+    create_time: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expiration_time: Option<String>,
+    hash: String,
+    create_index: u64,
+    modify_index: u64,
+}
+
+impl<'a> TokenView<'a> {
+    pub(super) fn of(token: &'a AclToken, names: &'a Names) -> Self {
+        let content = (&token.description, &token.grants, &token.roles, token.local);
+        Self {
+            id: None,
+            name: &token.name,
+            accessor: token.accessor,
+            secret: &token.secret,
+            description: &token.description,
+            grants: GrantsView::of(&token.grants, names),
+            roles: links(&token.roles, names),
+            local: token.local,
+            auth_method: &token.auth_method,
+            create_time: time(token.created_ms),
+            expiration_time: token.expires_ms.map(time),
+            hash: match token.name.as_str() {
+                "" => hash(&content),
+                name => hash(&(name, content)),
+            },
+            create_index: token.create_index,
+            modify_index: token.modify_index,
+        }
+    }
+}
+
+impl AclObject for AclToken {
+    const NOUN: &'static str = "token";
+
+    type Key = Uuid;
+    type View<'a> = TokenView<'a>;
+
+    fn key(&self) -> Uuid {
+        self.accessor
+    }
+
+    fn modify_index(&self) -> u64 {
+        self.modify_index
+    }
+
+    fn view<'a>(&'a self, names: &'a Names) -> TokenView<'a> {
+        TokenView::of(self, names)
+    }
+
+    fn query(accessor: Uuid) -> AclQuery {
+        AclQuery::Token(accessor)
+    }
+
+    fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)> {
+        answer.into_tokens()
+    }
+
+    fn set(token: Box<Self>, cas: u64) -> AclCommand {
+        AclCommand::set_token(token, cas)
+    }
+
+    fn links(&self) -> Vec<Uuid> {
+        [&self.grants.policies[..], &self.roles[..]].concat()
+    }
+
+    fn drop_dead_links(&mut self, stored: &Self, names: &Names) {
+        objects::drop_dead(&mut self.grants.policies, &stored.grants.policies, names);
+        objects::drop_dead(&mut self.roles, &stored.roles, names);
+    }
+
+    fn is_over(&self, now_ms: u64) -> bool {
+        self.is_expired(now_ms)
+    }
+
+    fn missing() -> Error {
+        Error {
+            status: StatusCode::FORBIDDEN,
+            text: "token does not exist: ACL not found".into(),
+        }
+    }
+}
+
+/// The response for `?expanded`: a token with its policies and roles.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Expanded<'a> {
+    #[serde(flatten)]
+    token: TokenView<'a>,
+    expanded_policies: Vec<PolicyView<'a>>,
+    expanded_roles: Vec<RoleView<'a>>,
+    #[serde(rename = "AgentACLDefaultPolicy")]
+    default_policy: &'a str,
+    #[serde(rename = "AgentACLDownPolicy")]
+    down_policy: &'a str,
+    resolved_by_agent: &'a str,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Body {
+    /// Absent in requests of older clients.
+    name: Option<String>,
+    accessorid: String,
+    secretid: String,
+    description: String,
+    policies: Vec<LinkBody>,
+    serviceidentities: Vec<ServiceBody>,
+    nodeidentities: Vec<NodeBody>,
+    templatedpolicies: Vec<TemplatedBody>,
+    roles: Vec<LinkBody>,
+    local: bool,
+    expirationttl: Option<JsonDuration>,
+    expirationtime: Option<String>,
+}
+
+impl Body {
+    /// The token's expiration time, in Unix milliseconds.
+    fn end(&self, now_ms: u64) -> Result<Option<u64>, Error> {
+        let bad = |text: String| Err(Error::bad_request(text));
+        // Go's zero time stands for none.
+        let end = self.expirationtime.as_ref();
+        let end = end.filter(|text| !text.starts_with("0001-01-01T00:00:00"));
+        match (self.expirationttl, end) {
+            (Some(JsonDuration(ttl)), Some(_)) if !ttl.is_zero() => {
+                bad("Token Expiration TTL and Expiration Time cannot both be set".to_owned())
+            }
+            (_, Some(text)) => match text.parse::<jiff::Timestamp>() {
+                Ok(end) => Ok(Some(u64::try_from(end.as_millisecond()).unwrap_or(0))),
+                Err(error) => bad(format!("Invalid ExpirationTime {text:?}: {error}")),
+            },
+            (Some(JsonDuration(Duration::ZERO)) | None, None) => Ok(None),
+            (Some(JsonDuration(ttl)), None) => {
+                let ttl = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+                Ok(Some(now_ms.saturating_add(ttl)))
+            }
+        }
+    }
+
+    async fn into_token<A: Api>(
+        self,
+        server: &Server<A>,
+        expires_ms: Option<u64>,
+    ) -> Result<AclToken, Error> {
+        let roles = objects::ids_of::<AclRole, A>(server, self.roles).await?;
+        let grants = GrantsBody {
+            policies: self.policies,
+            serviceidentities: self.serviceidentities,
+            nodeidentities: self.nodeidentities,
+            templatedpolicies: self.templatedpolicies,
+        };
+        Ok(AclToken {
+            name: self.name.unwrap_or_default(),
+            secret: self.secretid,
+            description: self.description,
+            grants: grants.into_grants(server).await?,
+            roles,
+            local: self.local,
+            expires_ms,
+            ..AclToken::default()
+        })
+    }
+}
+
+/// `PUT /v1/acl/bootstrap`: creates the first token.
+pub(super) async fn bootstrap<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    #[derive(Debug, Default, Deserialize)]
+    #[serde(default)]
+    struct Sent {
+        bootstrapsecret: String,
+    }
+    let body = request.json_body(server.settings()).await?;
+    let Sent { bootstrapsecret } = match body.trim_ascii().is_empty() {
+        true => Sent::default(),
+        false => json::decode_strict(&body, IGNORED_FIELDS)?,
+    };
+    let secret = match bootstrapsecret.as_str() {
+        "" => server.random().uuid().to_string(),
+        // Secrets are compared as text, and some tools print UUIDs in capitals.
+        text => parse_id(text, "BootstrapSecret").map(|_| text.to_owned())?,
+    };
+    let token = AclToken {
+        accessor: server.random().uuid(),
+        secret,
+        description: "Bootstrap Token (Global Management)".to_owned(),
+        grants: AclGrants {
+            policies: vec![GLOBAL_MANAGEMENT],
+            ..AclGrants::default()
+        },
+        created_ms: server.unix_ms(),
+        ..AclToken::default()
+    };
+    let step = AclCommand::Bootstrap {
+        token: Box::new(token.clone()),
+        reset: 0,
+    };
+    // The reset index protects the bootstrap, not a token: the one that a client sends may belong to a former cluster.
+    if !change(&server.with_token(ANONYMOUS_SECRET), step).await? {
+        return Err(changed_again());
+    }
+    let server = server.with_token(&token.secret);
+    let (row, names) = objects::read_back(&server, token).await;
+    let view = TokenView {
+        id: Some(&row.secret),
+        ..TokenView::of(&row, &names)
+    };
+    Ok(server.json(&request.params, &view))
+}
+
+pub(super) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let params = &request.params;
+    let id = |name: &str, what: &str| {
+        let given = params.non_empty(name);
+        given.map(|id| parse_id(id, what)).transpose()
+    };
+    let filters = ["policy", "role", "authmethod", "servicename"];
+    if filters
+        .iter()
+        .filter(|name| params.non_empty(name).is_some())
+        .count()
+        > 1
+    {
+        return Err(Error::internal(
+            "can only filter by one of policy, role, serviceName, or methodName at a time",
+        ));
+    }
+    let filter = TokenFilter {
+        policy: id("policy", "policy ID")?,
+        role: id("role", "role ID")?,
+        method: params.non_empty("authmethod").map(str::to_owned),
+        service: params.non_empty("servicename").map(str::to_owned),
+    };
+    let primary = replication::token_source(server).await;
+    let server = primary.as_ref().unwrap_or(server);
+    let (answer, headers) = read_acl(server, params, AclQuery::Tokens(filter)).await?;
+    let (found, names) = objects::rows::<AclToken, A>(server, answer)?;
+    let views: Vec<_> = found.iter().map(|row| TokenView::of(row, &names)).collect();
+    Ok(headers.add_to(server.json(params, &views)))
+}
+
+pub(super) async fn create<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    let sent: Body = decode_body(server, &mut request).await?;
+    let primary = match sent.local {
+        true => None,
+        false => replication::primary(server).await?,
+    };
+    let server = primary.as_ref().unwrap_or(server);
+    let now_ms = server.unix_ms();
+    let end = sent.end(now_ms)?;
+    let accessor = match sent.accessorid.as_str() {
+        "" => server.random().uuid(),
+        text => parse_id(text, "AccessorID")?,
+    };
+    if !sent.secretid.is_empty() {
+        parse_id(&sent.secretid, "SecretID")?;
+    }
+    let mut token = sent.into_token(server, end).await?;
+    (token.accessor, token.created_ms) = (accessor, now_ms);
+    if token.secret.is_empty() {
+        token.secret = server.random().uuid().to_string();
+    }
+    let written = objects::write(server, &request, token, 0).await?;
+    written.ok_or_else(|| Error::internal("Invalid Token: AccessorID is already in use"))
+}
+
+/// `GET /v1/acl/token/self`.
+pub(super) async fn own<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let query = AclQuery::SecretToken(server.api().secret());
+    show(server, request, query).await
+}
+
+async fn show<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    query: AclQuery,
+) -> Result<Response, Error> {
+    let is_anonymous = query == AclQuery::Token(ANONYMOUS_ACCESSOR)
+        || query == AclQuery::SecretToken(ANONYMOUS_SECRET.to_owned());
+    let here = show_stored(server, request, query.clone()).await;
+    // Every datacenter stores an anonymous token, also one that does not use it.
+    if (here.is_err() || is_anonymous)
+        && let Some(primary) = replication::token_source(server).await
+    {
+        return show_stored(&primary, request, query).await;
+    }
+    here
+}
+
+async fn show_stored<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    query: AclQuery,
+) -> Result<Response, Error> {
+    let (answer, headers) = read_acl(server, &request.params, query).await?;
+    let (row, names) = objects::only::<AclToken, A>(server, answer)?;
+    if request.params.has("expanded") {
+        return expanded(server, request, &row, &names, headers).await;
+    }
+    Ok(headers.add_to(server.json(&request.params, &TokenView::of(&row, &names))))
+}
+
+async fn expanded<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    row: &AclToken,
+    names: &Names,
+    headers: Headers,
+) -> Result<Response, Error> {
+    let mut all_roles: Vec<(Arc<AclRole>, Names)> = Vec::new();
+    for id in &row.roles {
+        let (found, names) =
+            objects::rows::<AclRole, A>(server, read_acl_now(server, AclQuery::Role(*id)).await?)?;
+        all_roles.extend(found.into_iter().map(|role| (role, names.clone())));
+    }
+    let of_roles = all_roles.iter().flat_map(|(role, _)| &role.grants.policies);
+    let mut wanted: Vec<Uuid> = row
+        .grants
+        .policies
+        .iter()
+        .chain(of_roles)
+        .copied()
+        .collect();
+    wanted.sort_unstable();
+    wanted.dedup();
+    let mut all_policies: Vec<Arc<AclPolicy>> = Vec::new();
+    for id in wanted {
+        let found = read_acl_now(server, AclQuery::Policy(id)).await?;
+        all_policies.extend(objects::rows::<AclPolicy, A>(server, found)?.0);
+    }
+    let grants = all_roles
+        .iter()
+        .map(|(role, _)| &role.grants)
+        .chain([&row.grants]);
+    for policy in grants.flat_map(synthetic_policies).map(Arc::new) {
+        if !all_policies.contains(&policy) {
+            all_policies.push(policy);
+        }
+    }
+    let view = Expanded {
+        token: TokenView::of(row, names),
+        expanded_policies: all_policies.iter().map(|row| PolicyView::of(row)).collect(),
+        expanded_roles: all_roles
+            .iter()
+            .map(|(role, names)| RoleView::of(role, names))
+            .collect(),
+        default_policy: server.settings().default_policy,
+        down_policy: server.settings().down_policy,
+        resolved_by_agent: &server.settings().node_name,
+    };
+    Ok(headers.add_to(server.json(&request.params, &view)))
+}
+
+pub(super) async fn one<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    rest: String,
+) -> Result<Response, Error> {
+    if rest.is_empty() {
+        return Err(Error::bad_request("Missing token AccessorID"));
+    }
+    if let Some(id) = rest.strip_suffix("/clone") {
+        return match request.method.as_str() {
+            "PUT" => {
+                let accessor = parse_id(id, "AccessorID")?;
+                let owner = replication::owner(server, accessor).await?;
+                clone(owner.as_ref().unwrap_or(server), request, accessor).await
+            }
+            method => Ok(wrong_method(method, &["PUT"])),
+        };
+    }
+    let accessor = parse_id(&rest, "AccessorID")?;
+    let owner = match request.method.as_str() {
+        "PUT" | "DELETE" => replication::owner(server, accessor).await?,
+        _ => None,
+    };
+    let server = owner.as_ref().unwrap_or(server);
+    match request.method.as_str() {
+        "PUT" => {
+            let sent: Body = decode_body(server, &mut request).await?;
+            if !sent.accessorid.is_empty() && !sent.accessorid.eq_ignore_ascii_case(&rest) {
+                return Err(Error::bad_request(
+                    "Token Accessor ID in URL and payload do not match",
+                ));
+            }
+            let now_ms = server.unix_ms();
+            let end = sent.end(now_ms)?;
+            let name = sent.name.clone();
+            let token = sent.into_token(server, end).await?;
+            objects::replace(server, &request, accessor, |known: &AclToken| {
+                // Clients that know no names must not delete them.
+                let name = name.as_ref().unwrap_or(&known.name).clone();
+                let token = token.clone();
+                updated(known, AclToken { name, ..token })
+            })
+            .await
+        }
+        "DELETE" => {
+            let known = objects::find_to_delete::<AclToken, A>(server, accessor).await?;
+            if known.secret == server.api().secret() {
+                return Err(Error::bad_request(
+                    "Deletion of the request's authorization token is not permitted",
+                ));
+            }
+            change(server, AclCommand::DeleteTokens(vec![accessor])).await?;
+            Ok(server.json(&request.params, &true))
+        }
+        _ => show(server, &request, AclQuery::Token(accessor)).await,
+    }
+}
+
+/// Applies an update to a token. Refuses changes of immutable fields.
+fn updated(known: &AclToken, sent: AclToken) -> Result<AclToken, Error> {
+    let refuse = |text: &'static str| Err(Error::bad_request(text));
+    if !sent.secret.is_empty() && sent.secret != known.secret {
+        return refuse("Changing a token's SecretID is not permitted");
+    }
+    if sent.local != known.local {
+        return refuse("Cannot toggle local mode of a token");
+    }
+    if has_other_end(known, &sent) {
+        return refuse("Cannot change the expiration time of a token");
+    }
+    Ok(AclToken {
+        name: sent.name,
+        description: sent.description,
+        grants: sent.grants,
+        roles: sent.roles,
+        ..known.clone()
+    })
+}
+
+/// Whether a request has another expiration time than responses show, which have whole seconds.
+fn has_other_end(known: &AclToken, sent: &AclToken) -> bool {
+    sent.expires_ms.is_some() && sent.expires_ms.map(time) != known.expires_ms.map(time)
+}
+
+/// Whether a request for a clone asks for restrictions or permissions that the original does not have.
+fn differs_from_clone(clone: &AclToken, sent: &AclToken) -> bool {
+    let has_grants = sent.grants != AclGrants::default() || !sent.roles.is_empty();
+    has_other_end(clone, sent)
+        || (sent.local && !clone.local)
+        || (has_grants && (&sent.grants, &sent.roles) != (&clone.grants, &clone.roles))
+}
+
+async fn clone<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    accessor: Uuid,
+) -> Result<Response, Error> {
+    let body = request.json_body(server.settings()).await?;
+    let sent: Body = match body.trim_ascii().is_empty() {
+        true => Body::default(),
+        false => json::decode_strict(&body, IGNORED_FIELDS)?,
+    };
+    let (known, names) = objects::find::<AclToken, A>(server, accessor).await?;
+    if !known.auth_method.is_empty() {
+        return Err(Error::bad_request(
+            "Cannot clone a token created from an auth method",
+        ));
+    }
+    let description = match sent.description.as_str() {
+        "" => known.description.clone(),
+        text => text.to_owned(),
+    };
+    let mut token = AclToken {
+        name: sent.name.clone().unwrap_or_else(|| known.name.clone()),
+        accessor: server.random().uuid(),
+        secret: server.random().uuid().to_string(),
+        description,
+        created_ms: server.unix_ms(),
+        ..AclToken::clone(&known)
+    };
+    let end = sent.end(token.created_ms)?;
+    let mut sent = sent.into_token(server, end).await?;
+    sent.drop_dead_links(&known, &names);
+    token.drop_dead_links(&known, &names);
+    if differs_from_clone(&token, &sent) {
+        return Err(Error::bad_request(
+            "A clone has the permissions, locality and expiration time of its original: create a new token to get others",
+        ));
+    }
+    let written = objects::write(server, &request, token, 0).await?;
+    written.ok_or_else(changed_again)
+}

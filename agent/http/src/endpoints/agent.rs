@@ -1,0 +1,353 @@
+//! `/v1/agent/`
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::StreamExt as _;
+use hyper::StatusCode;
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::catalog::named;
+use super::host;
+use crate::error::Error;
+use crate::request::{Params, Request};
+use crate::response::{Body, Response, Value, empty};
+use crate::result_filter::ResultFilter;
+use crate::{Api, Server, Settings};
+use agent_acl::Resource;
+use agent_config::discovery;
+use agent_gossip::{JoinError, Member};
+use agent_node::node_of_wan_name;
+use agent_state::filter::schema;
+use agent_types::coordinate::Coordinate;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct SelfView<'a> {
+    config: ConfigView<'a>,
+    debug_config: serde_json::Value,
+    coord: Coordinate,
+    member: MemberView,
+    stats: BTreeMap<String, BTreeMap<String, String>>,
+    meta: BTreeMap<String, String>,
+    #[serde(rename = "xDS", skip_serializing_if = "Option::is_none")]
+    xds: Option<serde_json::Value>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ConfigView<'a> {
+    datacenter: &'a str,
+    primary_datacenter: &'a str,
+    node_name: &'a str,
+    #[serde(rename = "NodeID")]
+    node_id: Uuid,
+    revision: &'a str,
+    server: bool,
+    version: &'a str,
+    build_date: &'a str,
+}
+
+/// A gossip member, with the protocol versions of a current Consul.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct MemberView {
+    name: String,
+    addr: String,
+    port: u16,
+    tags: BTreeMap<String, String>,
+    status: u8,
+    protocol_min: u8,
+    protocol_max: u8,
+    protocol_cur: u8,
+    delegate_min: u8,
+    delegate_max: u8,
+    delegate_cur: u8,
+}
+
+impl MemberView {
+    fn of(member: &Member) -> Self {
+        Self {
+            name: member.name.clone(),
+            addr: member.addr.ip().to_string(),
+            port: member.addr.port(),
+            tags: member.tags.to_map(),
+            status: member.status as u8,
+            protocol_min: 1,
+            protocol_max: 5,
+            protocol_cur: 2,
+            delegate_min: 2,
+            delegate_max: 5,
+            delegate_cur: 4,
+        }
+    }
+}
+
+/// `GET /v1/agent/self`.
+pub(crate) fn self_<A: Api>(server: &Server<A>, request: &Request) -> Response {
+    let settings = server.settings();
+    let mut stats = server.api().info();
+    if let Some(build) = stats.get_mut("build") {
+        build.insert("revision".to_owned(), settings.build.revision.to_owned());
+    }
+    let view = SelfView {
+        config: ConfigView {
+            datacenter: &settings.datacenter,
+            primary_datacenter: &settings.primary_datacenter,
+            node_name: &settings.node_name,
+            node_id: settings.node_id,
+            revision: settings.build.revision,
+            server: settings.server,
+            version: settings.build.version,
+            build_date: settings.build.date,
+        },
+        debug_config: server.process().debug_config(settings),
+        coord: server.api().coordinate(),
+        member: MemberView::of(&server.api().local_member()),
+        stats,
+        meta: server.api().meta(),
+        xds: xds_view(settings),
+    };
+    server.json(&request.params, &view)
+}
+
+/// Where proxies connect, and the supported versions of Envoy; `None` without gRPC.
+fn xds_view(settings: &Settings) -> Option<serde_json::Value> {
+    let number = |port: Option<u16>| port.map_or(-1, i32::from);
+    Some(serde_json::json!({
+        "SupportedProxies": {"envoy": agent_xds::ENVOY_VERSIONS},
+        "Port": settings.grpc_tls_port.or(settings.grpc_port)?,
+        "Ports": {"Plaintext": number(settings.grpc_port), "TLS": number(settings.grpc_tls_port)},
+    }))
+}
+
+/// `GET /v1/agent/members`.
+pub(crate) fn members<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let filter = ResultFilter::from_params(&request.params, &schema::MEMBER)?;
+    let is_wan = is_wan(&request.params);
+    let members = if is_wan {
+        server.api().wan_members()
+    } else {
+        server.api().members()
+    };
+    let seen = |member: &&Arc<Member>| server.can_read(Resource::Node, node_of(member, is_wan));
+    let shown = members.iter().filter(seen);
+    let members = filter.apply(shown.map(|member| MemberView::of(member)));
+    Ok(server.json(&request.params, &members))
+}
+
+/// The node name of a member. Members of the WAN pool are named `NODE.DATACENTER`.
+fn node_of(member: &Member, is_wan: bool) -> &str {
+    match member.tags.get("dc") {
+        Some(datacenter) if is_wan => node_of_wan_name(&member.name, datacenter),
+        _ => &member.name,
+    }
+}
+
+/// `PUT /v1/agent/join/ADDRESS`: joins the gossip pool of that agent.
+pub(crate) async fn join<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    address: String,
+) -> Result<Response, Error> {
+    let address = named(address, "Missing address")?;
+    discovery::check_address(&address).map_err(Error::bad_request)?;
+    let joined = match is_wan(&request.params) {
+        true => server.api().join_wan(&address).await,
+        false => server.api().join(&address).await,
+    };
+    joined.map_err(|error| {
+        let at = match &error {
+            JoinError::NoPool(why) => return Error::internal(*why),
+            JoinError::Resolve { address, .. } => address.clone(),
+            JoinError::Connect { address, .. }
+            | JoinError::Protocol { address, .. }
+            | JoinError::Timeout { address }
+            | JoinError::OtherCluster { address, .. }
+            | JoinError::Refused { address, .. } => address.to_string(),
+        };
+        // The form in which Consul lists failures, though there is only one.
+        Error::internal(format!(
+            "1 error occurred:\n\t* Failed to join {at}: {error}\n\n"
+        ))
+    })?;
+    Ok(empty(StatusCode::OK))
+}
+
+/// `PUT /v1/agent/leave`. Responds when the agent has left. With `linger`, it then waits for a signal before it exits.
+pub(crate) async fn leave<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    if request.params.has("linger") {
+        server.api().linger_after_leave();
+    }
+    server.api().leave().await?;
+    Ok(empty(StatusCode::OK))
+}
+
+/// `PUT /v1/agent/force-leave/NODE`: forces a failed member into the left state.
+pub(crate) async fn force_leave<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    name: String,
+) -> Result<Response, Error> {
+    let name = named(name, "Missing node name")?;
+    let prune = request.params.has("prune");
+    match is_wan(&request.params) {
+        true => server.api().force_leave_wan(&name, prune).await?,
+        false => server.api().force_leave(&name, prune).await?,
+    }
+    Ok(empty(StatusCode::OK))
+}
+
+/// `PUT /v1/agent/reload`: reloads the configuration files.
+pub(crate) async fn reload<A: Api>(server: &Server<A>) -> Result<Response, Error> {
+    let process = Arc::clone(server.process());
+    let reload = move || process.reload().map_err(|error| error.to_string());
+    server
+        .wait_for_disk(reload)
+        .await?
+        .map_err(Error::internal)?;
+    let mut response = empty(StatusCode::OK);
+    let pending = server.process().pending_restart().join(", ");
+    if !pending.is_empty() {
+        let text = format!("these changes need a restart of the agent: {pending}");
+        response.set("X-Consul-Config-Warning", Value::Text(text));
+    }
+    Ok(response)
+}
+
+/// `GET /v1/agent/metrics`: the metrics of the last complete interval, as JSON or for Prometheus.
+pub(crate) fn metrics<A: Api>(server: &Server<A>, request: &Request) -> Response {
+    let gauges = server.api().gauges().into_iter().chain(host::process());
+    server.metrics().replace_gauges(gauges);
+    if request.params.get("format") != Some("prometheus") {
+        return server.json(&request.params, &server.metrics().summary());
+    }
+    match server.metrics().prometheus() {
+        Some(text) => {
+            let mut response = crate::response::text(StatusCode::OK, text);
+            let kind = Value::Static("text/plain; version=0.0.4; charset=utf-8");
+            response.set("Content-Type", kind);
+            response
+        }
+        None => {
+            let mut response = empty(StatusCode::OK);
+            let why = "Prometheus is not enabled since its retention time is not positive";
+            response.set("X-Consul-Reason", Value::Static(why));
+            response
+        }
+    }
+}
+
+/// `GET /v1/agent/metrics/stream`: [`metrics`] at once, then at the end of each interval.
+pub(crate) fn metrics_stream<A: Api>(server: &Server<A>) -> Response {
+    let (metrics, gauges) = (server.shared_metrics(), server.api().later_gauges());
+    let state = (metrics, gauges, true);
+    let lines = futures::stream::unfold(state, |(metrics, gauges, first)| async move {
+        if !first {
+            tokio::time::sleep(metrics.until_next_window()).await;
+        }
+        metrics.replace_gauges(gauges().into_iter().chain(host::process()));
+        let mut line = serde_json::to_vec(&metrics.summary()).ok()?;
+        line.push(b'\n');
+        Some((Bytes::from(line), (metrics, gauges, false)))
+    });
+    let lines = lines.take_until(server.shutdown().clone().cancelled_owned());
+    let mut response = Response::new(StatusCode::OK, Body::Stream(server.until_denied(lines)));
+    response.set("Content-Type", Value::Static("application/json"));
+    response
+}
+
+/// `GET /v1/agent/host`: facts about the machine.
+pub(crate) fn host<A: Api>(server: &Server<A>, request: &Request) -> Response {
+    server.json(&request.params, &host::collect(server.unix_ms()))
+}
+
+/// `GET /v1/agent/ready`, for readiness probes: 200 `ready`, or 503 with the reason. Not in Consul.
+pub(crate) fn ready<A: Api>(server: &Server<A>) -> Response {
+    match server.api().not_ready() {
+        None => crate::response::text(StatusCode::OK, "ready".to_owned()),
+        Some(why) => crate::response::text(StatusCode::SERVICE_UNAVAILABLE, why),
+    }
+}
+
+/// `GET /v1/agent/version`, which is also the liveness probe: 503 with the reason if the agent is stuck.
+pub(crate) fn version<A: Api>(server: &Server<A>, request: &Request) -> Response {
+    #[derive(Serialize)]
+    struct Version<'a> {
+        #[serde(rename = "SHA")]
+        revision: &'a str,
+        #[serde(rename = "BuildDate")]
+        build_date: &'a str,
+        #[serde(rename = "HumanVersion")]
+        version: &'a str,
+        #[serde(rename = "FIPS")]
+        fips: &'a str,
+    }
+    if let Some(why) = server.api().not_live() {
+        return crate::response::text(StatusCode::SERVICE_UNAVAILABLE, why);
+    }
+    let settings = server.settings();
+    let version = Version {
+        revision: settings.build.revision,
+        build_date: settings.build.date,
+        version: settings.build.version,
+        fips: "",
+    };
+    server.json(&request.params, &version)
+}
+
+/// `GET /v1/agent/monitor`: streams the log.
+pub(crate) fn monitor<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let asked = request.params.non_empty("loglevel").unwrap_or("INFO");
+    let level =
+        level(asked).ok_or_else(|| Error::bad_request(format!("Unknown log level: {asked}")))?;
+    let lines = server
+        .process()
+        .follow_log(level, request.params.is_set("logjson"));
+    let lines = lines.take_until(server.shutdown().clone().cancelled_owned());
+    let mut response = Response::new(StatusCode::OK, Body::Stream(server.until_denied(lines)));
+    let kind = Value::Static("text/plain; charset=utf-8");
+    response.set("Content-Type", kind);
+    Ok(response)
+}
+
+fn level(text: &str) -> Option<tracing::Level> {
+    Some(match text.to_ascii_uppercase().as_str() {
+        "TRACE" => tracing::Level::TRACE,
+        "DEBUG" => tracing::Level::DEBUG,
+        "INFO" => tracing::Level::INFO,
+        "WARN" => tracing::Level::WARN,
+        "ERR" | "ERROR" => tracing::Level::ERROR,
+        _ => return None,
+    })
+}
+
+/// Whether the request concerns the WAN pool, which the servers of all datacenters form.
+fn is_wan(params: &Params) -> bool {
+    params.is_set("wan")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use agent_gossip::{Status, Tags};
+
+    #[test]
+    fn rules_apply_to_the_whole_name_of_a_member_with_dots() {
+        let member = Member {
+            name: "db.prod.dc1".to_owned(),
+            id: Uuid::nil(),
+            addr: ([127, 0, 0, 1], 8301).into(),
+            generation: 1,
+            status: Status::Alive,
+            tags: Tags::from([("dc", "dc1")]),
+        };
+        assert_eq!(node_of(&member, false), "db.prod.dc1");
+        assert_eq!(node_of(&member, true), "db.prod");
+    }
+}

@@ -1,0 +1,336 @@
+//! `/v1/catalog/`
+
+pub(crate) mod bodies;
+mod check_definition;
+pub(super) mod external_node;
+mod service_names;
+
+use std::collections::BTreeMap;
+
+use futures::future::ready;
+
+use crate::blocking::{Headers, check_scope};
+use crate::error::Error;
+use crate::json;
+use crate::near_sort::NearSort;
+use crate::render::{Shape, read_and_render};
+use crate::request::{Params, Request};
+use crate::response::Response;
+use crate::result_filter::ResultFilter;
+use crate::server::ResponseFuture;
+use crate::{Api, Server};
+use agent_state::filter::schema;
+use agent_state::views::{CatalogService, NodeService, NodeWithServiceMap, NodeWithServices};
+use agent_state::{
+    Answer, Command, Deregister, Node, Query, ServiceHealth, ServiceNode, ServicesOfNode,
+};
+use bodies::{Deregistration, Registration};
+pub(crate) use service_names::services;
+
+/// `GET /v1/catalog/datacenters`: known datacenters, nearest first.
+pub(crate) async fn datacenters<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let found = server.api().datacenters().await?;
+    let names: Vec<&str> = found.iter().map(|one| one.name.as_str()).collect();
+    Ok(server.json(&request.params, &names))
+}
+
+/// `GET /v1/catalog/nodes`.
+pub(crate) fn nodes<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
+    let params = request.params;
+    let parsed = ResultFilter::from_params(&params, &schema::NODE).map(|filter| {
+        let meta = node_meta(&params);
+        (Query::Nodes { meta }, filter)
+    });
+    read_and_render(server, params, parsed, Some(Shape::Nodes), show_nodes)
+}
+
+fn show_nodes<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    filter: ResultFilter,
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    Box::pin(async move {
+        let Answer::Nodes(mut nodes) = answer else {
+            return Err(unexpected());
+        };
+        let near = NearSort::from_params(server, &params).await?;
+        near.sort(&mut nodes, |node| &node.node);
+        Ok(headers.add_to(server.catalog_list(&params, filter, nodes, |node, out| out.push(node))))
+    })
+}
+
+/// `GET /v1/catalog/service/NAME`: the instances of a service.
+pub(crate) fn service<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    name: String,
+) -> ResponseFuture<'_> {
+    count_query(server, "catalog.service", &request.params, &name);
+    instances(server, request, name, |service, tags| Query::ServiceNodes {
+        service,
+        tags,
+    })
+}
+
+/// `GET /v1/catalog/connect/NAME`: the proxies and native instances that accept mesh connections for a service.
+pub(crate) fn connect<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    name: String,
+) -> ResponseFuture<'_> {
+    count_query(server, "catalog.connect", &request.params, &name);
+    instances(server, request, name, |service, tags| Query::MeshHealth {
+        service,
+        tags,
+        passing: false,
+    })
+}
+
+/// Counts a query for a service in Consul's metrics. Consul counts on the server, this program on the agent that
+/// receives the request.
+pub(crate) fn count_query<A: Api>(
+    server: &Server<A>,
+    family: &str,
+    params: &Params,
+    service: &str,
+) {
+    if service.is_empty() {
+        return;
+    }
+    let metrics = server.metrics();
+    metrics.count_bounded(&format!("{family}.query"), &[("service", service)]);
+    let mut tags: Vec<_> = params.all("tag").collect();
+    if !tags.is_empty() {
+        // In one order, whatever the request's; and in one label, for Prometheus takes no two of a name.
+        tags.sort_unstable();
+        let labels = [("service", service), ("tag", &*tags.join(","))];
+        metrics.count_bounded(&format!("{family}.query-tags"), &labels);
+    }
+}
+
+fn instances<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    name: String,
+    query: impl FnOnce(String, Vec<String>) -> Query,
+) -> ResponseFuture<'_> {
+    let params = request.params;
+    let parsed = ResultFilter::from_params(&params, &schema::SERVICE_NODE).and_then(|filter| {
+        let query = query(named(name, "Missing service name")?, tags(&params));
+        Ok((with_central_config(&params, query), filter))
+    });
+    read_and_render(
+        server,
+        params,
+        parsed,
+        Some(Shape::Instances),
+        show_instances,
+    )
+}
+
+fn show_instances<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    filter: ResultFilter,
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    Box::pin(async move {
+        let mut found = match answer {
+            Answer::ServiceNodes(found) => found,
+            Answer::ServiceHealth(found) => found
+                .into_iter()
+                .map(|ServiceHealth { node, service, .. }| ServiceNode { node, service })
+                .collect(),
+            _ => return Err(unexpected()),
+        };
+        let near = NearSort::from_params(server, &params).await?;
+        near.sort(&mut found, |entry| &entry.node.node);
+        let meta = node_meta(&params);
+        found.retain(|entry| has_meta(&entry.node, &meta));
+        let response = server.catalog_list(&params, filter, found, |entry, out| {
+            out.push(&CatalogService::of(entry))
+        });
+        Ok(headers.add_to(response))
+    })
+}
+
+/// `GET /v1/catalog/node/NAME`: a node with its services by id.
+pub(crate) fn node<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    name: String,
+) -> ResponseFuture<'_> {
+    services_of(
+        server,
+        request.params,
+        name,
+        |server, params, filter, found| {
+            let shows = |service: &NodeService<'_>| filter.matches(service);
+            let found = found.map(|found| NodeWithServiceMap::of(found, shows));
+            server.json(params, &found)
+        },
+    )
+}
+
+/// `GET /v1/catalog/node-services/NAME`: a node with its services in a list.
+pub(crate) fn node_services<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    name: String,
+) -> ResponseFuture<'_> {
+    services_of(
+        server,
+        request.params,
+        name,
+        |server, params, filter, found| {
+            let shows = |service: &NodeService<'_>| filter.matches(service);
+            server.json(params, &NodeWithServices::of(found, shows))
+        },
+    )
+}
+
+/// A function that renders the services of a node.
+type ShowServices<A> = fn(&Server<A>, &Params, &ResultFilter, Option<&ServicesOfNode>) -> Response;
+
+fn services_of<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    node: String,
+    show: ShowServices<A>,
+) -> ResponseFuture<'_> {
+    let parsed = ResultFilter::from_params(&params, &schema::NODE_SERVICE).and_then(|filter| {
+        let node = named(node, "Missing node name")?;
+        let query = with_central_config(&params, Query::NodeServices { node });
+        Ok((query, (filter, show)))
+    });
+    read_and_render(server, params, parsed, None, show_services_of)
+}
+
+fn show_services_of<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    (filter, show): (ResultFilter, ShowServices<A>),
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    let shown = match answer {
+        Answer::NodeServices(found) => {
+            Ok(headers.add_to(show(server, &params, &filter, found.as_ref())))
+        }
+        _ => Err(unexpected()),
+    };
+    Box::pin(ready(shown))
+}
+
+/// `PUT /v1/catalog/register`: registers a node, a service and checks.
+pub(crate) async fn register<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let body = request.json_body(server.settings()).await?;
+    let (body, unknown) = json::decode_with_unknown::<Registration>(&body, bodies::IGNORED_FIELDS)?;
+    let server = &named_in_body(server, &request.params, &body.datacenter);
+    let command = Command::Register(Box::new(body.into_command(server.datacenter())?));
+    server.admit_command(&request, &command)?;
+    external_node::register(server, command).await?;
+    let response = server.json(&request.params, &true);
+    Ok(server.with_warning("/v1/catalog/register", unknown, response))
+}
+
+/// `PUT /v1/catalog/deregister`: removes a node, a service or a check.
+pub(crate) async fn deregister<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let body = request.json_body(server.settings()).await?;
+    let (body, unknown) = json::decode_with_unknown(&body, bodies::IGNORED_FIELDS)?;
+    let Deregistration {
+        datacenter,
+        node,
+        serviceid,
+        checkid,
+    } = body;
+    let server = &named_in_body(server, &request.params, &datacenter);
+    if node.is_empty() {
+        return Err(Error::internal("Must provide node"));
+    }
+    // With both ids Consul removes the service, whose checks go with it.
+    let what = if !serviceid.is_empty() {
+        let id = serviceid;
+        Deregister::Service { node, id }
+    } else if !checkid.is_empty() {
+        let id = checkid;
+        Deregister::Check { node, id }
+    } else {
+        // Whoever misspells the id of a service or check does not mean the whole node.
+        let is_selector = |name: &str| {
+            let name = name.to_ascii_lowercase();
+            name.starts_with("service") || name.starts_with("check")
+        };
+        unknown.refuse(is_selector).map_err(json::undecodable)?;
+        Deregister::Node { node }
+    };
+    let command = Command::Deregister(what);
+    server.admit_command(&request, &command)?;
+    server.apply(command).await?;
+    let response = server.json(&request.params, &true);
+    Ok(server.with_warning("/v1/catalog/deregister", unknown, response))
+}
+
+/// The API of the datacenter that a body names. `?dc=` takes precedence.
+pub(super) fn named_in_body<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    datacenter: &str,
+) -> Server<A> {
+    match (params.non_empty("dc"), datacenter) {
+        (Some(_), _) | (None, "") => server.for_datacenter(server.datacenter()),
+        (None, datacenter) => server.for_datacenter(datacenter),
+    }
+}
+
+/// `?node-meta=key:value`, repeatable.
+pub(crate) fn node_meta(params: &Params) -> BTreeMap<String, String> {
+    let pairs = params.all("node-meta");
+    let pairs = pairs.map(|pair| pair.split_once(':').unwrap_or((pair, "")));
+    pairs.map(|(k, v)| (k.to_owned(), v.to_owned())).collect()
+}
+
+/// `?merge-central-config`: merges config entries into proxies and gateways.
+pub(crate) fn with_central_config(params: &Params, query: Query) -> Query {
+    match params.has("merge-central-config") {
+        true => query.merged(),
+        false => query,
+    }
+}
+
+/// `?tag=`, repeatable.
+pub(crate) fn tags(params: &Params) -> Vec<String> {
+    let tags = params.all("tag").filter(|tag| !tag.is_empty());
+    tags.map(str::to_owned).collect()
+}
+
+pub(crate) fn has_meta(node: &Node, meta: &BTreeMap<String, String>) -> bool {
+    meta.iter().all(|(k, v)| node.meta.get(k) == Some(v))
+}
+
+pub(crate) fn named(name: String, missing: &'static str) -> Result<String, Error> {
+    if name.is_empty() {
+        return Err(Error::bad_request(missing));
+    }
+    Ok(name)
+}
+
+/// The error for an answer of the wrong type, as from a server of another version.
+pub(crate) fn unexpected() -> Error {
+    Error::internal("rpc error making call: unexpected response")
+}

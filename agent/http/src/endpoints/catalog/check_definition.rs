@@ -1,0 +1,58 @@
+//! The definition of a check that an external monitor runs, as it is registered in the catalog.
+
+use serde_json::{Map, Value};
+
+use agent_config::service_definition::form::Form;
+use agent_state::entries::central_config::is_empty;
+
+/// Consul's fields.
+const FIELDS: [(&str, Form); 26] = [
+    ("AliasNode", Form::Text),
+    ("AliasService", Form::Text),
+    ("Body", Form::Text),
+    ("DeregisterCriticalServiceAfter", Form::Time),
+    ("DisableRedirects", Form::Switch),
+    ("DockerContainerID", Form::Text),
+    ("GRPC", Form::Text),
+    ("GRPCUseTLS", Form::Switch),
+    ("H2PING", Form::Text),
+    ("H2PingUseTLS", Form::Switch),
+    ("HTTP", Form::Text),
+    ("Header", Form::Header),
+    ("Interval", Form::Time),
+    ("Method", Form::Text),
+    ("OSService", Form::Text),
+    ("OutputMaxSize", Form::Number),
+    ("ScriptArgs", Form::Texts),
+    ("SessionName", Form::Text),
+    ("Shell", Form::Text),
+    ("TCP", Form::Text),
+    ("TCPUseTLS", Form::Switch),
+    ("TLSServerName", Form::Text),
+    ("TLSSkipVerify", Form::Switch),
+    ("TTL", Form::Time),
+    ("Timeout", Form::Time),
+    ("UDP", Form::Text),
+];
+
+/// The fields that are set, under Consul's names. As in Consul, others are dropped.
+///
+/// # Errors
+/// The first field whose value has another form: clients could not read any check beside this one.
+pub(super) fn normalize(definition: Map<String, Value>) -> Result<Map<String, Value>, String> {
+    let mut fields = Map::new();
+    for (key, value) in definition {
+        let known = FIELDS.iter().find(|(n, _)| n.eq_ignore_ascii_case(&key));
+        let Some((name, form)) = known else {
+            continue;
+        };
+        let value = form.fit(value);
+        let value = value.map_err(|reason| format!("Definition.{name}: {reason}"))?;
+        let is_zero_time = *form == Form::Time && value == "0s";
+        // Many clients send every field.
+        if !is_empty(&value) && !is_zero_time {
+            fields.insert((*name).to_owned(), value);
+        }
+    }
+    Ok(fields)
+}

@@ -1,0 +1,151 @@
+//! Gives a node without an agent a new ID.
+//!
+//! The state machine reserves the name of such a node for its ID, and old log entries must keep that meaning. So a
+//! transaction removes the ID before it registers.
+
+use crate::error::Error;
+use crate::{Api, Server};
+use agent_node::ReadOptions;
+use agent_state::{
+    Answer, CatalogVerb, Check, Command, Node, Outcome, Query, Refusal, Register, SERF_HEALTH,
+    TxnOp, TxnResult,
+};
+
+/// Applies a [`Command::Register`].
+pub(super) async fn register<A: Api>(server: &Server<A>, command: Command) -> Result<(), Error> {
+    let with_id = match &command {
+        Command::Register(rows) if rows.node.id.is_some() => Some(rows.clone()),
+        _ => None,
+    };
+    let mut outcome = server.propose(command).await?;
+    if let (
+        Outcome::Error {
+            code: Refusal::NodeNameTaken,
+            ..
+        },
+        Some(rows),
+    ) = (&outcome, with_id)
+    {
+        outcome = Box::pin(replace_id(server, *rows))
+            .await?
+            .unwrap_or(outcome);
+    }
+    match outcome {
+        Outcome::Error { .. } | Outcome::TxnFailed(_) => Err(Error::internal(outcome.to_string())),
+        _ => Ok(()),
+    }
+}
+
+/// Applies a transaction. If it fails to write external nodes that have another ID, it is repeated with their IDs removed.
+pub(crate) async fn transact<A: Api>(
+    server: &Server<A>,
+    ops: Vec<TxnOp>,
+) -> Result<Outcome, Error> {
+    if !ops
+        .iter()
+        .any(|op| matches!(op, TxnOp::Node { node, .. } if node.id.is_some()))
+    {
+        return Ok(server.propose(Command::Txn(ops)).await?);
+    }
+    let errors = match server.propose(Command::Txn(ops.clone())).await? {
+        Outcome::TxnFailed(errors) => errors,
+        outcome => return Ok(outcome),
+    };
+    // For each operation its position in the request, and for each node among the results whether the request has asked for it.
+    let (mut repeated, mut positions, mut is_asked) = (Vec::new(), Vec::new(), Vec::new());
+    for (position, mut op) in ops.into_iter().enumerate() {
+        if let TxnOp::Node { verb, node } = &mut op {
+            if errors.iter().any(|error| error.op_index == position)
+                && let Some(removal) = Box::pin(id_removal(server, *verb, node)).await?
+            {
+                repeated.push(removal);
+                is_asked.push(false);
+                *verb = CatalogVerb::Set;
+            }
+            if !matches!(verb, CatalogVerb::Delete | CatalogVerb::DeleteCas(_)) {
+                is_asked.push(true);
+            }
+        }
+        repeated.push(op);
+        positions.resize(repeated.len(), position);
+    }
+    if !is_asked.contains(&false) {
+        return Ok(Outcome::TxnFailed(errors));
+    }
+    let mut outcome = server.propose(Command::Txn(repeated)).await?;
+    match &mut outcome {
+        Outcome::Txn(results) => {
+            let mut is_asked = is_asked.into_iter();
+            results.retain(|result| {
+                !matches!(result, TxnResult::Node(_)) || is_asked.next() == Some(true)
+            });
+        }
+        Outcome::TxnFailed(errors) => {
+            for error in errors.iter_mut() {
+                error.op_index = positions.get(error.op_index).copied().unwrap_or_default();
+            }
+            errors.dedup_by_key(|error| error.op_index);
+        }
+        _ => {}
+    }
+    Ok(outcome)
+}
+
+/// The operation that frees the name of an external node for a write with another ID; `None` in all other cases.
+async fn id_removal<A: Api>(
+    server: &Server<A>,
+    verb: CatalogVerb,
+    node: &Node,
+) -> Result<Option<TxnOp>, Error> {
+    let query = Query::NodeInfos {
+        node: Some(node.node.clone()),
+    };
+    let Answer::NodeInfos(found) = server
+        .api()
+        .read(query, ReadOptions::default())
+        .await?
+        .answer
+    else {
+        return Ok(None);
+    };
+    let replaced = found.first().filter(|old| {
+        old.node.id != node.id
+            && [CatalogVerb::Set, CatalogVerb::Cas(old.node.modify_index)].contains(&verb)
+            && old.checks.iter().all(|check| check.check_id != SERF_HEALTH)
+    });
+    Ok(replaced.map(|old| TxnOp::Node {
+        verb: CatalogVerb::Cas(old.node.modify_index),
+        node: Box::new(Node {
+            id: None,
+            ..node.clone()
+        }),
+    }))
+}
+
+/// `None` if the node has an agent.
+async fn replace_id<A: Api>(server: &Server<A>, rows: Register) -> Result<Option<Outcome>, Error> {
+    let (name, verb) = (rows.node.node.clone(), CatalogVerb::Set);
+    let Some(removal) = id_removal(server, verb, &rows.node).await? else {
+        return Ok(None);
+    };
+    let mut ops = vec![
+        removal,
+        TxnOp::Node {
+            verb,
+            node: Box::new(rows.node),
+        },
+    ];
+    ops.extend(rows.services.into_iter().map(|service| TxnOp::Service {
+        verb,
+        node: name.clone(),
+        service: Box::new(service),
+    }));
+    ops.extend(rows.checks.into_iter().map(|check| TxnOp::Check {
+        verb,
+        check: Box::new(Check {
+            node: name.clone(),
+            ..check
+        }),
+    }));
+    Ok(Some(server.propose(Command::Txn(ops)).await?))
+}

@@ -1,0 +1,104 @@
+//! `GET /v1/catalog/services`: service names with their tags. The filter applies to instances.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::ready;
+use serde::{Serialize, Serializer};
+
+use super::{node_meta, unexpected};
+use crate::blocking::Headers;
+use crate::render::{Kept, Shape, read_and_render};
+use crate::request::{Params, Request};
+use crate::response::Response;
+use crate::result_filter::ResultFilter;
+use crate::server::ResponseFuture;
+use crate::{Api, Server};
+use agent_state::filter::schema;
+use agent_state::views::CatalogService;
+use agent_state::{Answer, Node, PREFETCH_ROWS, Query, Service, Store, prefetch};
+
+pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
+    let params = request.params;
+    let parsed = ResultFilter::from_params(&params, &schema::SERVICE_NODE).map(|filter| {
+        let meta = node_meta(&params);
+        let query = match filter.matches_all() {
+            true => Query::Services { meta },
+            false => Query::Instances { meta },
+        };
+        (query, Selection(filter))
+    });
+    read_and_render(server, params, parsed, Some(Shape::ServiceNames), show)
+}
+
+/// The instances that count.
+struct Selection(ResultFilter);
+
+impl Kept for Selection {
+    fn render_from_catalog<A: Api>(
+        &self,
+        server: &Server<A>,
+        params: &Params,
+        store: &Store,
+    ) -> Option<Response> {
+        let meta = node_meta(params);
+        Some(match self.0.matches_all() && meta.is_empty() {
+            true => server.compact_json(params, &AllNames(store)),
+            false => server.compact_json(params, &self.names(store.instances(&meta))),
+        })
+    }
+}
+
+impl Selection {
+    fn names<'a>(
+        &self,
+        mut instances: impl Iterator<Item = (&'a Node, &'a Service)>,
+    ) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
+        let mut names: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        let mut batch = Vec::with_capacity(PREFETCH_ROWS);
+        loop {
+            batch.extend(instances.by_ref().take(PREFETCH_ROWS));
+            if batch.is_empty() {
+                return names;
+            }
+            prefetch(&batch);
+            for (node, service) in batch.drain(..) {
+                if self.0.matches_all() || self.0.matches(&CatalogService::on(node, service)) {
+                    let tags = names.entry(&service.service).or_default();
+                    tags.extend(service.tags.iter().map(String::as_str));
+                }
+            }
+        }
+    }
+}
+
+/// The names and tags of a whole catalog.
+struct AllNames<'a>(&'a Store);
+
+impl Serialize for AllNames<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut keys = self.0.service_names().peekable();
+        serializer.collect_map(std::iter::from_fn(|| {
+            let (name, _) = keys.next()?;
+            let tags = std::iter::from_fn(|| keys.next_if(|(_, tag)| tag.is_some())?.1);
+            Some((name, tags.collect::<Vec<&str>>()))
+        }))
+    }
+}
+
+fn show<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    selection: Selection,
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    let response = match &answer {
+        Answer::Services(services) => server.json(&params, services),
+        Answer::ServiceNodes(instances) => {
+            let instances = instances.iter().map(|one| (&*one.node, &*one.service));
+            server.compact_json(&params, &selection.names(instances))
+        }
+        _ => return Box::pin(ready(Err(unexpected()))),
+    };
+    Box::pin(ready(Ok(headers.add_to(response))))
+}

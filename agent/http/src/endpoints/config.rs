@@ -1,0 +1,197 @@
+//! `/v1/config`: config entries.
+
+use serde::Serialize;
+
+use super::catalog::unexpected;
+use crate::blocking::{check_scope, read};
+use crate::error::Error;
+use crate::json;
+use crate::request::Request;
+use crate::response::{Response, Value};
+use crate::result_filter::ResultFilter;
+use crate::{Api, Server};
+use agent_client::tls::issue::Pair;
+use agent_client::tls::pem::check_pair;
+use agent_state::entries::binding::INLINE_CERTIFICATE;
+use agent_state::entries::{self, ConfigEntry};
+use agent_state::filter::schema::Schema;
+use agent_state::{Answer, Command, ConfigEntryCommand, Outcome, Query};
+
+/// The filter schema: any field, because each kind has its own.
+static ANY: Schema = Schema::Any;
+
+/// Most warnings about an entry, and the length of each. Proxies limit the size of headers.
+const WARNINGS_MAX: usize = 8;
+const WARNING_CHARS_MAX: usize = 250;
+
+/// `PUT /v1/config`: writes a config entry.
+pub(crate) async fn apply<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let body = request.json_body(server.settings()).await?;
+    let undecodable = |text| Error::bad_request(format!("Request decoding failed: {text}"));
+    let raw = json::value(&body).map_err(undecodable)?;
+    let entry = entries::read(raw).map_err(|error| match error {
+        entries::Error::Malformed(text) => undecodable(text),
+        entries::Error::Invalid(text) => Error::internal(text),
+    })?;
+    let cas = match request.params.non_empty("cas") {
+        Some(_) => request.params.number("cas")?,
+        None => None,
+    };
+    let (kind, name, warning) = (entry.kind.clone(), entry.name.clone(), warning(&entry));
+    let entry = Box::new(entry);
+    let written = change(server, ConfigEntryCommand::Set { entry, cas }).await?;
+    let mut response = server.json(&request.params, &written);
+    if written && !warning.is_empty() {
+        tracing::warn!(target: "http", "config entry {kind} {name:?}: {warning}");
+        response.set("X-Consul-Config-Warning", Value::Text(warning));
+    }
+    Ok(response)
+}
+
+/// Warns of an `inline-certificate` whose key cannot be used with its certificate.
+fn key_warning(entry: &serde_json::Value) -> Option<&'static str> {
+    let text = |field: &str| entry[field].as_str().unwrap_or_default().to_owned();
+    let pair = || Pair {
+        cert: text("Certificate"),
+        key: text("PrivateKey"),
+    };
+    (entry["Kind"] == INLINE_CERTIFICATE && check_pair(&pair()).is_err()).then_some(
+        "PrivateKey does not match Certificate, or is not an RSA (2048 to 4096 bits), P-256 or P-384 key: gateways may reject this certificate",
+    )
+}
+
+/// The fields of an entry that proxies do not apply, as the value of a header; empty if there are none.
+fn warning(entry: &ConfigEntry) -> String {
+    let body = entries::body(entry);
+    let mut all = agent_xds::entry_warnings(&body);
+    all.extend(key_warning(&body).map(str::to_owned));
+    if all.len() > WARNINGS_MAX {
+        let more = all.split_off(WARNINGS_MAX).len();
+        all.push(format!("{more} more fields are not applied"));
+    }
+    let printable = |warning: &String| -> String {
+        let letters = warning.chars().take(WARNING_CHARS_MAX);
+        let is_safe = |letter: char| matches!(letter, ' '..='~') && letter != ';';
+        letters.map(|c| if is_safe(c) { c } else { '?' }).collect()
+    };
+    all.iter().map(printable).collect::<Vec<_>>().join("; ")
+}
+
+/// `/v1/config/KIND` and `/v1/config/KIND/NAME`: lists, reads or deletes config entries.
+pub(crate) async fn entries_of_kind<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    rest: String,
+) -> Result<Response, Error> {
+    let (kind, name) = match rest.split_once('/') {
+        Some((kind, name)) => (kind, Some(name)),
+        None => (rest.as_str(), None),
+    };
+    match (request.method.as_str(), name) {
+        ("DELETE", Some(name)) if !name.is_empty() => delete(server, &request, kind, name).await,
+        ("DELETE", _) => Err(Error::not_found(
+            "Must provide both a kind and name to delete",
+        )),
+        (_, Some(name)) => show(server, &request, kind, name).await,
+        (_, None) => list(server, &request, kind).await,
+    }
+}
+
+async fn show<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    kind: &str,
+    name: &str,
+) -> Result<Response, Error> {
+    entries::check_kind(kind).map_err(|error| Error::internal(error.to_string()))?;
+    let query = Query::Entry {
+        kind: kind.to_owned(),
+        name: name.to_owned(),
+    };
+    let (answer, headers) = read(server, &request.params, query).await?;
+    let Answer::Entries(found) = answer else {
+        return Err(unexpected());
+    };
+    let Some(entry) = found.first() else {
+        let text = format!("Config entry not found for {kind:?} / {name:?}");
+        return Ok(headers.add_to(Error::not_found(text).into()));
+    };
+    Ok(headers.add_to(server.json(&request.params, &entries::show_whole(entry))))
+}
+
+async fn list<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    kind: &str,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    if !kind.is_empty() {
+        entries::check_kind(kind).map_err(|error| Error::internal(error.to_string()))?;
+    }
+    let filter = ResultFilter::from_params(params, &ANY)?;
+    let kind = kind.to_owned();
+    let (answer, headers) = read(server, params, Query::Entries { kind }).await?;
+    let Answer::Entries(found) = answer else {
+        return Err(unexpected());
+    };
+    let shown = filter.apply(found.iter().map(|entry| entries::show_whole(entry)));
+    Ok(headers.add_to(server.json(params, &shown)))
+}
+
+async fn delete<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    kind: &str,
+    name: &str,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    entries::check_kind(kind).map_err(|error| Error::bad_request(error.to_string()))?;
+    let cas = match request.params.non_empty("cas") {
+        Some(_) => request.params.number("cas")?,
+        None => None,
+    };
+    let step = ConfigEntryCommand::Delete {
+        kind: kind.to_owned(),
+        name: name.to_owned(),
+        cas,
+    };
+    let deleted = change(server, step).await?;
+    #[derive(Serialize)]
+    struct EmptyObject {}
+    Ok(match cas {
+        Some(_) => server.json(&request.params, &deleted),
+        None => server.json(&request.params, &EmptyObject {}),
+    })
+}
+
+/// Proposes a change; false if its `cas` index did not match.
+pub(crate) async fn change<A: Api>(
+    server: &Server<A>,
+    step: ConfigEntryCommand,
+) -> Result<bool, Error> {
+    match server.apply(Command::CheckedEntry(step)).await? {
+        Outcome::Bool(done) => Ok(done),
+        _ => Err(unexpected()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_of_another_certificate_is_warned_about() {
+        let [own, other] =
+            ["a", "b"].map(|name| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap());
+        let warns = |key: &rcgen::KeyPair| {
+            let entry = serde_json::json!({"Kind": INLINE_CERTIFICATE, "Name": "a", "Certificate": own.cert.pem(), "PrivateKey": key.serialize_pem()});
+            warning(&entries::read(entry).unwrap())
+        };
+        assert_eq!(warns(&own.signing_key), "");
+        assert!(warns(&other.signing_key).starts_with("PrivateKey does not match"));
+    }
+}

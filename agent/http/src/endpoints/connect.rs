@@ -1,0 +1,388 @@
+//! `/v1/connect/ca` and `/v1/agent/connect`: CA roots, leaf certificates and authorization of mesh connections.
+
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value as Json};
+
+use super::catalog::{named, unexpected};
+use super::intentions::{bare, decide};
+use crate::blocking::{check_scope, read, wait};
+use crate::error::Error;
+use crate::request::{Params, Request};
+use crate::response::{Body, Response, Value, empty};
+use crate::{Api, Server, json};
+use agent_acl::{Access, Resource};
+use agent_ca::{self as ca, Leaf, Update, settings, spiffe};
+use agent_node::ReadOptions;
+use agent_state::{Answer, CaConfig, CaRoot, CaRoots, Query};
+use agent_types::go_bool;
+
+/// Refuses requests if the service mesh is disabled.
+fn check_enabled<A: Api>(server: &Server<A>) -> Result<(), Error> {
+    match server.settings().connect {
+        true => Ok(()),
+        false => Err(Error::internal(ca::Error::Disabled.to_string())),
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct RootsView<'a> {
+    #[serde(rename = "ActiveRootID")]
+    active_root_id: &'a str,
+    trust_domain: String,
+    roots: Vec<RootView<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct RootView<'a> {
+    #[serde(rename = "ID")]
+    id: &'a str,
+    name: &'a str,
+    serial_number: u64,
+    #[serde(rename = "SigningKeyID")]
+    signing_key_id: &'a str,
+    external_trust_domain: &'a str,
+    not_before: String,
+    not_after: String,
+    /// Until it expires; negative afterwards.
+    days_remaining: i64,
+    root_cert: &'a str,
+    /// `null` if there are none, as Go encodes them.
+    intermediate_certs: Option<&'a [String]>,
+    active: bool,
+    private_key_type: &'a str,
+    private_key_bits: u32,
+    create_index: u64,
+    modify_index: u64,
+}
+
+impl<'a> RootView<'a> {
+    fn of(row: &'a CaRoot, now_ms: u64) -> Self {
+        let intermediates = Some(row.intermediate_certs.as_slice());
+        Self {
+            id: &row.id,
+            name: &row.name,
+            serial_number: row.serial_number,
+            signing_key_id: &row.signing_key_id,
+            external_trust_domain: &row.external_trust_domain,
+            not_before: time(row.not_before_ms),
+            not_after: time(row.not_after_ms),
+            days_remaining: days_until(row.not_after_ms, now_ms),
+            root_cert: &row.root_cert,
+            intermediate_certs: intermediates.filter(|certs| !certs.is_empty()),
+            active: row.active,
+            private_key_type: &row.private_key_type,
+            private_key_bits: row.private_key_bits,
+            create_index: row.create_index,
+            modify_index: row.modify_index,
+        }
+    }
+}
+
+/// Whole days from now until a time, rounded down: -1 on the day after it.
+fn days_until(unix_ms: u64, now_ms: u64) -> i64 {
+    const DAY_MS: i64 = 24 * 3600 * 1000;
+    let ms = |time: u64| i64::try_from(time).unwrap_or(i64::MAX);
+    (ms(unix_ms) - ms(now_ms)).div_euclid(DAY_MS)
+}
+
+/// Formats a time as RFC 3339, in whole seconds.
+pub(crate) fn time(unix_ms: u64) -> String {
+    let seconds = i64::try_from(unix_ms / 1000).unwrap_or(i64::MAX);
+    let time = jiff::Timestamp::from_second(seconds);
+    time.unwrap_or(jiff::Timestamp::MAX).to_string()
+}
+
+/// The trusted CA roots; with `?pem=true` only their certificates.
+pub(crate) async fn roots<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    let pem = match params.non_empty("pem").map(go_bool::parse) {
+        None => false,
+        Some(Some(pem)) => pem,
+        Some(None) => {
+            let text = "The 'pem' query parameter must be a boolean value";
+            return Err(Error::bad_request(text));
+        }
+    };
+    check_scope(server.settings(), params)?;
+    check_enabled(server)?;
+    let (answer, headers) = read(server, params, Query::CaRoots).await?;
+    let Answer::CaRoots(found) = answer else {
+        return Err(unexpected());
+    };
+    Ok(headers.add_to(match pem {
+        true => chain(&found),
+        false => shown(server, params, &found),
+    }))
+}
+
+fn shown<A: Api>(server: &Server<A>, params: &Params, found: &CaRoots) -> Response {
+    let shown = RootsView {
+        active_root_id: found.active().map_or("", |root| &root.id),
+        trust_domain: found
+            .cluster_id
+            .map_or_else(String::new, spiffe::trust_domain),
+        roots: found
+            .roots
+            .iter()
+            .map(|row| RootView::of(row, server.unix_ms()))
+            .collect(),
+    };
+    server.json(params, &shown)
+}
+
+/// The certificate chain as PEM (RFC 8555, section 9.1).
+fn chain(found: &CaRoots) -> Response {
+    let certs = found
+        .roots
+        .iter()
+        .flat_map(|root| std::iter::once(&root.root_cert).chain(&root.intermediate_certs));
+    let certs: String = certs.map(String::as_str).collect();
+    let mut response = Response::new(StatusCode::OK, Body::Whole(certs.into()));
+    let kind = Value::Static("application/pem-certificate-chain");
+    response.set("Content-Type", kind);
+    response
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ConfigurationView<'a> {
+    provider: &'a str,
+    config: Map<String, Json>,
+    /// The provider's own state. Only settings for tests give the built-in provider one.
+    state: Option<Map<String, Json>>,
+    force_without_cross_signing: bool,
+    create_index: u64,
+    modify_index: u64,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct ConfigurationBody {
+    provider: String,
+    config: Map<String, Json>,
+    state: Map<String, Json>,
+    forcewithoutcrosssigning: bool,
+    force_without_cross_signing: bool,
+}
+
+/// `/v1/connect/ca/configuration`: reads or writes the configuration of the certificate authority.
+pub(crate) async fn configuration<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    check_scope(server.settings(), params)?;
+    if request.method == "GET" {
+        check_enabled(server)?;
+        let (answer, headers) = read(server, params, Query::CaConfig).await?;
+        let Answer::CaConfig(row) = answer else {
+            return Err(unexpected());
+        };
+        let row = row.ok_or_else(|| Error::internal("CA has not finished initializing"))?;
+        return Ok(headers.add_to(server.json(params, &configured(&row))));
+    }
+    let cas = match params.non_empty("cas") {
+        None => None,
+        Some(_) => params.number("cas").map_err(|error| {
+            Error::bad_request(format!("Request decode failed: {}", error.text))
+        })?,
+    };
+    let body = request.json_body(server.settings()).await?;
+    let (sent, unknown) = json::decode_with_unknown::<ConfigurationBody>(&body, &[])?;
+    // Whoever misspells `Config` does not mean to replace the CA by one with the defaults.
+    unknown
+        .refuse(|_| sent.config.is_empty())
+        .map_err(json::undecodable)?;
+    check_enabled(server)?;
+    // Programs send back what they have read.
+    if !sent.state.is_empty() && known_state(server).await? != Some(sent.state) {
+        return Err(Error::bad_request(
+            "Provider State is read-only. It must be omitted or identical to the current value",
+        ));
+    }
+    let update = Update {
+        provider: sent.provider,
+        config: Json::Object(sent.config).to_string(),
+        without_cross_signing: sent.forcewithoutcrosssigning || sent.force_without_cross_signing,
+        cas,
+    };
+    match server.api().set_ca_config(update).await? {
+        true => Ok(server.with_warning(
+            "/v1/connect/ca/configuration",
+            unknown,
+            empty(StatusCode::OK),
+        )),
+        false => Err(Error::internal(
+            "the CA configuration was modified concurrently: its index does not match cas",
+        )),
+    }
+}
+
+async fn known_state<A: Api>(server: &Server<A>) -> Result<Option<Map<String, Json>>, Error> {
+    let reply = server.api().read(Query::CaConfig, ReadOptions::default());
+    match reply.await?.answer {
+        Answer::CaConfig(row) => Ok(row.and_then(|row| configured(&row).state)),
+        _ => Err(unexpected()),
+    }
+}
+
+fn configured(row: &CaConfig) -> ConfigurationView<'_> {
+    let config = settings::show(&row.config, !row.private_key.is_empty());
+    ConfigurationView {
+        provider: &row.provider,
+        state: settings::state(&config).cloned(),
+        config,
+        force_without_cross_signing: false,
+        create_index: row.create_index,
+        modify_index: row.modify_index,
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct LeafView<'a> {
+    serial_number: &'a str,
+    #[serde(rename = "CertPEM")]
+    cert: &'a str,
+    #[serde(rename = "PrivateKeyPEM")]
+    private_key: &'a str,
+    service: &'a str,
+    #[serde(rename = "ServiceURI")]
+    service_uri: &'a str,
+    valid_after: String,
+    valid_before: String,
+    create_index: u64,
+    modify_index: u64,
+}
+
+impl<'a> From<&'a Leaf> for LeafView<'a> {
+    fn from(leaf: &'a Leaf) -> Self {
+        Self {
+            serial_number: &leaf.signed.serial_number,
+            cert: &leaf.signed.cert,
+            private_key: &leaf.private_key,
+            service: &leaf.service,
+            service_uri: &leaf.signed.uri,
+            valid_after: time(leaf.signed.valid_after_ms),
+            valid_before: time(leaf.signed.valid_before_ms),
+            create_index: leaf.index,
+            modify_index: leaf.index,
+        }
+    }
+}
+
+/// `GET /v1/agent/connect/ca/leaf/SERVICE`: a service's certificate and private key. `?index=` waits for a new one.
+pub(crate) async fn leaf<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    service: String,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    check_scope(server.settings(), params)?;
+    check_enabled(server)?;
+    let service = named(service, "Missing service name")?;
+    server.authorize(Resource::Service, &service, Access::Write)?;
+    let (min_index, time) = wait(server.settings(), server.random(), params, false)?;
+    let (leaf, known) = tokio::select! {
+        biased;
+        found = server.api().leaf(&service, min_index, time) => found?,
+        () = server.shutdown().cancelled() => return Err(agent_node::Error::ShuttingDown.into()),
+    };
+    if min_index > 0 {
+        let after_wait = server.with_current_permissions().await?;
+        after_wait.authorize(Resource::Service, &service, Access::Write)?;
+    }
+    let mut response = server.json(params, &LeafView::from(&*leaf));
+    response.set("X-Consul-Index", Value::Number(leaf.index));
+    response.set("X-Cache", Value::Static(if known { "HIT" } else { "MISS" }));
+    if known {
+        let age = server.unix_ms().saturating_sub(leaf.made_ms) / 1000;
+        response.set("Age", Value::Number(age));
+    }
+    Ok(response)
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct AuthorizeRequest {
+    target: String,
+    clientcerturi: String,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct AuthorizeResponse {
+    authorized: bool,
+    reason: String,
+}
+
+/// `POST /v1/agent/connect/authorize`: whether the holder of a certificate may connect to a service of this agent.
+pub(crate) async fn authorize<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let body = request.json_body(server.settings()).await?;
+    let (asked, unknown): (AuthorizeRequest, _) =
+        json::decode_with_unknown(&body, &["clientcertserial"])?;
+    let refuse = |text: &'static str| Err(Error::bad_request(text));
+    if asked.target.is_empty() {
+        return refuse("Target service must be specified");
+    }
+    let target = bare(&asked.target)?;
+    server.authorize(Resource::Service, target, Access::Write)?;
+    let source = match spiffe::parse(&asked.clientcerturi) {
+        None => return refuse("ClientCertURI not a valid Connect identifier"),
+        Some(spiffe::Id::Agent(_) | spiffe::Id::Other) => {
+            return refuse("ClientCertURI not a valid Service identifier");
+        }
+        // Its trust domain is not looked at, as in Consul: that it may come from there, the handshake has found.
+        Some(spiffe::Id::Service(id)) => id.service,
+    };
+    let (decision, headers) = decide(server, &request.params, &source, target).await?;
+    let (authorized, reason) = match decision {
+        None => (
+            server.settings().intentions_allow_by_default,
+            match server.settings().has_intention_policy {
+                true => "Default intention policy".to_owned(),
+                false => "Default behavior configured by ACLs".to_owned(),
+            },
+        ),
+        Some(decision) if decision.has_permissions => (
+            false,
+            format!("Matched L7 intention: {}", decision.intention),
+        ),
+        Some(decision) => (
+            decision.allowed,
+            format!("Matched L4 intention: {}", decision.intention),
+        ),
+    };
+    let answer = AuthorizeResponse { authorized, reason };
+    let response = headers.add_to(server.json(&request.params, &answer));
+    Ok(server.with_warning("/v1/agent/connect/authorize", unknown, response))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_whole_days_remain_and_none_after_the_end() {
+        let day = 24 * 3600 * 1000;
+        for (end, now, wanted) in [
+            (10 * day, 0, 10),
+            (10 * day, 1, 9),
+            (day, day, 0),
+            (day, day + 1, -1),
+            (day, 3 * day, -2),
+        ] {
+            assert_eq!(days_until(end, now), wanted, "{end} {now}");
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! `/v1/coordinate/`
+
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+
+use super::catalog::{named, named_in_body, unexpected};
+use crate::blocking::{check_scope, read};
+use crate::error::Error;
+use crate::json;
+use crate::request::{Params, Request};
+use crate::response::{Response, empty};
+use crate::{Api, Server};
+use agent_state::{Answer, NodeCoordinate, Query};
+use agent_types::coordinate::{Coordinate, DIMENSIONS};
+
+/// A node's network coordinate in Consul's JSON.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct PlaceView<'a> {
+    node: &'a str,
+    /// The network segment. Always empty: segments are a feature of Consul Enterprise.
+    segment: &'static str,
+    coord: &'a Coordinate,
+}
+
+/// The servers of a datacenter with their coordinates in the WAN pool.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct DatacenterView<'a> {
+    datacenter: &'a str,
+    #[serde(rename = "AreaID")]
+    area: &'static str,
+    coordinates: Vec<PlaceView<'a>>,
+}
+
+/// `GET /v1/coordinate/datacenters`: the coordinates of all servers by datacenter, nearest first.
+pub(crate) async fn datacenters<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let found = server.api().datacenters().await?;
+    let views: Vec<_> = found
+        .iter()
+        .map(|one| DatacenterView {
+            datacenter: &one.name,
+            area: "wan",
+            coordinates: one
+                .places
+                .iter()
+                .map(|(node, coord)| PlaceView {
+                    node,
+                    segment: "",
+                    coord,
+                })
+                .collect(),
+        })
+        .collect();
+    Ok(server.json(&request.params, &views))
+}
+
+/// `GET /v1/coordinate/nodes`: the coordinates of all nodes.
+pub(crate) async fn nodes<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    let (answer, headers) = read(server, &request.params, Query::Coordinates).await?;
+    let Answer::Coordinates(rows) = answer else {
+        return Err(unexpected());
+    };
+    Ok(headers.add_to(server.json(&request.params, &views(&request.params, &rows))))
+}
+
+/// `GET /v1/coordinate/node/NAME`: a list with one node's coordinate. 404 if it is unknown.
+pub(crate) async fn node<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    name: String,
+) -> Result<Response, Error> {
+    let node = named(name, "Missing node name")?;
+    let (answer, headers) = read(server, &request.params, Query::NodeCoordinate { node }).await?;
+    let Answer::Coordinates(rows) = answer else {
+        return Err(unexpected());
+    };
+    let views = views(&request.params, &rows);
+    Ok(headers.add_to(match views.is_empty() {
+        true => empty(StatusCode::NOT_FOUND),
+        false => server.json(&request.params, &views),
+    }))
+}
+
+fn views<'a>(params: &Params, rows: &'a [std::sync::Arc<NodeCoordinate>]) -> Vec<PlaceView<'a>> {
+    if params.non_empty("segment").is_some() {
+        return Vec::new();
+    }
+    let views = rows.iter().map(|row| PlaceView {
+        node: &row.node,
+        segment: "",
+        coord: &row.place,
+    });
+    views.collect()
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Update {
+    datacenter: String,
+    node: String,
+    segment: String,
+    coord: Option<CoordBody>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct CoordBody {
+    vec: Vec<f64>,
+    error: f64,
+    adjustment: f64,
+    height: f64,
+}
+
+/// `PUT /v1/coordinate/update`: sets a node's coordinate.
+pub(crate) async fn update<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let body = request.json_body(server.settings()).await?;
+    let (body, unknown) = json::decode_with_unknown(&body, &["token"])?;
+    let Update {
+        datacenter,
+        node,
+        segment: _,
+        coord,
+    } = body;
+    let coord = coord.unwrap_or_default();
+    let vec: [f64; DIMENSIONS] = coord
+        .vec
+        .try_into()
+        .map_err(|_| Error::internal("incompatible coordinate"))?;
+    let place = Coordinate {
+        vec,
+        error: coord.error,
+        adjustment: coord.adjustment,
+        height: coord.height,
+    };
+    if !place.is_valid() {
+        return Err(Error::internal("invalid coordinate"));
+    }
+    let target = named_in_body(server, &request.params, &datacenter);
+    target.api().update_coordinate(&node, place).await?;
+    Ok(server.with_warning("/v1/coordinate/update", unknown, empty(StatusCode::OK)))
+}

@@ -1,0 +1,168 @@
+//! `/v1/history/` and `/v1/undo/`: earlier versions of keys and config entries.
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::catalog::unexpected;
+use crate::blocking::{check_scope, read};
+use crate::error::Error;
+use crate::request::{Params, Request};
+use crate::response::Response;
+use crate::server::restrictions::check_path;
+use crate::{Api, Server};
+use agent_state::{
+    Answer, Command, Difference, Outcome, Query, RevisedTable, RevisionAnswer, RevisionCommand,
+    RevisionQuery, RowVersion, Scope, Undo, UndoTarget, entries,
+};
+
+const OFF: &str = "the history is off: set history { enabled = true } on the servers. It starts when all of them run 0.4.0 or later. To get keys back without it, run 'agent snapshot restore -prefix'";
+
+/// `/v1/history/TABLE/NAME`: lists changes or deleted keys, or purges the history.
+pub(crate) async fn history<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    table: RevisedTable,
+    name: String,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    let scope = scope(server, params, table, name)?;
+    match request.method.as_str() {
+        "DELETE" => {
+            change(
+                server,
+                params,
+                &scope,
+                RevisionCommand::Purge(scope.clone()),
+            )
+            .await
+        }
+        _ if params.is_set("deleted") => query(server, params, RevisionQuery::Deleted(scope)).await,
+        _ => query(server, params, RevisionQuery::Edits(scope)).await,
+    }
+}
+
+/// `/v1/undo/TABLE/NAME`: shows what an undo would change, or carries that out.
+pub(crate) async fn undo<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    table: RevisedTable,
+    name: String,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    let scope = scope(server, params, table, name)?;
+    params.exclusive(&["to", "time"])?;
+    if request.method == "GET" {
+        let to = match (params.number("to")?, params.get("time")) {
+            (Some(index), _) => UndoTarget::Index(index),
+            (None, Some(text)) => UndoTarget::Time(unix_ms(text)?),
+            (None, None) => UndoTarget::Previous,
+        };
+        return query(server, params, RevisionQuery::Undo(scope, to)).await;
+    }
+    let required = |name: &str| {
+        let text =
+            "Missing ?to, ?read-at or ?count: take them from Index, ReadAt and Count of a GET";
+        params.number(name)?.ok_or(Error::bad_request(text))
+    };
+    let undo = Undo {
+        scope: scope.clone(),
+        index: required("to")?,
+        read_at: required("read-at")?,
+        count: usize::try_from(required("count")?).unwrap_or(usize::MAX),
+    };
+    change(server, params, &scope, RevisionCommand::Undo(undo)).await
+}
+
+fn scope<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    table: RevisedTable,
+    name: String,
+) -> Result<Scope, Error> {
+    check_scope(server.settings(), params)?;
+    let is_prefix = params.is_set("recurse") || params.is_set("deleted");
+    let (path, name) = match table {
+        RevisedTable::Keys => (format!("/v1/kv/{name}"), name),
+        RevisedTable::Entries => (format!("/v1/config/{name}"), name.to_lowercase()),
+    };
+    check_path(server.settings(), &path)?;
+    if name.is_empty() && !is_prefix {
+        return Err(Error::bad_request("Missing name, or ?recurse"));
+    }
+    Ok(Scope {
+        table,
+        name,
+        is_prefix,
+    })
+}
+
+fn unix_ms(text: &str) -> Result<u64, Error> {
+    let time = text.parse::<Timestamp>().ok();
+    let unix_ms = time.and_then(|time| u64::try_from(time.as_millisecond()).ok());
+    unix_ms.ok_or(Error::bad_request(
+        "Invalid ?time: expected one such as 2026-01-02T15:04:05Z",
+    ))
+}
+
+/// Proposes a command only if the history is on, because a server of 0.3.0 would stop at it.
+async fn change<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    scope: &Scope,
+    step: RevisionCommand,
+) -> Result<Response, Error> {
+    let one = Scope {
+        is_prefix: false,
+        ..scope.clone()
+    };
+    query(server, &Params::default(), RevisionQuery::Edits(one)).await?;
+    let outcome = server.apply(Command::Revisions(Box::new(step))).await?;
+    Ok(server.json(params, &(outcome != Outcome::Bool(false))))
+}
+
+async fn query<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    query: RevisionQuery,
+) -> Result<Response, Error> {
+    let (answer, headers) = read(server, params, Query::Revisions(Box::new(query))).await?;
+    let Answer::Revisions(answer) = answer else {
+        return Err(unexpected());
+    };
+    let body = match *answer {
+        RevisionAnswer::Off => return Err(Error::not_found(OFF)),
+        RevisionAnswer::Deleted(names) => json!(names),
+        RevisionAnswer::Edits(edits) => Value::from_iter(edits.iter().map(|edit| {
+            let time = i64::try_from(edit.unix_ms).ok();
+            json!({
+                "Index": edit.index,
+                "Time": time.and_then(|ms| Timestamp::from_millisecond(ms).ok()),
+                "AccessorID": edit.writer,
+                "Count": edit.count,
+                "Differences": show(&edit.differences),
+            })
+        })),
+        RevisionAnswer::Undo(plan) => json!({
+            "Index": plan.index,
+            "ReadAt": plan.read_at,
+            "CompleteSince": plan.complete_since,
+            "Count": plan.count,
+            "Differences": show(&plan.differences),
+            "Unknown": plan.unknown,
+            "Locked": plan.locked,
+            "ResultsFilteredByACLs": headers.is_filtered(),
+        }),
+    };
+    Ok(headers.add_to(server.json(params, &body)))
+}
+
+fn show(differences: &[Difference]) -> Value {
+    let version = |row: &Option<RowVersion>| match row {
+        None => Value::Null,
+        Some(RowVersion::Key(entry)) => json!(entry),
+        Some(RowVersion::Entry(entry)) => entries::show(entry),
+    };
+    let all = differences.iter();
+    all.map(|one| json!({"Name": one.name, "Before": version(&one.before), "After": version(&one.after)}))
+        .collect()
+}

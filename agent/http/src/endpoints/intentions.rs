@@ -1,0 +1,501 @@
+//! `/v1/connect/intentions`: service intentions, which are stored in config entries.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use tokio::time::sleep;
+use uuid::Uuid;
+
+use super::catalog::unexpected;
+use super::config::change;
+use super::session::parse_id;
+use crate::blocking::{Headers, check_scope, read};
+use crate::error::{Error, wrong_method};
+use crate::json;
+use crate::request::{Params, Request};
+use crate::response::Response;
+use crate::result_filter::ResultFilter;
+use crate::{Api, Server};
+use agent_acl::{Access, Resource};
+use agent_env::Backoff;
+use agent_node::ReadOptions;
+use agent_state::entries::intentions::{self, Decision, End, Intention, IntentionRequest};
+use agent_state::entries::{self};
+use agent_state::filter::schema::Schema;
+use agent_state::name::is_same_name;
+use agent_state::{
+    Answer, ConfigEntry, ConfigEntryCommand, Feature, GraphAnswer, GraphQuery, Query,
+};
+
+/// Maximum number of attempts when the config entry is modified concurrently.
+const TRIES: u32 = 24;
+/// Pauses between them. Of the requests that try at the same time, only one succeeds.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
+
+/// Fields of Consul's intentions that the server sets, or that have no effect.
+const IGNORED_FIELDS: &[&str] = &[
+    "createdat",
+    "defaultaddr",
+    "defaultport",
+    "hash",
+    "precedence",
+    "updatedat",
+];
+
+static ANY: Schema = Schema::Any;
+
+/// `/v1/connect/intentions`: lists all intentions, or creates one with an id.
+pub(crate) async fn all<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    if request.method != "POST" {
+        let filter = ResultFilter::from_params(&request.params, &ANY)?;
+        let (found, headers) = list(server, &request.params).await?;
+        let shown = filter.apply(found.iter().map(Intention::show));
+        return Ok(headers.add_to(server.json(&request.params, &shown)));
+    }
+    let wanted = decode(server, &mut request).await?;
+    if !wanted.id.is_empty() {
+        return Err(Error::internal(
+            "ID must be empty when creating a new intention",
+        ));
+    }
+    let wanted = IntentionRequest {
+        id: server.random().uuid().to_string(),
+        ..wanted
+    };
+    put(server, &wanted, true).await?;
+    Ok(server.json(&request.params, &Created { id: &wanted.id }))
+}
+
+#[derive(Serialize)]
+struct Created<'a> {
+    #[serde(rename = "ID")]
+    id: &'a str,
+}
+
+/// `/v1/connect/intentions/`: `match`, `check`, `exact`, or an intention by id.
+pub(crate) async fn one<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    rest: String,
+) -> Result<Response, Error> {
+    let method = request.method.as_str();
+    match (rest.as_str(), method) {
+        ("match", "GET") => matching(server, &request).await,
+        ("check", "GET") => check(server, &request).await,
+        ("match" | "check", method) => Ok(wrong_method(method, &["GET"])),
+        ("exact", "GET") => show_exact(server, &request).await,
+        ("exact", "PUT") => put_exact(server, request).await,
+        ("exact", _) => delete_exact(server, &request).await,
+        _ => {
+            let id = parse_id(&rest).ok_or_else(|| {
+                Error::bad_request(format!("Invalid intention id {rest:?}: not a UUID"))
+            })?;
+            by_id(server, request, id).await
+        }
+    }
+}
+
+async fn by_id<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    id: Uuid,
+) -> Result<Response, Error> {
+    let id = id.to_string();
+    if request.method == "GET" {
+        let (found, headers) = list(server, &request.params).await?;
+        let found = found
+            .iter()
+            .find(|one| one.id() == id)
+            .ok_or_else(unknown)?;
+        return Ok(headers.add_to(server.json(&request.params, &found.show())));
+    }
+    check_scope(server.settings(), &request.params)?;
+    let found = entries_now(server).await?;
+    let known = intentions::all(&found)
+        .into_iter()
+        .find(|one| one.id() == id);
+    if request.method == "PUT" {
+        let known = known.ok_or_else(unknown)?;
+        let wanted = decode(server, &mut request).await?;
+        if !is_same_name(&known.destination, &wanted.destination) {
+            return Err(Error::internal(
+                "Cannot modify Destination partition/namespace/name for an intention once it exists.",
+            ));
+        }
+        put(
+            server,
+            &IntentionRequest {
+                id: id.clone(),
+                ..wanted
+            },
+            false,
+        )
+        .await?;
+        return Ok(server.json(&request.params, &Created { id: &id }));
+    }
+    let known = known.ok_or_else(unknown)?;
+    remove(server, &known.destination, |source| {
+        source["LegacyID"] == id.as_str()
+    })
+    .await?;
+    Ok(server.json(&request.params, &true))
+}
+
+fn unknown() -> Error {
+    Error::not_found("Intention not found")
+}
+
+async fn show_exact<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let (source, destination) = ends(&request.params)?;
+    let (kind, name) = (intentions::KIND.to_owned(), destination.to_owned());
+    let (found, headers) =
+        read_intentions(server, &request.params, Query::Entry { kind, name }).await?;
+    let exact = |one: &&Intention| one.is_between(source, destination);
+    let found = found.iter().find(exact).ok_or_else(unknown)?;
+    Ok(headers.add_to(server.json(&request.params, &found.show())))
+}
+
+async fn put_exact<A: Api>(server: &Server<A>, mut request: Request) -> Result<Response, Error> {
+    let (source, destination) = ends(&request.params)?;
+    let (source, destination) = (source.to_owned(), destination.to_owned());
+    let body = decode(server, &mut request).await?;
+    let mut meta = Map::new();
+    if !body.meta.is_empty() {
+        // A program that changes what it has read sends the metadata back.
+        let found = entries_now(server).await?;
+        let all = intentions::all(&found);
+        let own = all.iter().find(|one| one.is_between(&source, &destination));
+        let sent = Value::Object(body.meta);
+        if own.is_some_and(|own| own.show()["Meta"] == sent) {
+            meta = sent.as_object().cloned().unwrap_or_default();
+        } else if entry_of(&found, &destination)
+            .is_none_or(|entry| entries::show(entry)["Meta"] != sent)
+        {
+            return Err(Error::internal(
+                "Meta must not be specified, or should be unchanged: it belongs to the service-intentions config entry",
+            ));
+        }
+    }
+    let wanted = IntentionRequest {
+        source,
+        destination,
+        id: String::new(),
+        meta,
+        ..body
+    };
+    put(server, &wanted, false).await?;
+    Ok(server.json(&request.params, &true))
+}
+
+async fn delete_exact<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let (source, destination) = ends(&request.params)?;
+    remove(server, destination, |one| {
+        intentions::is_source(one, source)
+    })
+    .await?;
+    Ok(server.json(&request.params, &true))
+}
+
+/// `GET .../match`: the intentions of services as source or destination, by service name.
+async fn matching<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let params = &request.params;
+    let end = match required(params, "by")? {
+        "source" => End::Source,
+        "destination" => End::Destination,
+        _ => {
+            return Err(Error::bad_request(
+                "'by' parameter must be one of 'source' or 'destination'",
+            ));
+        }
+    };
+    required(params, "name")?;
+    let services = params
+        .all("name")
+        .map(service_of)
+        .map(str::to_owned)
+        .collect();
+    let (found, headers) = match server.api().servers_support(Feature::History.tag()) {
+        true => {
+            let query = Query::Graph(GraphQuery::Matching { end, services });
+            read_intentions(server, params, query).await?
+        }
+        // Servers of release 0.1.0 do not know this query. During an upgrade, only what the token may see is shown.
+        false => list(server, params).await?,
+    };
+    let mut shown: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
+    for name in params.all("name") {
+        let of = match end {
+            End::Source => intentions::of_source(&found, service_of(name)),
+            End::Destination => intentions::of_destination(&found, service_of(name)),
+        };
+        shown.insert(name, of.into_iter().map(Intention::show).collect());
+    }
+    let headers = headers.with_effective_consistency();
+    Ok(headers.add_to(server.json(params, &shown)))
+}
+
+/// Like [`bare`], but any other prefix is a part of the name.
+fn service_of(name: &str) -> &str {
+    bare(name).unwrap_or(name)
+}
+
+/// `GET .../check`: whether one service may connect to another.
+async fn check<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let params = &request.params;
+    let (source, destination) = ends(params)?;
+    if let Some(kind) = params
+        .non_empty("source-type")
+        .filter(|kind| *kind != "consul")
+    {
+        return Err(Error::internal(format!("unsupported source-type {kind:?}")));
+    }
+    let (decision, _) = decide(server, params, source, destination).await?;
+    #[derive(Serialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Checked {
+        allowed: bool,
+    }
+    let by_default = server.settings().intentions_allow_by_default;
+    let allowed = decision.map_or(by_default, |decision| decision.allowed);
+    Ok(server.json(params, &Checked { allowed }))
+}
+
+/// What the intention says that decides on a connection, whether or not the token may see it; `None` if there is none.
+pub(crate) async fn decide<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    source: &str,
+    destination: &str,
+) -> Result<(Option<Decision>, Headers), Error> {
+    // Servers of release 0.1.0 know neither the history nor this query.
+    if !server.api().servers_support(Feature::History.tag()) {
+        // During an upgrade, only intentions that the token may see count.
+        let (found, headers) = list(server, params).await?;
+        let found = intentions::deciding(&found, source, destination);
+        return Ok((found.map(Intention::decision), headers));
+    }
+    let query = Query::Graph(GraphQuery::Connection {
+        source: source.to_owned(),
+        destination: destination.to_owned(),
+    });
+    match read(server, params, query).await? {
+        (Answer::Graph(GraphAnswer::Connection(decision)), headers) => Ok((decision, headers)),
+        _ => Err(unexpected()),
+    }
+}
+
+fn required<'a>(params: &'a Params, name: &str) -> Result<&'a str, Error> {
+    params
+        .non_empty(name)
+        .ok_or_else(|| Error::bad_request(format!("required query parameter '{name}' not set")))
+}
+
+fn ends(params: &Params) -> Result<(&str, &str), Error> {
+    let source = bare(required(params, "source")?)?;
+    Ok((source, bare(required(params, "destination")?)?))
+}
+
+/// A service's name without the partition and namespace that Consul's clients may put before it. An empty one is the
+/// default one too: Consul's own web interface asks for `/default/web`.
+pub(crate) fn bare(name: &str) -> Result<&str, Error> {
+    let Some((scope, bare)) = name.rsplit_once('/') else {
+        return Ok(name);
+    };
+    let (partition, namespace) = scope.split_once('/').unwrap_or(("", scope));
+    match (partition, namespace) {
+        ("" | "default", "" | "default") => Ok(bare),
+        _ => Err(Error::bad_request(format!(
+            "Invalid name {name:?} - Namespaces are a Consul Enterprise feature"
+        ))),
+    }
+}
+
+async fn list<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+) -> Result<(Vec<Intention>, Headers), Error> {
+    let kind = intentions::KIND.to_owned();
+    read_intentions(server, params, Query::Entries { kind }).await
+}
+
+/// Runs a query that is answered with config entries.
+async fn read_intentions<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    query: Query,
+) -> Result<(Vec<Intention>, Headers), Error> {
+    match read(server, params, query).await? {
+        (Answer::Entries(entries), headers) => Ok((intentions::all(&entries), headers)),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Checks that the token may change the intentions of a destination.
+///
+/// Servers check it too, but entries that the token cannot read would appear as missing.
+fn may_change<A: Api>(server: &Server<A>, destination: &str) -> Result<(), Error> {
+    match server.is_remote_datacenter() {
+        true => Ok(()),
+        false => server.authorize(Resource::Intention, destination, Access::Write),
+    }
+}
+
+/// All `service-intentions` config entries, read from the leader.
+async fn entries_now<A: Api>(server: &Server<A>) -> Result<Vec<Arc<ConfigEntry>>, Error> {
+    let kind = intentions::KIND.to_owned();
+    let query = Query::Entries { kind };
+    let reply = server.api().read(query, ReadOptions::default()).await?;
+    match reply.answer {
+        Answer::Entries(entries) => Ok(entries),
+        _ => Err(unexpected()),
+    }
+}
+
+/// The config entry with the intentions of a destination.
+fn entry_of<'a>(all: &'a [Arc<ConfigEntry>], destination: &str) -> Option<&'a ConfigEntry> {
+    all.iter()
+        .map(Arc::as_ref)
+        .find(|entry| is_same_name(&entry.name, destination))
+}
+
+/// Adds or replaces an intention in its destination's config entry.
+async fn put<A: Api>(
+    server: &Server<A>,
+    wanted: &IntentionRequest,
+    only_new: bool,
+) -> Result<(), Error> {
+    may_change(server, &wanted.destination)?;
+    let mut pauses = PAUSES;
+    for _ in 0..TRIES {
+        let found = entries_now(server).await?;
+        let exists = |one: &Intention| one.is_between(&wanted.source, &wanted.destination);
+        if only_new && intentions::all(&found).iter().any(exists) {
+            return Err(Error::internal(format!(
+                "Duplicate intention found: {} => {}",
+                wanted.source, wanted.destination
+            )));
+        }
+        let entry = entry_of(&found, &wanted.destination);
+        let cas = Some(entry.map_or(0, |entry| entry.modify_index));
+        let entry = intentions::put(entry, wanted).map_err(refused)?;
+        let entry = Box::new(entry);
+        if change(server, ConfigEntryCommand::Set { entry, cas }).await? {
+            return Ok(());
+        }
+        let pause = pauses.next_pause(server.random());
+        sleep(pause).await;
+    }
+    Err(contended())
+}
+
+/// Removes intentions from a destination's config entry. Succeeds if there are none.
+async fn remove<A: Api>(
+    server: &Server<A>,
+    destination: &str,
+    gone: impl Fn(&Value) -> bool,
+) -> Result<(), Error> {
+    may_change(server, destination)?;
+    let mut pauses = PAUSES;
+    for _ in 0..TRIES {
+        let found = entries_now(server).await?;
+        let Some(entry) = entry_of(&found, destination) else {
+            return refuse_hidden(server, destination).await;
+        };
+        let cas = Some(entry.modify_index);
+        let step = match intentions::remove(entry, &gone).map_err(refused)? {
+            Some(left) => ConfigEntryCommand::Set {
+                entry: Box::new(left),
+                cas,
+            },
+            None => ConfigEntryCommand::Delete {
+                kind: entry.kind.clone(),
+                name: entry.name.clone(),
+                cas,
+            },
+        };
+        if change(server, step).await? {
+            return Ok(());
+        }
+        let pause = pauses.next_pause(server.random());
+        sleep(pause).await;
+    }
+    Err(contended())
+}
+
+/// Fails if a destination has an entry that the token cannot read, because its name has another letter case.
+async fn refuse_hidden<A: Api>(server: &Server<A>, destination: &str) -> Result<(), Error> {
+    let (kind, name) = (intentions::KIND.to_owned(), destination.to_owned());
+    let reply = server
+        .api()
+        .read(Query::Entry { kind, name }, ReadOptions::default())
+        .await?;
+    if reply.filtered {
+        let text = format!(
+            "Permission denied: the intentions of {destination:?} are stored in another letter case, for which the token has no permission"
+        );
+        return Err(agent_node::Error::Denied(text.into()).into());
+    }
+    Ok(())
+}
+
+fn refused(error: entries::Error) -> Error {
+    Error::internal(error.to_string())
+}
+
+fn contended() -> Error {
+    Error::internal(
+        "the intentions of this destination are being modified concurrently, try again later",
+    )
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Body {
+    id: String,
+    description: String,
+    sourcename: String,
+    destinationname: String,
+    sourcens: String,
+    destinationns: String,
+    sourcetype: String,
+    action: String,
+    permissions: Value,
+    meta: Map<String, Value>,
+}
+
+async fn decode<A: Api>(
+    server: &Server<A>,
+    request: &mut Request,
+) -> Result<IntentionRequest, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let body = request.json_body(server.settings()).await?;
+    let body: Body = json::decode_strict(&body, IGNORED_FIELDS)?;
+    for namespace in [&body.sourcens, &body.destinationns] {
+        if !matches!(namespace.as_str(), "" | "default") {
+            return Err(Error::bad_request(format!(
+                "Invalid namespace {namespace:?} - Namespaces are a Consul Enterprise feature"
+            )));
+        }
+    }
+    if !matches!(body.sourcetype.as_str(), "" | "consul") {
+        return Err(Error::internal("SourceType must be set to 'consul'"));
+    }
+    let now = jiff::Timestamp::from_millisecond(i64::try_from(server.unix_ms()).unwrap_or(0));
+    Ok(IntentionRequest {
+        source: body.sourcename,
+        destination: body.destinationname,
+        action: body.action,
+        permissions: body.permissions,
+        description: body.description,
+        meta: body.meta,
+        id: body.id,
+        now: now.map(|now| now.to_string()).unwrap_or_default(),
+    })
+}

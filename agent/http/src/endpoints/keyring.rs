@@ -1,0 +1,125 @@
+//! `/v1/operator/keyring`: the gossip encryption keys.
+
+use std::collections::BTreeMap;
+
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::{Response, Value, empty};
+use crate::unknown_fields::UnknownFields;
+use crate::{Api, Server, json};
+use agent_gossip::{KeyText, KeyringOp};
+use agent_node::{PoolKeys, skipped_by_keyring};
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct View<'a> {
+    #[serde(rename = "WAN")]
+    wan: bool,
+    datacenter: &'a str,
+    segment: &'static str,
+    keys: &'a BTreeMap<String, usize>,
+    primary_keys: &'a BTreeMap<String, usize>,
+    num_nodes: usize,
+}
+
+/// Lists, installs, uses or removes keys.
+pub(crate) async fn handle<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    #[derive(Deserialize, Default)]
+    #[serde(default)]
+    struct Body {
+        key: String,
+    }
+    check(&request)?;
+    let own_only = request.params.switch("local-only")?;
+    if own_only && request.method != "GET" {
+        return Err(Error::bad_request(
+            "local-only can only be used with GET requests",
+        ));
+    }
+    let (op, unknown) = match request.method.as_str() {
+        "GET" => (KeyringOp::List, UnknownFields::default()),
+        method => {
+            let method = method.to_owned();
+            let body = request.json_body(server.settings()).await?;
+            let (Body { key }, unknown) = json::decode_with_unknown(&body, &[])?;
+            if key.is_empty() {
+                return Err(Error::bad_request("Missing key"));
+            }
+            let key = KeyText(key);
+            let op = match method.as_str() {
+                "POST" => KeyringOp::Install(key),
+                "PUT" => KeyringOp::Use(key),
+                _ => KeyringOp::Remove(key),
+            };
+            (op, unknown)
+        }
+    };
+    let pools = server.api().keyring(op.clone(), own_only).await?;
+    refuse_errors(&pools)?;
+    if op != KeyringOp::List {
+        let mut response = empty(StatusCode::OK);
+        let members = [server.api().members(), server.api().wan_members()].concat();
+        if let Some(warning) = skipped_by_keyring(&members) {
+            response.set("X-Consul-Keyring-Warning", Value::Text(warning));
+        }
+        return Ok(server.with_warning("/v1/operator/keyring", unknown, response));
+    }
+    let views = pools.iter().map(|pool| View {
+        wan: pool.wan,
+        datacenter: &pool.datacenter,
+        segment: "",
+        keys: &pool.keys,
+        primary_keys: &pool.primary,
+        num_nodes: pool.nodes,
+    });
+    Ok(server.json(&request.params, &views.collect::<Vec<_>>()))
+}
+
+/// Returns the errors of all nodes, by gossip pool.
+fn refuse_errors(pools: &[PoolKeys]) -> Result<(), Error> {
+    let mut errors = Vec::new();
+    for pool in pools.iter().filter(|pool| !pool.errors.is_empty()) {
+        let name = match pool.wan {
+            true => "WAN".to_owned(),
+            false => format!("{} (LAN)", pool.datacenter),
+        };
+        let (failed, all) = (pool.errors.len(), pool.nodes);
+        errors.push(format!(
+            "{name} error: {failed}/{all} nodes reported failure"
+        ));
+        let each = pool.errors.iter();
+        errors.extend(each.map(|(member, why)| format!("{member}: {why}")));
+    }
+    if errors.is_empty() {
+        return Ok(());
+    }
+    let many = if errors.len() == 1 { "error" } else { "errors" };
+    let list: String = errors.iter().map(|e| format!("\t* {e}\n")).collect();
+    Err(Error::internal(format!(
+        "{} {many} occurred:\n{list}\n",
+        errors.len()
+    )))
+}
+
+fn check(request: &Request) -> Result<(), Error> {
+    if let Some(factor) = request.params.non_empty("relay-factor") {
+        match factor.parse::<i64>() {
+            Ok(0..=5) => {}
+            Ok(_) => {
+                return Err(Error::bad_request("Relay factor must be in range: [0, 5]"));
+            }
+            Err(error) => {
+                return Err(Error::bad_request(format!(
+                    "Error parsing relay factor: {error}"
+                )));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,294 @@
+//! `/v1/kv/`
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Either, ready, select};
+use hyper::StatusCode;
+use uuid::Uuid;
+
+use crate::blocking::{Headers, check_scope, read};
+use crate::error::Error;
+use crate::render::{Shape, read_and_render};
+use crate::request::{Params, Request};
+use crate::response::{Body, Response, Value, empty};
+use crate::result_filter::ResultFilter;
+use crate::server::ResponseFuture;
+use crate::server::restrictions::check_path;
+use crate::server::route::without_extra_slashes;
+use crate::{Api, Server, key_names};
+use agent_state::{Answer, Command, KvCommand, KvEntry, KvOp, KvWrite, Outcome, Query};
+
+/// Handles all methods of `/v1/kv/KEY`.
+pub(crate) fn handle<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    key: String,
+) -> impl Future<Output = Result<Response, Error>> + Send {
+    // Boxed, all but the one that many wait in for long.
+    let boxed: BoxFuture<'_, _> = match request.method.as_str() {
+        "PUT" => match key_names::problem(&key) {
+            None => Box::pin(put(server, request, key)),
+            Some(problem) => Box::pin(put_questionable(server, request, key, problem)),
+        },
+        "DELETE" => Box::pin(delete(server, request, key)),
+        _ if key.starts_with('/') || key.contains("//") => {
+            Box::pin(read_with_extra_slashes(server, request, key))
+        }
+        _ => return read_any(server, request, key),
+    };
+    Either::Right(boxed)
+}
+
+/// Reads a key, the names under a prefix, or the entries there.
+fn read_any<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    key: String,
+) -> Either<impl Future<Output = Result<Response, Error>> + Send, ResponseFuture<'_>> {
+    if request.params.has("keys") {
+        Either::Right(keys(server, request.params, key))
+    } else if request.params.has("recurse") {
+        Either::Right(entries(server, request.params, key))
+    } else {
+        Either::Left(get(server, request, key))
+    }
+}
+
+/// Reads `a/b` for `/a//b`, as Consul does after a redirect, unless something is stored under the name as it is.
+async fn read_with_extra_slashes<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    key: String,
+) -> Result<Response, Error> {
+    let cleaned = without_extra_slashes(&key);
+    let is_allowed = check_path(server.settings(), &format!("/v1/kv/{cleaned}")).is_ok();
+    if !is_allowed || exists(server, &request.params, key.clone()).await? {
+        return read_any(server, request, key).await;
+    }
+    let params = &mut request.params;
+    if params.has("index") && !exists(server, params, cleaned.clone()).await? {
+        // Either may be created.
+        let wait = |key: &String| Box::pin(read(server, params, first_level(params, key.clone())));
+        if let Either::Right((Err(_), literal)) = select(wait(&key), wait(&cleaned)).await {
+            let _ = literal.await;
+        }
+        params.put_first("index", "0");
+    }
+    let is_meant = exists(server, &request.params, cleaned.clone()).await?;
+    read_any(server, request, if is_meant { cleaned } else { key }).await
+}
+
+/// The smallest query that finds something if a read with these parameters does.
+fn first_level(params: &Params, key: String) -> Query {
+    match params.has("keys") || params.has("recurse") {
+        true => Query::KvKeys {
+            prefix: key,
+            separator: "/".to_owned(),
+        },
+        false => Query::KvGet { key },
+    }
+}
+
+/// Whether a read with these parameters would find anything that its token may see. Does not block.
+async fn exists<A: Api>(server: &Server<A>, params: &Params, key: String) -> Result<bool, Error> {
+    let query = first_level(params, key);
+    let mut params = Params::parse(params.to_query().trim_start_matches('?'));
+    params.put_first("index", "0");
+    match read(server, &params, query).await {
+        Ok((Answer::Keys(keys), _)) => Ok(!keys.is_empty()),
+        Ok((answer, _)) => Ok(matches!(answer, Answer::Kv(Some(_)))),
+        Err(error) if error.status == StatusCode::FORBIDDEN => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+fn get<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    key: String,
+) -> impl Future<Output = Result<Response, Error>> + Send {
+    let query = match named(key) {
+        Ok(key) => Query::KvGet { key },
+        Err(error) => return Either::Right(ready(Err(error))),
+    };
+    let found = read(server, &request.params, query);
+    Either::Left(found.map(move |found| {
+        let (answer, headers) = found?;
+        let params = &request.params;
+        let response = match answer {
+            Answer::Kv(Some(entry)) if params.has("raw") => raw(&entry),
+            Answer::Kv(Some(entry)) => server.compact_json(params, std::slice::from_ref(&entry)),
+            _ => empty(StatusCode::NOT_FOUND),
+        };
+        Ok(headers.add_to(response))
+    }))
+}
+
+/// `?raw`: only the value, with headers that prevent a browser from interpreting it.
+fn raw(entry: &KvEntry) -> Response {
+    let mut response = Response::new(StatusCode::OK, Body::Whole(entry.value_bytes()));
+    response.set("Content-Type", Value::Static("text/plain"));
+    response.set("X-Content-Type-Options", Value::Static("nosniff"));
+    response.set("Content-Security-Policy", Value::Static("sandbox"));
+    response
+}
+
+fn entries<A: Api>(server: &Server<A>, params: Params, prefix: String) -> ResponseFuture<'_> {
+    let prefix = named(prefix).unwrap_or_default();
+    read_and_render(
+        server,
+        params,
+        Ok((Query::KvList { prefix }, false)),
+        Some(Shape::Entries),
+        show_list,
+    )
+}
+
+fn keys<A: Api>(server: &Server<A>, params: Params, prefix: String) -> ResponseFuture<'_> {
+    // The misspelling is older than the word, and clients still send it.
+    let separator = params.get("separator").or(params.get("seperator"));
+    let at_root = prefix.is_empty();
+    let query = Query::KvKeys {
+        prefix,
+        separator: separator.unwrap_or_default().to_owned(),
+    };
+    read_and_render(
+        server,
+        params,
+        Ok((query, at_root)),
+        Some(Shape::Keys),
+        show_list,
+    )
+}
+
+fn show_list<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    may_be_empty: bool,
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    let all = ResultFilter::default();
+    let response = match answer {
+        Answer::KvList(entries) if !entries.is_empty() => {
+            server.list(&params, all, entries, |entry, out| out.push(entry))
+        }
+        Answer::Keys(keys) if may_be_empty || !keys.is_empty() => {
+            server.list(&params, all, keys, |key, out| out.push(key))
+        }
+        _ => empty(StatusCode::NOT_FOUND),
+    };
+    Box::pin(ready(Ok(headers.add_to(response))))
+}
+
+/// Writes a key that Consul refuses since 1.22. The response says so in the header that its client shows as a warning.
+async fn put_questionable<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    key: String,
+    problem: &'static str,
+) -> Result<Response, Error> {
+    key_names::check(server.settings(), &key)?;
+    let mut response = put(server, request, key).await?;
+    let warning = format!("Consul 1.22 and later reject this key: {problem}");
+    response.set("X-Consul-KV-Warning", Value::Text(warning));
+    Ok(response)
+}
+
+pub(crate) async fn put<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    key: String,
+) -> Result<Response, Error> {
+    let key = named(key)?;
+    check_scope(server.settings(), &request.params)?;
+    request.params.exclusive(&["cas", "acquire", "release"])?;
+    let flags = request.params.number("flags")?.unwrap_or(0);
+    let condition = match (
+        request.params.number("cas")?,
+        request.params.get("acquire"),
+        request.params.get("release"),
+    ) {
+        (Some(index), ..) => Condition::Cas(index),
+        (_, Some(session), _) => match session_id(session)? {
+            Some(session) => Condition::Acquire(session),
+            None => {
+                return Err(Error::internal(format!(
+                    "raft apply failed: invalid session {session:?}"
+                )));
+            }
+        },
+        (_, _, Some(session)) => match session_id(session)? {
+            Some(session) => Condition::Release(session),
+            // A session of that name cannot hold anything.
+            None => return Ok(server.json(&request.params, &false)),
+        },
+        _ => Condition::None,
+    };
+    let limit = server.settings().kv_max_value_size;
+    let value = request.body(limit, Some("kv_max_value_size")).await?;
+    let write = KvWrite { value, flags };
+    let op = match condition {
+        Condition::None => KvOp::Set(write),
+        Condition::Cas(index) => KvOp::Cas { write, index },
+        Condition::Acquire(session) => KvOp::Lock { write, session },
+        Condition::Release(session) => KvOp::Unlock { write, session },
+    };
+    apply(server, &request, key, op).await
+}
+
+/// The condition of a write.
+enum Condition {
+    None,
+    Cas(u64),
+    Acquire(Uuid),
+    Release(Uuid),
+}
+
+async fn delete<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    key: String,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    check_scope(server.settings(), params)?;
+    params.exclusive(&["recurse", "cas"])?;
+    if params.has("recurse") {
+        return apply(server, &request, key, KvOp::DeleteTree).await;
+    }
+    let key = named(key)?;
+    let op = match params.number("cas")? {
+        Some(index) => KvOp::DeleteCas { index },
+        None => KvOp::Delete,
+    };
+    apply(server, &request, key, op).await
+}
+
+/// Proposes a change of a key. Not an `async fn`, which would hold the command while it waits.
+fn apply<'a, A: Api>(
+    server: &'a Server<A>,
+    request: &'a Request,
+    key: String,
+    op: KvOp,
+) -> impl Future<Output = Result<Response, Error>> + Send + 'a {
+    let command = Command::Kv(KvCommand { key, op });
+    server.propose(command).map(|outcome| match outcome? {
+        Outcome::Bool(made) => Ok(server.json(&request.params, &made)),
+        Outcome::Error { text, .. } => Err(Error::internal(format!("raft apply failed: {text}"))),
+        _ => Ok(server.json(&request.params, &true)),
+    })
+}
+
+fn named(key: String) -> Result<String, Error> {
+    if key.is_empty() {
+        return Err(Error::bad_request("Missing key name"));
+    }
+    Ok(key)
+}
+
+/// Parses a session id; `None` if it is not a UUID.
+fn session_id(text: &str) -> Result<Option<Uuid>, Error> {
+    if text.is_empty() {
+        return Err(Error::internal("raft apply failed: missing session"));
+    }
+    Ok(super::session::parse_id(text))
+}

@@ -1,0 +1,368 @@
+//! `/v1/agent/`: services and checks that are registered with this agent.
+
+mod central_config;
+mod hash;
+mod views;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hyper::StatusCode;
+use serde::Deserialize;
+use serde_json::Value as Json;
+
+use super::catalog::named;
+use crate::blocking::{check_scope, wait};
+use crate::error::Error;
+use crate::json;
+use crate::request::{Params, Request};
+use crate::response::{Response, Value, empty, text};
+use crate::result_filter::ResultFilter;
+use crate::{Api, Server};
+use agent_acl::{Access, Resource};
+use agent_config::service_definition::{self, RawDefinition};
+use agent_local::{self as local, NODE_MAINTENANCE, Row, SERVICE_MAINTENANCE};
+use agent_state::filter::schema;
+use agent_state::{Check, CheckStatus};
+use agent_types::go_bool;
+use hash::content_hash;
+use views::{AgentService, HealthOfService};
+
+impl From<local::Error> for Error {
+    fn from(error: local::Error) -> Self {
+        let text = error.to_string();
+        match error {
+            local::Error::Definition(_) => Self::bad_request(text),
+            local::Error::NoService(_)
+            | local::Error::UnknownService(_)
+            | local::Error::UnknownCheck(_) => Self::not_found(text),
+            local::Error::NoScripts
+            | local::Error::NoScriptsInFiles
+            | local::Error::NoTtl(_)
+            | local::Error::Read { .. }
+            | local::Error::Disk { .. } => Self::internal(text),
+        }
+    }
+}
+
+/// `GET /v1/agent/services`: services by id.
+pub(crate) fn services<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let params = &request.params;
+    let filter = ResultFilter::from_params(params, &schema::AGENT_SERVICE)?;
+    check_scope(server.settings(), params)?;
+    let services = server.api().local().services();
+    let shown: BTreeMap<&String, AgentService<'_>> = services
+        .iter()
+        .filter(|(_, own)| server.can_read(Resource::Service, &own.row.service))
+        .map(|(id, own)| (id, AgentService::of(&own.row, server.settings())))
+        .filter(|(_, service)| filter.matches(service))
+        .collect();
+    Ok(server.json(params, &shown))
+}
+
+/// `GET /v1/agent/service/ID`. `?hash=` waits until the service's content hash differs.
+pub(crate) async fn service<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    id: String,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    check_scope(server.settings(), params)?;
+    let id = named(id, "Missing service ID")?;
+    let local = server.api().local();
+    let known = params.non_empty("hash");
+    let wait = match known {
+        None => Duration::ZERO,
+        Some(_) => wait(server.settings(), server.random(), params, true)?.1,
+    };
+    let mut version = local.watch();
+    let end = tokio::time::sleep(wait);
+    tokio::pin!(end);
+    let mut after_wait = None;
+    loop {
+        let server = after_wait.as_ref().unwrap_or(server);
+        version.mark_unchanged();
+        let own = local.service(&id);
+        let own = own.ok_or_else(|| Error::not_found(format!("unknown service ID: {id}")))?;
+        server.authorize(Resource::Service, &own.row.service, Access::Read)?;
+        let central = central_config::CentralConfig::of(server, &own.row).await;
+        let row = central.merged(&own.row);
+        let hash = content_hash(&row);
+        if known != Some(&hash) || end.is_elapsed() || wait.is_zero() {
+            let mut shown = AgentService::of(&row, server.settings());
+            shown.set_hash(&hash);
+            let mut response = server.json(params, &shown);
+            response.set("X-Consul-Contenthash", Value::Text(hash));
+            return Ok(response);
+        }
+        tokio::select! {
+            () = &mut end => {}
+            _ = version.changed() => {}
+            () = central.changed(server) => {}
+            () = server.shutdown().cancelled() => return Err(agent_node::Error::ShuttingDown.into()),
+        }
+        after_wait = Some(server.with_current_permissions().await?);
+    }
+}
+
+/// `PUT /v1/agent/service/register`: adds or replaces a service.
+pub(crate) async fn register_service<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let body = read_json(server, &mut request).await?;
+    let (raw, unknown) = RawDefinition::service(body).map_err(local::Error::from)?;
+    let (raw, unknown) = (
+        raw.with_default_token(&request.token),
+        unknown.into_iter().collect(),
+    );
+    for service in raw.services().map_err(local::Error::from)? {
+        server.authorize_registration(&service)?;
+        if let Some(conflict) =
+            agent_xds::upstream_conflict(&service.service, &server.settings().datacenter)
+        {
+            return Err(Error::bad_request(format!("Invalid service: {conflict}")));
+        }
+    }
+    let replace = request.params.is_set("replace-existing-checks");
+    server.api().local().register_service(&raw, replace).await?;
+    Ok(server.with_warning("/v1/agent/service/register", unknown, empty(StatusCode::OK)))
+}
+
+/// `PUT /v1/agent/service/deregister/ID`.
+pub(crate) async fn deregister_service<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    id: String,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let id = named(id, "Missing service ID")?;
+    let local = server.api().local();
+    local.wait_if_unknown(&Row::Service(id.clone())).await;
+    server.authorize_service_id_write(&id)?;
+    local.deregister_service(&id).await?;
+    Ok(empty(StatusCode::OK))
+}
+
+/// `GET /v1/agent/checks`: checks by id.
+pub(crate) fn checks<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let params = &request.params;
+    let filter = ResultFilter::from_params(params, &schema::CHECK)?;
+    check_scope(server.settings(), params)?;
+    let checks = server.api().local().checks();
+    let shown: BTreeMap<_, _> = checks
+        .iter()
+        .filter(|(_, own)| match own.row.service_name.as_str() {
+            "" => server.can_read(Resource::Node, &own.row.node),
+            service => server.can_read(Resource::Service, service),
+        })
+        .map(|(id, own)| (id, agent_state::views::CheckView::of(&own.row)))
+        .filter(|(_, check)| filter.matches(check))
+        .collect();
+    Ok(server.json(params, &shown))
+}
+
+/// `PUT /v1/agent/check/register`: adds or replaces a check.
+pub(crate) async fn register_check<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let body = read_json(server, &mut request).await?;
+    let (raw, unknown) = RawDefinition::check(body).map_err(local::Error::from)?;
+    let (raw, unknown) = (
+        raw.with_default_token(&request.token),
+        unknown.into_iter().collect(),
+    );
+    let check = raw.to_check().map_err(local::Error::from)?;
+    match server.api().local().service(&check.service_id) {
+        Some(own) => server.authorize_service_write(&own.row.service)?,
+        None => server.authorize_service_write("")?,
+    }
+    server.authorize_check_write(&check.id)?;
+    server.api().local().register_check(&raw).await?;
+    Ok(server.with_warning("/v1/agent/check/register", unknown, empty(StatusCode::OK)))
+}
+
+/// `PUT /v1/agent/check/deregister/ID`.
+pub(crate) async fn deregister_check<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    id: String,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let id = named(id, "Missing check ID")?;
+    let local = server.api().local();
+    local.wait_if_unknown(&Row::Check(id.clone())).await;
+    server.authorize_check_write(&id)?;
+    local.deregister_check(&id).await?;
+    Ok(empty(StatusCode::OK))
+}
+
+/// `PUT /v1/agent/check/pass/ID`, `warn` and `fail`: sets the status of a TTL check. `?note=` is its output.
+pub(crate) async fn set_check_status<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    id: String,
+    status: CheckStatus,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    server.authorize_check_write(&id)?;
+    server.admit_check_status(request, &id, status)?;
+    let note = request.params.get("note").unwrap_or_default();
+    server.api().local().heartbeat(&id, status, note).await?;
+    Ok(empty(StatusCode::OK))
+}
+
+/// `PUT /v1/agent/check/update/ID`: sets the status and output of a TTL check from the body.
+pub(crate) async fn update_check<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    id: String,
+) -> Result<Response, Error> {
+    #[derive(Deserialize, Default)]
+    #[serde(default)]
+    struct Update {
+        status: String,
+        output: String,
+    }
+    check_scope(server.settings(), &request.params)?;
+    server.authorize_check_write(&id)?;
+    let body = request.json_body(server.settings()).await?;
+    let (Update { status, output }, unknown) = json::decode_with_unknown(&body, &[])?;
+    let status = CheckStatus::parse(&status)
+        .ok_or_else(|| Error::bad_request(format!("Invalid check status: '{status}'")))?;
+    server.admit_check_status(&request, &id, status)?;
+    server.api().local().heartbeat(&id, status, &output).await?;
+    Ok(server.with_warning("/v1/agent/check/update/", unknown, empty(StatusCode::OK)))
+}
+
+/// `PUT /v1/agent/maintenance` and `.../service/maintenance/ID`: enables or disables maintenance mode.
+pub(crate) async fn set_maintenance<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    service: Option<String>,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    check_scope(server.settings(), params)?;
+    let service = service
+        .map(|id| named(id, "Missing service ID"))
+        .transpose()?;
+    match &service {
+        Some(id) => server.authorize_service_id_write(id)?,
+        None => server.authorize_service_write("")?,
+    }
+    let Some(enable) = params.get("enable") else {
+        return Err(Error::bad_request("Missing value for enable"));
+    };
+    let on = go_bool::parse(enable)
+        .ok_or_else(|| Error::bad_request(format!("Invalid value for enable: {enable:?}")))?;
+    let reason = params.get("reason").unwrap_or_default();
+    let local = server.api().local();
+    local
+        .set_maintenance(service.as_deref(), on.then_some(reason), &request.token.0)
+        .await?;
+    Ok(empty(StatusCode::OK))
+}
+
+/// `GET /v1/agent/health/service/id/ID`: the health of one service, also as the response's status.
+pub(crate) fn health_by_id<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    id: String,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    check_scope(server.settings(), params)?;
+    let id = named(id, "Missing serviceID")?;
+    let local = server.api().local();
+    let Some(own) = local.service(&id) else {
+        let why = format!("ServiceId {id} not found");
+        let nothing = HealthOfService::nothing();
+        return Ok(health_response(server, params, 404, why, &nothing));
+    };
+    server.authorize(Resource::Service, &own.row.service, Access::Read)?;
+    let checks = local.checks_for(&id);
+    let (code, word) = aggregate_status(checks.iter().map(|check| &**check));
+    let shown = HealthOfService::of(word, &own.row, &checks, server.settings());
+    Ok(health_response(
+        server,
+        params,
+        code,
+        word.to_owned(),
+        &shown,
+    ))
+}
+
+/// `GET /v1/agent/health/service/name/NAME`: the health of a service's instances on this agent. The worst sets the
+/// status.
+pub(crate) fn health_by_name<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    name: String,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    check_scope(server.settings(), params)?;
+    let name = named(name, "Missing service Name")?;
+    server.authorize(Resource::Service, &name, Access::Read)?;
+    let local = server.api().local();
+    let services = local.services();
+    let found: Vec<_> = services
+        .values()
+        .filter(|own| own.row.service == name)
+        .map(|own| (&own.row, local.checks_for(&own.row.id)))
+        .collect();
+    let (mut code, mut why) = (404, format!("ServiceName {name} Not Found"));
+    let mut shown = Vec::new();
+    for (row, checks) in &found {
+        let (its_code, word) = aggregate_status(checks.iter().map(|check| &**check));
+        if code == 404 || its_code > code {
+            (code, why) = (its_code, word.to_owned());
+        }
+        shown.push(HealthOfService::of(word, row, checks, server.settings()));
+    }
+    Ok(health_response(server, params, code, why, &shown))
+}
+
+/// The HTTP status and Consul's word for the aggregated status of checks.
+fn aggregate_status<'a>(checks: impl Iterator<Item = &'a Check>) -> (u16, &'static str) {
+    let mut worst = CheckStatus::Passing;
+    for check in checks {
+        if check.check_id == NODE_MAINTENANCE || check.check_id.starts_with(SERVICE_MAINTENANCE) {
+            return (503, "maintenance");
+        }
+        worst = worst.max(check.status);
+    }
+    match worst {
+        CheckStatus::Passing => (200, "passing"),
+        CheckStatus::Warning => (429, "warning"),
+        CheckStatus::Critical => (503, "critical"),
+    }
+}
+
+/// A response whose HTTP status is the health of the service. `?format=text` returns only the word.
+fn health_response<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    code: u16,
+    why: String,
+    shown: &impl serde::Serialize,
+) -> Response {
+    let status = StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let mut response = match params.get("format") {
+        Some("text") => text(status, why.clone()),
+        _ => server.json(params, shown),
+    };
+    response.status = status;
+    response.set("X-Consul-Reason", Value::Text(why));
+    response
+}
+
+/// Reads the body, which must be JSON.
+async fn read_json<A: Api>(server: &Server<A>, request: &mut Request) -> Result<Json, Error> {
+    let body = request.json_body(server.settings()).await?;
+    json::value(&body).map_err(|why| {
+        let error = service_definition::Error::Decode(why);
+        Error::bad_request(error.to_string())
+    })
+}

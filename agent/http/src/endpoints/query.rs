@@ -1,0 +1,465 @@
+//! `/v1/query`: prepared queries.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::catalog::unexpected;
+use crate::blocking::{
+    BodyMeta, Headers, Read, check_scope, effective, read, read_now, translated,
+};
+use crate::error::Error;
+use crate::json;
+use crate::near_sort::CALLER;
+use crate::request::{Params, Request};
+use crate::response::{Response, empty};
+use crate::unknown_fields::UnknownFields;
+use crate::{Api, Server};
+use agent_acl::{Access, HIDDEN_SECRET, Resource};
+use agent_node as node;
+use agent_node::prepared::{self, Authority};
+use agent_rpc::Reply;
+use agent_state::views::{HealthView, with_nulls};
+use agent_state::{
+    Answer, Command, Outcome, PreparedQuery, PreparedQueryCommand, Query, QueryDns, QueryFailover,
+    QueryService, QueryTemplate, Refusal, ServiceHealth,
+};
+
+/// `/v1/query`: lists prepared queries, or creates one.
+pub(crate) async fn all<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    if request.method != "POST" {
+        let (answer, headers) = read(server, &request.params, Query::PreparedQueries).await?;
+        let Answer::PreparedQueries(queries) = answer else {
+            return Err(unexpected());
+        };
+        let shown: Vec<_> = queries.iter().map(|query| with_nulls(&**query)).collect();
+        return Ok(headers.add_to(server.json(&request.params, &shown)));
+    }
+    let id = match request.params.non_empty("id") {
+        Some(text) => unused_id(server, text).await?,
+        None => server.random().uuid(),
+    };
+    let (query, unknown) = decode(server, &mut request, id).await?;
+    if query.token == HIDDEN_SECRET {
+        return Err(hidden_token());
+    }
+    #[derive(Serialize)]
+    struct Created {
+        #[serde(rename = "ID")]
+        id: Uuid,
+    }
+    let created = Created { id: query.id };
+    apply(server, PreparedQueryCommand::Create(Box::new(query))).await?;
+    let response = server.json(&request.params, &created);
+    Ok(server.with_warning("/v1/query", unknown, response))
+}
+
+/// The ID in `?id=`, with which `agent migrate` keeps the IDs that applications use. It needs `acl:write`, because an ID
+/// can hide a name, and is the only secret of a query without one.
+async fn unused_id<A: Api>(server: &Server<A>, text: &str) -> Result<Uuid, Error> {
+    let id = Uuid::try_parse(text)
+        .map_err(|_| Error::bad_request(format!("Invalid id {text:?}: not a UUID")))?;
+    let checked = server.with_current_permissions().await?;
+    checked.authorize(Resource::Acl, "", Access::Write)?;
+    let query = Query::PreparedQuery {
+        id_or_name: id.to_string(),
+    };
+    match server
+        .api()
+        .read(query, node::ReadOptions::default())
+        .await?
+        .answer
+    {
+        Answer::PreparedQuery(Some(known)) if known.id == id => Err(Error::bad_request(format!(
+            "A prepared query with ID {id} already exists"
+        ))),
+        _ => Ok(id),
+    }
+}
+
+/// `/v1/query/ID`: reads, replaces, deletes, executes or explains a prepared query.
+pub(crate) async fn one<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    rest: String,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    for (suffix, is_execute) in [("/execute", true), ("/explain", false)] {
+        if let Some(name) = rest.strip_suffix(suffix) {
+            return match (request.method.as_str(), is_execute) {
+                ("GET", true) => execute(server, &request, name).await,
+                ("GET", false) => explain(server, &request, name).await,
+                (method, _) => Ok(crate::error::wrong_method(method, &["GET"])),
+            };
+        }
+    }
+    let id = Uuid::try_parse(&rest).map_err(|_| {
+        Error::internal(format!(
+            "failed prepared query lookup: {rest:?} is not a UUID"
+        ))
+    })?;
+    match request.method.as_str() {
+        "PUT" => {
+            let (query, unknown) = decode(server, &mut request, id).await?;
+            // With ACLs the leader puts the stored token back.
+            if query.token == HIDDEN_SECRET && !server.settings().acl {
+                return Err(hidden_token());
+            }
+            apply(server, PreparedQueryCommand::Update(Box::new(query))).await?;
+            Ok(server.with_warning("/v1/query/", unknown, empty(StatusCode::OK)))
+        }
+        "DELETE" => {
+            apply(server, PreparedQueryCommand::Delete(id)).await?;
+            Ok(empty(StatusCode::OK))
+        }
+        _ => {
+            let found = listed(server, &request, id).await?;
+            let (found, headers) = match found {
+                (Some(found), headers) => (found, headers),
+                (None, headers) => (unlisted(server, &request, id).await?, headers.unfiltered()),
+            };
+            Ok(headers.add_to(server.json(&request.params, &[with_nulls(&*found)])))
+        }
+    }
+}
+
+/// The query with this id, if the token may list it.
+async fn listed<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    id: Uuid,
+) -> Result<(Option<Arc<PreparedQuery>>, Headers), Error> {
+    let (answer, headers) = read(server, &request.params, Query::PreparedQueries).await?;
+    let Answer::PreparedQueries(queries) = answer else {
+        return Err(unexpected());
+    };
+    let found = queries.into_iter().find(|query| query.id == id);
+    Ok((found, headers))
+}
+
+/// The query with this id, if ACL rules do not cover it because it has no name. Then its id is enough to read it.
+async fn unlisted<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    id: Uuid,
+) -> Result<Arc<PreparedQuery>, Error> {
+    let query = Query::PreparedQuery {
+        id_or_name: id.to_string(),
+    };
+    let Answer::PreparedQuery(found) = read_now(server, &request.params, query).await? else {
+        return Err(unexpected());
+    };
+    // Not a template that answers any name.
+    let found = found.filter(|found| found.id == id).ok_or_else(not_found)?;
+    match found.ruled_name() {
+        None => Ok(found),
+        Some(_) => Err(denied()),
+    }
+}
+
+fn denied() -> Error {
+    node::Error::Denied("Permission denied".into()).into()
+}
+
+fn not_found() -> Error {
+    Error::not_found("Query not found")
+}
+
+/// The error for a query that was copied from the answer to somebody who may not know its token.
+fn hidden_token() -> Error {
+    Error::internal(format!(
+        "Invalid prepared query: Bad Token '{HIDDEN_SECRET}', it looks like a query definition with a redacted token was submitted: set Token to the token itself, or leave it empty"
+    ))
+}
+
+async fn apply<A: Api>(server: &Server<A>, step: PreparedQueryCommand) -> Result<(), Error> {
+    match server.propose(Command::Prepared(step)).await? {
+        Outcome::Error {
+            code: Refusal::MissingQuery,
+            ..
+        } => Err(not_found()),
+        Outcome::Error { text, .. } => Err(Error::internal(format!("raft apply failed: {text}"))),
+        _ => Ok(()),
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Executed<'a> {
+    service: &'a str,
+    nodes: Vec<HealthView<'a>>,
+    #[serde(rename = "DNS")]
+    dns: &'a QueryDns,
+    datacenter: &'a str,
+    failovers: u32,
+    #[serde(flatten)]
+    meta: BodyMeta,
+}
+
+/// The response of `/explain`.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Explained {
+    query: Value,
+    #[serde(flatten)]
+    meta: BodyMeta,
+}
+
+async fn execute<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    name: &str,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    let limit = match params.non_empty("limit") {
+        None => usize::MAX,
+        Some(text) => text
+            .parse()
+            .map_err(|_| Error::bad_request(format!("Bad limit {text:?}")))?,
+    };
+    let mut reader = RequestReader::new(server, params);
+    let mut executed = match prepared::execute(&mut reader, name, params.is_set("connect")).await? {
+        prepared::Outcome::Executed(executed) => *executed,
+        prepared::Outcome::NoSuchQuery => return Err(not_found()),
+    };
+    for (datacenter, error) in &executed.failures {
+        tracing::error!(target: "http", %datacenter, error = %error.text, "Failed querying for service in datacenter");
+    }
+    let (headers, meta) = reader.last.take().ok_or_else(unexpected)?;
+    shuffle(server, &mut executed.instances);
+    let near = params
+        .non_empty("near")
+        .unwrap_or(&executed.query.service.near);
+    let origin = prepared::near::origin(near, &server.settings().node_name, params.get(CALLER));
+    // Coordinates of different datacenters cannot be compared.
+    if !server.is_remote_datacenter() {
+        executed.sort(&mut reader, origin).await?;
+    }
+    let (query, mut found) = (&executed.query, executed.instances);
+    found.truncate(if limit == 0 { usize::MAX } else { limit });
+    let executed = Executed {
+        service: &query.service.service,
+        nodes: found.iter().map(HealthView::of).collect(),
+        dns: &query.dns,
+        datacenter: (executed.failed_over_to.as_deref()).unwrap_or(server.datacenter()),
+        failovers: executed.failovers,
+        meta,
+    };
+    Ok(headers.add_to(server.json(params, &executed)))
+}
+
+/// Reads as the parameters of a request say.
+struct RequestReader<'a, A> {
+    server: &'a Server<A>,
+    params: &'a Params,
+    /// The headers of the last reply, and what the body repeats of them.
+    last: Option<(Headers, BodyMeta)>,
+}
+
+impl<'a, A> RequestReader<'a, A> {
+    fn new(server: &'a Server<A>, params: &'a Params) -> Self {
+        Self {
+            server,
+            params,
+            last: None,
+        }
+    }
+}
+
+impl<A: Api> prepared::Reader for RequestReader<'_, A> {
+    type Error = Error;
+
+    fn datacenter(&self) -> &str {
+        self.server.datacenter()
+    }
+
+    fn translates_addresses(&self) -> bool {
+        self.server.settings().translate_wan_addrs
+    }
+
+    async fn datacenters(&self) -> Result<Vec<String>, Error> {
+        let all = self.server.api().datacenters().await?;
+        Ok(all.into_iter().map(|one| one.name).collect())
+    }
+
+    async fn read(
+        &mut self,
+        authority: Authority<'_>,
+        failover: Option<&str>,
+        query: Query,
+    ) -> Result<Reply, Error> {
+        let own = with_authority(self.server, authority);
+        let server = own.as_ref().unwrap_or(self.server);
+        let remote = failover.map(|datacenter| server.for_datacenter(datacenter));
+        let server = remote.as_ref().unwrap_or(server);
+        let read = Read::for_prepared_query(server, self.params)?;
+        let found = read.find(server, &query).await?;
+        let headers = read.headers(server, &found, found.index(&query));
+        let mut reply = found.reply(&query).await;
+        self.last = Some((headers, BodyMeta::of(&reply, effective(read.consistency()))));
+        reply.answer = translated(server, reply.answer);
+        Ok(reply)
+    }
+}
+
+/// The API with these permissions; `None` for those of the request.
+fn with_authority<A: Api>(server: &Server<A>, authority: Authority<'_>) -> Option<Server<A>> {
+    match authority {
+        Authority::Caller => None,
+        Authority::Agent => Some(server.as_agent()),
+        Authority::Token(secret) => Some(server.with_token(secret)),
+    }
+}
+
+fn shuffle<A: Api>(server: &Server<A>, entries: &mut [ServiceHealth]) {
+    for at in (1..entries.len()).rev() {
+        entries.swap(at, server.random().below(at as u64 + 1) as usize);
+    }
+}
+
+async fn explain<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    name: &str,
+) -> Result<Response, Error> {
+    let mut reader = RequestReader::new(server, &request.params);
+    let query = prepared::definition(&mut reader, Authority::Caller, name).await?;
+    let (query, (headers, meta)) = query.zip(reader.last).ok_or_else(not_found)?;
+    // The answer to this query holds only what the token may list.
+    let listed = read_now(server, &request.params, Query::PreparedQueries).await?;
+    let Answer::PreparedQueries(listed) = listed else {
+        return Err(unexpected());
+    };
+    if listed.iter().all(|one| one.id != query.id) {
+        return Err(denied());
+    }
+    let query = with_nulls(query);
+    let explained = Explained { query, meta };
+    Ok(headers.add_to(server.json(&request.params, &explained)))
+}
+
+async fn decode<A: Api>(
+    server: &Server<A>,
+    request: &mut Request,
+    id: Uuid,
+) -> Result<(PreparedQuery, UnknownFields), Error> {
+    check_scope(server.settings(), &request.params)?;
+    let body = request.json_body(server.settings()).await?;
+    let (body, unknown) = json::decode_with_unknown::<Body>(&body, &["id"])?;
+    let failover = &body.service.failover;
+    if !failover.targets.is_empty() && (failover.nearestn > 0 || !failover.datacenters.is_empty()) {
+        return Err(Error::internal(
+            "Invalid prepared query: Targets cannot be populated with NearestN or Datacenters",
+        ));
+    }
+    let query = body.into_query(id);
+    prepared::check(&query)
+        .map_err(|why| Error::internal(format!("Invalid prepared query: {why}")))?;
+    Ok((query, unknown))
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Body {
+    name: String,
+    session: String,
+    token: String,
+    template: TemplateBody,
+    service: ServiceBody,
+    dns: DnsBody,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct TemplateBody {
+    #[serde(rename = "type")]
+    kind: String,
+    regexp: String,
+    removeemptytags: bool,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct ServiceBody {
+    service: String,
+    failover: FailoverBody,
+    onlypassing: bool,
+    ignorecheckids: Vec<String>,
+    near: String,
+    tags: Vec<String>,
+    nodemeta: BTreeMap<String, String>,
+    servicemeta: BTreeMap<String, String>,
+    connect: bool,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct FailoverBody {
+    nearestn: u32,
+    datacenters: Vec<String>,
+    targets: Vec<TargetBody>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct TargetBody {
+    datacenter: String,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct DnsBody {
+    ttl: String,
+}
+
+impl Body {
+    fn into_query(self, id: Uuid) -> PreparedQuery {
+        let Self {
+            name,
+            session,
+            token,
+            template,
+            service,
+            dns,
+        } = self;
+        let targets = service.failover.targets.into_iter();
+        let mut datacenters = service.failover.datacenters;
+        datacenters.extend(targets.map(|target| target.datacenter));
+        PreparedQuery {
+            id,
+            name,
+            // The state finds the queries of a session by this spelling.
+            session: Uuid::try_parse(&session).map_or(session, |id| id.to_string()),
+            token,
+            template: QueryTemplate {
+                kind: template.kind,
+                regexp: template.regexp,
+                remove_empty_tags: template.removeemptytags,
+            },
+            service: QueryService {
+                service: service.service,
+                failover: QueryFailover {
+                    nearest_n: service.failover.nearestn,
+                    datacenters,
+                },
+                only_passing: service.onlypassing,
+                ignore_check_ids: service.ignorecheckids,
+                near: service.near,
+                tags: service.tags,
+                node_meta: service.nodemeta,
+                service_meta: service.servicemeta,
+                connect: service.connect,
+            },
+            dns: QueryDns { ttl: dns.ttl },
+            create_index: 0,
+            modify_index: 0,
+        }
+    }
+}

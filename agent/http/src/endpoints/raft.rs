@@ -1,0 +1,157 @@
+//! `/v1/operator/raft/`
+
+use serde::Serialize;
+use uuid::Uuid;
+
+use crate::blocking::check_scope;
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::{Response, empty};
+use crate::{Api, Server};
+use agent_client::{ComparedServer, StateComparison, StateResult};
+use agent_node::{PeerRef, RaftServer};
+use agent_rpc::{ServerState, Verdict};
+use hyper::StatusCode;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Configuration {
+    servers: Vec<Entry>,
+    index: u64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Entry {
+    #[serde(rename = "ID")]
+    id: Uuid,
+    node: String,
+    address: String,
+    leader: bool,
+    protocol_version: &'static str,
+    voter: bool,
+    last_index: u64,
+}
+
+/// `GET /v1/operator/raft/configuration`.
+pub(crate) async fn configuration<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let stale = request.params.has("stale");
+    let (servers, index) = server.api().raft_configuration(stale).await?;
+    let servers = servers.into_iter().map(entry).collect();
+    Ok(server.json(&request.params, &Configuration { servers, index }))
+}
+
+fn entry(server: RaftServer) -> Entry {
+    let RaftServer {
+        id,
+        node,
+        address,
+        leader,
+        voter,
+        last_index,
+    } = server;
+    Entry {
+        id,
+        node: if node.is_empty() {
+            "(unknown)".into()
+        } else {
+            node
+        },
+        address: address.to_string(),
+        leader,
+        protocol_version: "3",
+        voter,
+        last_index,
+    }
+}
+
+/// `DELETE /v1/operator/raft/peer`: removes a server from the Raft configuration.
+pub(crate) async fn remove_peer<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let peer = match (
+        request.params.non_empty("id"),
+        request.params.non_empty("address"),
+    ) {
+        (Some(id), None) => PeerRef::Id(id.to_owned()),
+        (None, Some(address)) => PeerRef::Address(address.to_owned()),
+        (None, None) => {
+            return Err(Error::bad_request(
+                "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove",
+            ));
+        }
+        (Some(_), Some(_)) => {
+            return Err(Error::bad_request(
+                "Must specify only one of ?id or ?address",
+            ));
+        }
+    };
+    server.api().remove_peer(peer).await?;
+    Ok(empty(StatusCode::OK))
+}
+
+/// `/v1/operator/raft/transfer-leader`: transfers the leadership to another server.
+pub(crate) async fn transfer_leader<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let id = match request.params.non_empty("id") {
+        None => None,
+        Some(text) => Some(
+            Uuid::try_parse(text)
+                .map_err(|_| Error::bad_request(format!("Invalid server id {text:?}")))?,
+        ),
+    };
+    server.api().transfer_leader(id).await?;
+    #[derive(Serialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Transferred {
+        success: bool,
+    }
+    Ok(server.json(&request.params, &Transferred { success: true }))
+}
+
+/// `PUT /v1/operator/raft/verify`: compares the state of all servers.
+pub(crate) async fn verify<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let report = server.api().verify_state().await?;
+    let servers: Vec<_> = report.servers.into_iter().map(compared).collect();
+    let differs =
+        |one: &ComparedServer| matches!(one.result, StateResult::Differs | StateResult::NoMajority);
+    let comparison = StateComparison {
+        index: report.index,
+        mismatch: servers.iter().any(differs),
+        servers,
+    };
+    Ok(server.json(&request.params, &comparison))
+}
+
+fn compared(server: ServerState) -> ComparedServer {
+    let remedy = server.verdict.remedy(&server.node).unwrap_or_default();
+    let (result, tables, reason) = match server.verdict {
+        Verdict::Agrees => (StateResult::Agrees, Vec::new(), String::new()),
+        Verdict::Differs(tables) => (StateResult::Differs, tables, String::new()),
+        Verdict::NoMajority(tables) => (StateResult::NoMajority, tables, String::new()),
+        Verdict::NotCompared(why) => (StateResult::NotCompared, Vec::new(), why),
+    };
+    ComparedServer {
+        id: server.id.to_string(),
+        node: server.node,
+        address: server.address.to_string(),
+        hash: server.hash,
+        result,
+        tables,
+        reason,
+        remedy,
+    }
+}

@@ -1,0 +1,375 @@
+//! `/v1/session/`
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::catalog::{named, unexpected};
+use crate::blocking::{check_scope, read};
+use crate::error::Error;
+use crate::json;
+use crate::request::Request;
+use crate::response::Response;
+use crate::{Api, Server, Settings};
+use agent_state::{Answer, Behavior, Command, Outcome, Query, SERF_HEALTH, ServiceCheck, Session};
+use agent_types::duration;
+
+/// The default lock delay: how long keys refuse new locks after their session was invalidated.
+const LOCK_DELAY: Duration = Duration::from_secs(15);
+/// Maximum TTL of a session.
+const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
+/// Smallest lock delay that is taken as nanoseconds. Smaller numbers are taken as seconds, as in Consul.
+const LOCK_DELAY_NANOSECONDS_MIN: u64 = 1000;
+
+/// Shorter lock delays count as none. Clients whose library takes 0 for the default ask for a millisecond, and want the
+/// lock to be free at once. The leader would need longer to end such a delay.
+const LOCK_DELAY_MIN: Duration = Duration::from_millis(10);
+
+/// Parses a session id; `None` if it is not a UUID in the usual form.
+pub(crate) fn parse_id(text: &str) -> Option<Uuid> {
+    // Other spellings of a UUID are not the id that was handed out.
+    Uuid::try_parse(text).ok().filter(|_| text.len() == 36)
+}
+
+/// `PUT /v1/session/create`.
+pub(crate) async fn create<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    let settings = server.settings();
+    check_scope(settings, &request.params)?;
+    let body = request.json_body(settings).await?;
+    let (body, unknown): (Creation, _) = if body.is_empty() {
+        Default::default()
+    } else {
+        json::decode_with_unknown(&body, &[])?
+    };
+    let session = body.into_session(settings, server.random().uuid())?;
+    let session = Command::SessionCreate(Box::new(session));
+    let id = match server.propose(session).await? {
+        Outcome::SessionId(id) => id,
+        Outcome::Error { text, .. } => {
+            return Err(Error::internal(format!("apply failed: {text}")));
+        }
+        _ => return Err(unexpected()),
+    };
+    #[derive(Serialize)]
+    struct Created {
+        #[serde(rename = "ID")]
+        id: Uuid,
+    }
+    let response = server.json(&request.params, &Created { id });
+    Ok(server.with_warning("/v1/session/create", unknown, response))
+}
+
+/// `PUT /v1/session/destroy/ID`.
+pub(crate) async fn destroy<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    id: String,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    // What cannot be an id is as unknown as one that nobody has.
+    if let Some(id) = parse_id(&named(id, "Missing session")?) {
+        server.apply(Command::SessionDestroy { id }).await?;
+    }
+    Ok(server.json(&request.params, &true))
+}
+
+/// `PUT /v1/session/renew/ID`: restarts the session's TTL.
+pub(crate) async fn renew<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    id: String,
+) -> Result<Response, Error> {
+    let text = named(id, "Missing session")?;
+    let unknown = || Error::not_found(format!("Session id '{text}' not found"));
+    check_scope(server.settings(), &request.params)?;
+    let id = parse_id(&text).ok_or_else(unknown)?;
+    let started = Instant::now();
+    let session = server.api().renew_session(id).await?;
+    let took = started.elapsed().as_secs_f64() * 1000.0;
+    server.metrics().sample("session.renew", &[], took);
+    let session = session.ok_or_else(unknown)?;
+    Ok(server.json(&request.params, &[session]))
+}
+
+/// `GET /v1/session/info/ID`: a list with the session, or an empty list.
+pub(crate) async fn info<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    id: String,
+) -> Result<Response, Error> {
+    let text = named(id, "Missing session")?;
+    // No session has the nil id, so that an impossible one is answered with the headers of an unknown one.
+    let id = parse_id(&text).unwrap_or_default();
+    list_of(server, request, Query::Session { id }).await
+}
+
+/// `GET /v1/session/list`.
+pub(crate) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    list_of(server, request, Query::Sessions).await
+}
+
+/// `GET /v1/session/node/NAME`: the sessions of a node.
+pub(crate) async fn list_of_node<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    name: String,
+) -> Result<Response, Error> {
+    let node = named(name, "Missing node name")?;
+    list_of(server, request, Query::NodeSessions { node }).await
+}
+
+async fn list_of<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    query: Query,
+) -> Result<Response, Error> {
+    let (answer, headers) = read(server, &request.params, query).await?;
+    let sessions = match answer {
+        Answer::Sessions(sessions) => sessions,
+        Answer::Session(session) => session.into_iter().collect(),
+        _ => return Err(unexpected()),
+    };
+    Ok(headers.add_to(server.json(&request.params, &sessions)))
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Creation {
+    name: String,
+    node: String,
+    lockdelay: Option<Value>,
+    behavior: String,
+    ttl: String,
+    nodechecks: Option<Vec<String>>,
+    /// The field of Consul before 1.7.
+    checks: Option<Vec<String>>,
+    servicechecks: Option<Vec<ServiceCheckBody>>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct ServiceCheckBody {
+    id: String,
+}
+
+impl Creation {
+    fn into_session(self, settings: &Settings, id: Uuid) -> Result<Session, Error> {
+        let behavior = match self.behavior.as_str() {
+            "" | "release" => Behavior::Release,
+            "delete" => Behavior::Delete,
+            other => {
+                return Err(Error::internal(format!(
+                    "Invalid Behavior setting '{other}'"
+                )));
+            }
+        };
+        check_ttl(&self.ttl, settings.session_ttl_min)?;
+        let service_checks = self.servicechecks.map(|checks| {
+            let checks = checks.into_iter();
+            checks
+                .map(|check| ServiceCheck {
+                    id: check.id,
+                    namespace: String::new(),
+                })
+                .collect()
+        });
+        Ok(Session {
+            id,
+            name: self.name,
+            node: if self.node.is_empty() {
+                settings.node_name.clone()
+            } else {
+                self.node
+            },
+            lock_delay: lock_delay(self.lockdelay.as_ref())?,
+            behavior,
+            ttl: self.ttl,
+            node_checks: node_checks(self.nodechecks, self.checks),
+            service_checks,
+            create_index: 0,
+            modify_index: 0,
+        })
+    }
+}
+
+/// The checks that end a session, from today's field and the one before Consul 1.7.
+///
+/// As in Consul, the old field only adds checks to the node's health, unless it is an empty list. So the locks of a
+/// lost node are released.
+fn node_checks(named: Option<Vec<String>>, old: Option<Vec<String>>) -> Vec<String> {
+    let old = old.unwrap_or_else(|| vec![SERF_HEALTH.to_owned()]);
+    if old.is_empty() {
+        return old;
+    }
+    let mut checks = named.unwrap_or_else(|| vec![SERF_HEALTH.to_owned()]);
+    // This one alone is the default, which the new field replaces.
+    if !checks.is_empty() && old != [SERF_HEALTH] {
+        for id in old {
+            if !checks.contains(&id) {
+                checks.push(id);
+            }
+        }
+    }
+    checks
+}
+
+fn check_ttl(ttl: &str, min: Duration) -> Result<(), Error> {
+    if ttl.is_empty() {
+        return Ok(());
+    }
+    let parsed = duration::parse(ttl)
+        .map_err(|error| Error::internal(format!("Session TTL '{ttl}' invalid: {error}")))?;
+    if parsed.is_zero() || (min..=TTL_MAX).contains(&parsed) {
+        return Ok(());
+    }
+    Err(Error::internal(format!(
+        "Invalid Session TTL '{}', must be between [{}={}]",
+        parsed.as_nanos(),
+        duration::print(min),
+        duration::print(TTL_MAX)
+    )))
+}
+
+/// Parses a lock delay to nanoseconds, from a Go duration or a number. Small numbers are seconds.
+fn lock_delay(value: Option<&Value>) -> Result<u64, Error> {
+    let failed = |reason: String| Error::bad_request(format!("Request decode failed: {reason}"));
+    let nanoseconds = match value {
+        None => return Ok(as_nanoseconds(LOCK_DELAY)),
+        Some(Value::String(text)) => {
+            as_nanoseconds(duration::parse(text).map_err(|error| failed(error.to_string()))?)
+        }
+        Some(Value::Number(number)) => {
+            // Clients in dynamic languages send 15.0.
+            let whole = number.as_f64().filter(|n| (0.0..9.2e18).contains(n));
+            let number = number.as_u64().or(whole.map(|n| n as u64));
+            number.ok_or_else(|| failed("LockDelay is out of range".into()))?
+        }
+        Some(_) => return Err(failed("LockDelay is neither a number nor a string".into())),
+    };
+    Ok(match nanoseconds {
+        seconds if seconds < LOCK_DELAY_NANOSECONDS_MIN => seconds * 1_000_000_000,
+        short if short < as_nanoseconds(LOCK_DELAY_MIN) => 0,
+        nanoseconds => nanoseconds,
+    })
+}
+
+fn as_nanoseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::settings;
+
+    fn session(body: &str) -> Result<Session, Error> {
+        let body: Creation = json::decode_with_unknown(body.as_bytes(), &[])?.0;
+        body.into_session(&settings(), Uuid::nil())
+    }
+
+    fn refused(body: &str) -> String {
+        session(body).unwrap_err().text.into_owned()
+    }
+
+    #[test]
+    fn the_defaults_are_this_node_its_health_15_seconds_and_release() {
+        let session = session("{}").unwrap();
+        assert_eq!(session.node, "a");
+        assert_eq!(session.node_checks, ["serfHealth"]);
+        assert_eq!(session.service_checks, None);
+        assert_eq!(session.lock_delay, 15_000_000_000);
+        assert_eq!(session.behavior, Behavior::Release);
+        assert_eq!(session.ttl, "");
+    }
+
+    #[test]
+    fn lock_delays_are_seconds_nanoseconds_or_go_durations() {
+        let delay =
+            |value: &str| session(&format!("{{\"LockDelay\":{value}}}")).map(|s| s.lock_delay);
+        assert_eq!(delay("5"), Ok(5_000_000_000));
+        assert_eq!(delay("999"), Ok(999_000_000_000));
+        assert_eq!(delay("5.0"), Ok(5_000_000_000));
+        assert_eq!(delay("20000000"), Ok(20_000_000));
+        assert_eq!(delay("15000000000"), Ok(15_000_000_000));
+        assert_eq!(delay("\"20s\""), Ok(20_000_000_000));
+        assert_eq!(delay("\"90s\""), Ok(90_000_000_000));
+        for none in ["0", "1000", "1000000", "\"0.001s\"", "\"1ms\""] {
+            assert_eq!(delay(none), Ok(0), "{none}");
+        }
+        assert_eq!(
+            delay("\"zz\"").unwrap_err().text,
+            "Request decode failed: time: invalid duration \"zz\""
+        );
+        assert_eq!(
+            delay("-1").unwrap_err().text,
+            "Request decode failed: LockDelay is out of range"
+        );
+        assert_eq!(
+            delay("true").unwrap_err().text,
+            "Request decode failed: LockDelay is neither a number nor a string"
+        );
+    }
+
+    #[test]
+    fn checks_can_be_chosen_or_left_out() {
+        let checks = |body: &str| session(body).unwrap().node_checks;
+        assert!(checks(r#"{"NodeChecks":[]}"#).is_empty());
+        assert!(checks(r#"{"Checks":[]}"#).is_empty());
+        assert!(checks(r#"{"NodeChecks":[],"Checks":["a"]}"#).is_empty());
+        assert_eq!(checks(r#"{"Checks":["a"]}"#), ["serfHealth", "a"]);
+        assert_eq!(
+            checks(r#"{"Checks":["serfHealth","a"]}"#),
+            ["serfHealth", "a"]
+        );
+        assert_eq!(checks(r#"{"NodeChecks":["b"],"Checks":["a"]}"#), ["b", "a"]);
+        assert_eq!(
+            checks(r#"{"NodeChecks":["b"],"Checks":["serfHealth"]}"#),
+            ["b"]
+        );
+        let session = session(r#"{"ServiceChecks":[{"ID":"service:web"}]}"#).unwrap();
+        assert_eq!(session.node_checks, ["serfHealth"]);
+        assert_eq!(session.service_checks.unwrap()[0].id, "service:web");
+    }
+
+    #[test]
+    fn bad_settings_are_refused_in_consuls_words() {
+        assert_eq!(
+            refused(r#"{"Behavior":"zz"}"#),
+            "Invalid Behavior setting 'zz'"
+        );
+        assert_eq!(
+            refused(r#"{"TTL":"5s"}"#),
+            "Invalid Session TTL '5000000000', must be between [10s=24h0m0s]"
+        );
+        assert_eq!(
+            refused(r#"{"TTL":"25h"}"#),
+            "Invalid Session TTL '90000000000000', must be between [10s=24h0m0s]"
+        );
+        assert_eq!(
+            refused(r#"{"TTL":"zz"}"#),
+            "Session TTL 'zz' invalid: time: invalid duration \"zz\""
+        );
+        for good in ["10s", "24h", "0", ""] {
+            session(&format!("{{\"TTL\":\"{good}\"}}")).unwrap();
+        }
+    }
+
+    #[test]
+    fn only_the_form_that_was_handed_out_is_an_id() {
+        assert!(parse_id("00000000-0000-0000-0000-000000000001").is_some());
+        for other in [
+            "",
+            "bad",
+            "00000000000000000000000000000001",
+            "{00000000-0000-0000-0000-000000000001}",
+        ] {
+            assert_eq!(parse_id(other), None, "{other}");
+        }
+    }
+}

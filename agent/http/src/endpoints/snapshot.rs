@@ -1,0 +1,269 @@
+//! `/v1/snapshot`
+
+mod indexes;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use hyper::StatusCode;
+use tokio::time::timeout;
+
+use crate::blocking::{check_scope, reply_now, set_leader_headers};
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::{Body, Response, Value, empty};
+use crate::{Api, Server};
+use agent_client::archive::{self, ARCHIVE_BYTES_MAX};
+use agent_consul_snapshot::{unwrap_own, wrap};
+use agent_data_dir::consul_snapshot::{self, RestoreReport};
+use agent_node::Reply;
+use agent_raft::run_blocking;
+use agent_rpc::formats::used_features;
+use agent_state::{
+    AclToken, Answer, Command, Feature, Query, RESTORE_PART_BYTES, RestoreCommand, Store,
+};
+use indexes::{Position, floor_above_running, index_floor};
+
+/// How long a client may take to send a snapshot.
+const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// How long a stale save waits for the values of its headers.
+const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time since a contact that never was: the longest duration that Go clients can hold.
+const NEVER: Duration = Duration::from_nanos(i64::MAX as u64);
+
+/// What to do about a snapshot above [`ARCHIVE_BYTES_MAX`], which no setting changes.
+const TOO_LARGE_REMEDY: &str = "Copy the data from the running cluster with 'agent migrate', or delete keys there and save a smaller snapshot.";
+
+/// A snapshot that can be restored.
+struct Checked {
+    /// The encoded state.
+    state: Bytes,
+    /// Gossip tags of the features that it uses.
+    features: Vec<&'static str>,
+    position: Position,
+    /// The response, for a snapshot of Consul.
+    report: Option<RestoreReport>,
+}
+
+/// `/v1/snapshot`: saves or restores a snapshot.
+pub(crate) async fn handle<A: Api>(
+    server: &Server<A>,
+    request: Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    match request.method.as_str() {
+        "PUT" if request.params.has("index-above") => raise_indexes(server, &request).await,
+        "PUT" => restore(server, request).await,
+        _ => save(server, &request).await,
+    }
+}
+
+async fn save<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let is_wrapped = match request.params.non_empty("format") {
+        None | Some("plain") => false,
+        Some("consul") => true,
+        Some(other) => {
+            let text = format!("Invalid format {other:?}: expected consul or plain");
+            return Err(Error::bad_request(text));
+        }
+    };
+    let leader = leader_contact(server, request).await?;
+    let saved = server.api().save(request.params.has("stale")).await?;
+    let index = saved.about.index.max(1);
+    let pieces = run_blocking(server.wants_threads(), move || {
+        let pieces = archive::write(&saved.about, saved.pieces);
+        match is_wrapped {
+            true => wrap(&saved.about, &pieces).map(|whole| vec![whole.into()]),
+            false => Ok(pieces),
+        }
+    });
+    let pieces = pieces.await.flatten();
+    let pieces = pieces.map_err(|error| Error::internal(error.to_string()))?;
+    let body = Body::Stream(futures::stream::iter(pieces).boxed());
+    let mut response = Response::new(StatusCode::OK, body);
+    response.set("Content-Type", Value::Static("application/octet-stream"));
+    response.set("X-Consul-Index", Value::Number(index));
+    set_leader_headers(&mut response, &leader);
+    Ok(response)
+}
+
+/// A reply with the values of the headers about the leader.
+async fn leader_contact<A: Api>(server: &Server<A>, request: &Request) -> Result<Reply, Error> {
+    let asked = reply_now(server, &request.params, Query::Noop);
+    if !request.params.has("stale") {
+        return Ok(asked.await?.0);
+    }
+    // A server that has had no leader since its start answers no read, but has a state to save.
+    match timeout(LEADER_CONTACT_TIMEOUT, asked).await {
+        Ok(Ok((reply, _))) => Ok(reply),
+        Ok(Err(error)) if !error.status.is_server_error() => Err(error),
+        Ok(Err(_)) | Err(_) => Ok(Reply {
+            answer: Answer::Nothing,
+            index: 1,
+            known_leader: false,
+            last_contact: NEVER,
+            filtered: false,
+        }),
+    }
+}
+
+/// The highest index that clients of this cluster can know. That of [`Query::Noop`] lacks the offset of earlier restores.
+async fn state_index<A: Api>(server: &Server<A>, request: &Request) -> Result<u64, Error> {
+    let (reply, _) = reply_now(server, &request.params, Query::Txn(Vec::new())).await?;
+    Ok(reply.index)
+}
+
+/// Restores nothing, but continues far above the index of another cluster, whose clients are going to move here.
+async fn raise_indexes<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let other = request
+        .params
+        .non_empty("index-above")
+        .and_then(|text| text.parse().ok());
+    let other =
+        other.ok_or_else(|| Error::bad_request("Invalid index-above: expected an index"))?;
+    let own = state_index(server, request).await?;
+    if let Some(above) = floor_above_running(other, own) {
+        if !server.api().servers_support(Feature::IndexOffset.tag()) {
+            return Err(Error::bad_request(
+                "a server runs a release before 0.4.0: upgrade it first",
+            ));
+        }
+        server
+            .apply(Command::Restore(RestoreCommand::RaiseIndexes { above }))
+            .await?;
+    }
+    Ok(empty(StatusCode::OK))
+}
+
+/// Restores a snapshot, of this project or of Consul. The whole archive is checked first, so that an invalid one never
+/// reaches the Raft log.
+async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Response, Error> {
+    // An unknown datacenter is reported before a large archive has arrived, and whatever the archive is.
+    let index = state_index(server, &request).await?;
+    let body = request.body_within(ARCHIVE_BYTES_MAX, None, ARRIVAL_TIME_MAX);
+    let body = body.await.map_err(|error| match error.status {
+        StatusCode::PAYLOAD_TOO_LARGE => Error {
+            text: format!("{} {TOO_LARGE_REMEDY}", error.text).into(),
+            ..error
+        },
+        _ => error,
+    })?;
+    let (token, acl) = (request.token.0.clone(), server.settings().acl);
+    let initial_token = server.api().initial_token();
+    let checked = run_blocking(server.wants_threads(), move || {
+        check(&body, &token, acl, initial_token)
+    });
+    let checked = checked
+        .await
+        .map_err(|error| Error::internal(error.to_string()))?;
+    let Checked {
+        state,
+        features,
+        position,
+        report,
+    } = checked.map_err(Error::bad_request)?;
+    // An older server would refuse in the log what the others restore, and have another state from then on.
+    if let Some(tag) = features
+        .iter()
+        .find(|tag| !server.api().servers_support(tag))
+    {
+        return Err(Error::internal(format!(
+            "a server in this cluster runs a version that cannot read this snapshot ({tag}): upgrade it first"
+        )));
+    }
+    let (cluster, _) = reply_now(server, &request.params, Query::ClusterId).await?;
+    let own = Position {
+        cluster: match cluster.answer {
+            Answer::ClusterId(id) => id,
+            _ => None,
+        },
+        index,
+        unix_ms: server.unix_ms(),
+    };
+    let id = server.random().uuid();
+    let crc32c = crc32c::crc32c(&state);
+    let mut parts = 0;
+    for start in (0..state.len()).step_by(RESTORE_PART_BYTES) {
+        let bytes = state.slice(start..state.len().min(start + RESTORE_PART_BYTES));
+        let number = parts;
+        let part = RestoreCommand::Part { id, number, bytes };
+        server.apply(Command::Restore(part)).await?;
+        parts += 1;
+    }
+    // The commit builds a new state beside the old one and the parts.
+    let bytes = state.len();
+    drop(state);
+    match index_floor(&position, &own) {
+        Some(above) if server.api().servers_support(Feature::IndexOffset.tag()) => {
+            let raise = RestoreCommand::RaiseIndexes { above };
+            server.apply(Command::Restore(raise)).await?;
+        }
+        Some(_) => tracing::warn!(
+            target: "http",
+            "Indexes may be lower after this restore, because a server runs a release before 0.4.0: restart programs that use blocking queries, or they miss changes until their wait ends"
+        ),
+        None => {}
+    }
+    let commit = RestoreCommand::Commit { id, parts, crc32c };
+    server.apply(Command::Restore(commit)).await?;
+    tracing::info!(target: "http", bytes, "Restored a snapshot");
+    let Some(report) = report else {
+        return Ok(empty(StatusCode::OK));
+    };
+    for item in &report.left_out {
+        tracing::warn!(target: "http", %item, "Not restored from the Consul snapshot");
+    }
+    Ok(server.json(&request.params, &report))
+}
+
+/// Decodes an archive, and converts one of Consul.
+fn check(
+    archive: &Bytes,
+    token: &str,
+    acl: bool,
+    initial_token: Option<AclToken>,
+) -> Result<Checked, String> {
+    let features = |store: &Store| {
+        let used = used_features(store).map(Feature::tag);
+        used.collect::<Vec<_>>()
+    };
+    let archive = &unwrap_own(archive).map_err(|error| error.to_string())?;
+    if consul_snapshot::is_archive(archive) {
+        let mut snapshot = consul_snapshot::read(archive).map_err(|error| error.to_string())?;
+        let report = snapshot.report(token, acl);
+        if let Some(token) = initial_token {
+            snapshot.add_initial_token(token);
+        }
+        let store = &snapshot.store;
+        return Ok(Checked {
+            state: store.encode().into(),
+            features: features(store),
+            position: Position::of(&snapshot.about, store),
+            report: Some(report),
+        });
+    }
+    let (about, mut state) = archive::read(archive).map_err(|error| error.to_string())?;
+    let mut store = Store::decode(&state)
+        .map_err(|error| format!("the state in the snapshot cannot be read: {error}"))?;
+    let position = Position::of(&about, &store);
+    let is_missing =
+        |token: &AclToken| store.acl().is_in_use() && store.acl().token_of(&token.secret).is_none();
+    let missing_token = initial_token.filter(is_missing);
+    let is_changed = store.reap_if_tombstone_is_large() || missing_token.is_some();
+    if let Some(token) = missing_token {
+        // The leader would create it, but requests that follow the restore would fail until then.
+        consul_snapshot::add_token(&mut store, token);
+    }
+    if is_changed {
+        state = store.encode().into();
+    }
+    Ok(Checked {
+        state,
+        features: features(&store),
+        position,
+        report: None,
+    })
+}

@@ -1,0 +1,119 @@
+//! `/v1/agent/token/` and `/v1/internal/acl/authorize`: the agent's own tokens, and checks of the request's token.
+
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+
+use super::unsupported;
+use crate::blocking::check_scope;
+use crate::error::Error;
+use crate::json;
+use crate::request::Request;
+use crate::response::{Response, empty};
+use crate::{Api, Server};
+use agent_acl::{Access, Resource};
+use agent_node::TokenUse;
+
+/// Maximum number of authorizations in one request. Consul's value.
+const AUTHORIZATIONS_MAX: usize = 64;
+
+/// `PUT /v1/agent/token/NAME`: replaces one of the agent's own tokens.
+pub(crate) async fn set_agent_token<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+    name: String,
+) -> Result<Response, Error> {
+    #[derive(Deserialize, Default)]
+    #[serde(default)]
+    struct Body {
+        token: String,
+    }
+    if !server.settings().acl {
+        return Err(unsupported::acl_disabled());
+    }
+    check_scope(server.settings(), &request.params)?;
+    let of = TokenUse::parse(&name);
+    let of = of.ok_or_else(|| Error::not_found(format!("Token {name:?} is unknown")))?;
+    let body = request.json_body(server.settings()).await?;
+    let (Body { token }, unknown) = json::decode_with_unknown(&body, &[])?;
+    // Whoever misspells `Token` does not mean to remove the token.
+    unknown
+        .refuse(|_| token.is_empty())
+        .map_err(json::undecodable)?;
+    let api = server.api().as_agent();
+    server
+        .wait_for_disk(move || api.set_token(of, &token))
+        .await??;
+    tracing::info!(target: "agent", "Updated agent's ACL token: token={name}");
+    Ok(server.with_warning("/v1/agent/token/", unknown, empty(StatusCode::OK)))
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct AuthorizeRequest {
+    resource: String,
+    segment: String,
+    access: String,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct AuthorizeResponse {
+    resource: String,
+    segment: String,
+    access: String,
+    allow: bool,
+}
+
+/// `POST /v1/internal/acl/authorize`: whether the request's token allows each of these accesses.
+pub(crate) async fn authorize<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    if !server.settings().acl {
+        return Err(unsupported::acl_disabled());
+    }
+    check_scope(server.settings(), &request.params)?;
+    let body = request.json_body(server.settings()).await?;
+    let (questions, unknown): (Vec<AuthorizeRequest>, _) = json::decode_with_unknown(&body, &[])?;
+    if questions.len() > AUTHORIZATIONS_MAX {
+        return Err(Error::bad_request(format!(
+            "Refusing to process more than {AUTHORIZATIONS_MAX} authorizations at once"
+        )));
+    }
+    let answers = questions.into_iter().map(|question| {
+        let AuthorizeRequest {
+            resource,
+            segment,
+            access,
+        } = question;
+        let allow = allowed(server, &resource, &segment, &access)?;
+        Ok(AuthorizeResponse {
+            resource,
+            segment,
+            access,
+            allow,
+        })
+    });
+    let answers = answers.collect::<Result<Vec<_>, Error>>()?;
+    let response = server.json(&request.params, &answers);
+    Ok(server.with_warning("/v1/internal/acl/authorize", unknown, response))
+}
+
+fn allowed<A: Api>(
+    server: &Server<A>,
+    resource: &str,
+    segment: &str,
+    access: &str,
+) -> Result<bool, Error> {
+    let wrong = |what: &str| Error::bad_request(format!("Invalid {what} for ACL authorization"));
+    let resource =
+        Resource::parse(resource).ok_or_else(|| wrong(&format!("resource {resource:?}")))?;
+    let access = match access {
+        "read" => Access::Read,
+        "list" if resource == Resource::Key => Access::List,
+        "write" => Access::Write,
+        other => return Err(wrong(&format!("access {other:?}"))),
+    };
+    let may = |holder: &agent_acl::SharedResolvedToken| holder.may(resource, segment, access);
+    Ok(server.holder().is_none_or(may))
+}

@@ -1,0 +1,521 @@
+//! `/v1/txn`
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+use uuid::Uuid;
+
+use super::catalog::bodies::{CheckBody, ServiceBody};
+use super::catalog::{external_node, unexpected};
+use super::session::parse_id;
+use crate::blocking::{BodyMeta, check_scope, read_now, reply_now, set_leader_headers};
+use crate::error::Error;
+use crate::json;
+use crate::request::Request;
+use crate::response::Response;
+use crate::unknown_fields::UnknownFields;
+use crate::{Api, Server, Settings, key_names};
+use agent_state::views::{CheckView, NodeService, with_nulls};
+use agent_state::{
+    Answer, CatalogVerb, KvCommand, KvEntry, KvOp, KvRead, KvWrite, Node, Outcome, Query, TxnError,
+    TxnOp, TxnResult,
+};
+use agent_types::go_base64;
+
+/// Maximum number of operations in one transaction.
+const OPS_MAX: usize = 128;
+
+/// `PUT /v1/txn`: proposes a transaction to Raft, or reads if it changes nothing.
+pub(crate) async fn handle<A: Api>(
+    server: &Server<A>,
+    mut request: Request,
+) -> Result<Response, Error> {
+    let settings = server.settings();
+    check_scope(settings, &request.params)?;
+    let value_max = settings.kv_max_value_size;
+    let limit = settings.txn_max_req_len.max(value_max);
+    let body = request.body(limit, Some("txn_max_req_len")).await?;
+    let body = crate::request::ready_to_decode(body).await;
+    let (bodies, unknown) = decode(&body)
+        .map_err(|reason| Error::bad_request(format!("Failed to parse body: {reason}")))?;
+    let mut ops = read_ops(bodies, value_max)?;
+    for NodeOpBody { verb, node } in ops.iter_mut().filter_map(|op| op.node.as_mut()) {
+        // Transactions in the log select nodes by name only.
+        if verb == "get" && node.node.is_empty() && !node.id.is_empty() {
+            let query = Query::NodeServices {
+                node: node.id.clone(),
+            };
+            node.node = match Box::pin(read_now(server, &request.params, query)).await? {
+                Answer::NodeServices(Some(found)) => found.node.node.clone(),
+                _ => node.id.clone(),
+            };
+        }
+    }
+    let ops = check_ops(ops, server.datacenter(), settings);
+    let response = run(server, &request, ops).await?;
+    Ok(server.with_warning("/v1/txn", unknown, response))
+}
+
+fn decode(body: &[u8]) -> Result<(Vec<OpBody>, UnknownFields), String> {
+    // Go encodes a list that nothing was added to as null.
+    let body = if body.trim_ascii() == b"null" {
+        b"[]".as_slice()
+    } else {
+        body
+    };
+    let (bodies, unknown): (Vec<OpBody>, _) =
+        json::parse_with_unknown(body, super::catalog::bodies::IGNORED_FIELDS)?;
+    // Whoever misspells the key of a tree does not mean all keys.
+    let mut of_keys = bodies.iter().filter_map(|body| body.kv.as_ref());
+    let deletes_all = of_keys.any(|kv| kv.verb == "delete-tree" && kv.key.is_empty());
+    unknown.refuse(|_| deletes_all)?;
+    Ok((bodies, unknown))
+}
+
+async fn run<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    ops: Vec<Result<TxnOp, String>>,
+) -> Result<Response, Error> {
+    if ops.iter().any(Result::is_err) {
+        return invalid(server, request, ops).await;
+    }
+    let ops: Vec<TxnOp> = ops.into_iter().flatten().collect();
+    if ops.iter().all(TxnOp::is_read) {
+        return read(server, request, ops).await;
+    }
+    match external_node::transact(server, ops).await? {
+        Outcome::Txn(results) => Ok(done(server, request, &results, None)),
+        Outcome::TxnFailed(errors) => Ok(failed(server, request, &errors, None)),
+        Outcome::Error { text, .. } => Err(Error::internal(text)),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Answers a transaction that has invalid operations. A server tries the valid ones without writing, because the response
+/// names every operation that fails.
+async fn invalid<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    ops: Vec<Result<TxnOp, String>>,
+) -> Result<Response, Error> {
+    let (mut valid, mut positions, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    for (op_index, op) in ops.into_iter().enumerate() {
+        match op {
+            Ok(op) => {
+                valid.push(op);
+                positions.push(op_index);
+            }
+            Err(what) => errors.push(TxnError { op_index, what }),
+        }
+    }
+    if !valid.is_empty() {
+        let answer = read_now(server, &request.params, Query::Txn(valid)).await?;
+        let Answer::Txn(answer) = answer else {
+            return Err(unexpected());
+        };
+        for TxnError { op_index, what } in answer.err().unwrap_or_default() {
+            let op_index = *positions.get(op_index).ok_or_else(unexpected)?;
+            errors.push(TxnError { op_index, what });
+        }
+        errors.sort_by_key(|error| error.op_index);
+    }
+    Ok(failed(server, request, &errors, None))
+}
+
+/// Reads for a transaction. The response has no index.
+async fn read<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    ops: Vec<TxnOp>,
+) -> Result<Response, Error> {
+    let (reply, _) = reply_now(server, &request.params, Query::Txn(ops)).await?;
+    let meta = BodyMeta::of(&reply, "");
+    let mut response = match &reply.answer {
+        Answer::Txn(Ok(results)) => done(server, request, results, Some(meta)),
+        Answer::Txn(Err(errors)) => failed(server, request, errors, Some(meta)),
+        _ => return Err(unexpected()),
+    };
+    set_leader_headers(&mut response, &reply);
+    Ok(response)
+}
+
+fn done<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    results: &[TxnResult],
+    meta: Option<BodyMeta>,
+) -> Response {
+    let reply = ReplyView {
+        results: Some(results.iter().map(ResultView::of).collect()),
+        errors: None,
+        meta,
+    };
+    server.json(&request.params, &reply)
+}
+
+fn failed<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    errors: &[TxnError],
+    meta: Option<BodyMeta>,
+) -> Response {
+    let errors = errors.iter().map(|error| ErrorView {
+        op_index: error.op_index,
+        what: &error.what,
+    });
+    let reply = ReplyView {
+        results: None,
+        errors: Some(errors.collect()),
+        meta,
+    };
+    let mut response = server.json(&request.params, &reply);
+    response.status = StatusCode::CONFLICT;
+    response
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ReplyView<'a> {
+    results: Option<Vec<ResultView<'a>>>,
+    errors: Option<Vec<ErrorView<'a>>>,
+    #[serde(flatten)]
+    meta: Option<BodyMeta>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ErrorView<'a> {
+    op_index: usize,
+    what: &'a str,
+}
+
+#[derive(Serialize)]
+enum ResultView<'a> {
+    #[serde(rename = "KV")]
+    Kv(&'a KvEntry),
+    Node(Json),
+    Service(Json),
+    Check(Json),
+}
+
+impl<'a> ResultView<'a> {
+    fn of(result: &'a TxnResult) -> Self {
+        match result {
+            TxnResult::Kv(entry) => Self::Kv(entry),
+            TxnResult::Node(node) => Self::Node(with_nulls(&**node)),
+            TxnResult::Service(service) => Self::Service(with_nulls(NodeService::of(service))),
+            TxnResult::Check(check) => Self::Check(with_nulls(CheckView::of(check))),
+        }
+    }
+}
+
+/// Refuses too many operations, and values that are too large.
+fn read_ops(bodies: Vec<OpBody>, value_max: usize) -> Result<Vec<OpBody>, Error> {
+    let too_large = |text: String| Error {
+        status: StatusCode::PAYLOAD_TOO_LARGE,
+        text: text.into(),
+    };
+    if bodies.len() > OPS_MAX {
+        return Err(too_large(format!(
+            "Transaction contains too many operations ({} > {OPS_MAX})",
+            bodies.len()
+        )));
+    }
+    for kv in bodies.iter().filter_map(|body| body.kv.as_ref()) {
+        let digits = kv.value.bytes().filter(|b| !matches!(b, b'\r' | b'\n'));
+        let len = base64::decoded_len_estimate(digits.count());
+        // The estimate is up to two bytes too large, and values at the limit are allowed.
+        if len > value_max + 2 {
+            return Err(too_large(format!(
+                "Value for key {:?} is too large ({len} > {value_max} bytes)",
+                kv.key
+            )));
+        }
+    }
+    Ok(bodies)
+}
+
+/// Converts the operations to commands. Errors are those that can be found without the state.
+fn check_ops(
+    bodies: Vec<OpBody>,
+    datacenter: &str,
+    settings: &Settings,
+) -> Vec<Result<TxnOp, String>> {
+    let ops = bodies.into_iter().map(|body| {
+        let op = body.into_op(datacenter)?;
+        if let TxnOp::Kv(command) = &op
+            && is_write(&command.op)
+        {
+            key_names::check(settings, &command.key).map_err(text)?;
+        }
+        Ok(op)
+    });
+    ops.collect()
+}
+
+/// Whether an operation gives a key a value.
+fn is_write(op: &KvOp) -> bool {
+    match op {
+        KvOp::Set(_) | KvOp::Cas { .. } | KvOp::Lock { .. } | KvOp::Unlock { .. } => true,
+        KvOp::Delete | KvOp::DeleteCas { .. } | KvOp::DeleteTree => false,
+    }
+}
+
+/// An operation. Exactly one field is set.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct OpBody {
+    kv: Option<KvBody>,
+    node: Option<NodeOpBody>,
+    service: Option<ServiceOpBody>,
+    check: Option<CheckOpBody>,
+    session: Option<SessionOpBody>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct KvBody {
+    verb: String,
+    key: String,
+    /// Base64.
+    value: String,
+    flags: u64,
+    index: u64,
+    session: String,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct NodeOpBody {
+    verb: String,
+    node: NodeBody,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct NodeBody {
+    id: String,
+    node: String,
+    address: String,
+    taggedaddresses: BTreeMap<String, String>,
+    meta: BTreeMap<String, String>,
+    modifyindex: u64,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct ServiceOpBody {
+    verb: String,
+    node: String,
+    service: Indexed<ServiceBody>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct CheckOpBody {
+    verb: String,
+    check: Indexed<CheckBody>,
+}
+
+/// A catalog object with its `ModifyIndex`.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Indexed<T> {
+    #[serde(flatten)]
+    row: T,
+    modifyindex: u64,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct SessionOpBody {
+    verb: String,
+    session: SessionBody,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct SessionBody {
+    id: String,
+}
+
+impl OpBody {
+    fn into_op(self, datacenter: &str) -> Result<TxnOp, String> {
+        let Self {
+            kv,
+            node,
+            service,
+            check,
+            session,
+        } = self;
+        if let Some(kv) = kv {
+            return kv.into_op();
+        }
+        if let Some(node) = node {
+            return node.into_op(datacenter);
+        }
+        if let Some(service) = service {
+            return service.into_op();
+        }
+        if let Some(check) = check {
+            return check.into_op();
+        }
+        match session {
+            Some(session) => session.into_op(),
+            None => {
+                Err("the operation must have one of KV, Node, Service, Check, Session".to_owned())
+            }
+        }
+    }
+}
+
+impl KvBody {
+    fn into_op(self) -> Result<TxnOp, String> {
+        let Self {
+            verb,
+            key,
+            value,
+            flags,
+            index,
+            session,
+        } = self;
+        if key.is_empty() && verb != "delete-tree" {
+            return Err("Must provide key".to_owned());
+        }
+        let value = go_base64::decode(value.as_bytes())
+            .map_err(|error| format!("the value of key {key:?} is not base64: {error}"))?;
+        let write = KvWrite {
+            value: Bytes::from(value),
+            flags,
+        };
+        let holder = || match session.as_str() {
+            "" => Err("missing session".to_owned()),
+            text => parse_id(text).ok_or_else(|| format!("invalid session {text:?}")),
+        };
+        let op = match verb.as_str() {
+            "set" => KvOp::Set(write),
+            "cas" => KvOp::Cas { write, index },
+            "lock" => KvOp::Lock {
+                write,
+                session: holder()?,
+            },
+            "unlock" => KvOp::Unlock {
+                write,
+                session: holder()?,
+            },
+            "delete" => KvOp::Delete,
+            "delete-cas" => KvOp::DeleteCas { index },
+            "delete-tree" => KvOp::DeleteTree,
+            verb => {
+                let read = match verb {
+                    "get" => KvRead::Get,
+                    "get-or-empty" => KvRead::GetOrEmpty,
+                    "get-tree" => KvRead::GetTree,
+                    "check-index" => KvRead::CheckIndex(index),
+                    "check-session" => KvRead::CheckSession(session),
+                    "check-not-exists" => KvRead::CheckNotExists,
+                    other => return Err(format!("unknown KV verb {other:?}")),
+                };
+                return Ok(TxnOp::KvRead { key, read });
+            }
+        };
+        Ok(TxnOp::Kv(KvCommand { key, op }))
+    }
+}
+
+fn row_verb(verb: &str, index: u64, what: &str) -> Result<CatalogVerb, String> {
+    match verb {
+        "get" => Ok(CatalogVerb::Get),
+        "set" => Ok(CatalogVerb::Set),
+        "cas" => Ok(CatalogVerb::Cas(index)),
+        "delete" => Ok(CatalogVerb::Delete),
+        "delete-cas" => Ok(CatalogVerb::DeleteCas(index)),
+        other => Err(format!("unknown {what} verb {other:?}")),
+    }
+}
+
+impl NodeOpBody {
+    fn into_op(self, datacenter: &str) -> Result<TxnOp, String> {
+        let Self { verb, node } = self;
+        let verb = row_verb(&verb, node.modifyindex, "Node")?;
+        if node.node.is_empty() {
+            return Err("Must provide node".to_owned());
+        }
+        let writes = matches!(verb, CatalogVerb::Set | CatalogVerb::Cas(_));
+        if writes {
+            agent_types::name::check("node name", &node.node).map_err(|error| error.to_string())?;
+        }
+        let id = match node.id.as_str() {
+            "" => None,
+            text => Some(Uuid::try_parse(text).map_err(|error| format!("Bad node ID: {error}"))?),
+        };
+        let node = Box::new(Node {
+            id,
+            node: node.node,
+            address: node.address,
+            datacenter: datacenter.to_owned(),
+            tagged_addresses: node.taggedaddresses.into(),
+            meta: node.meta.into(),
+            create_index: 0,
+            modify_index: 0,
+        });
+        Ok(TxnOp::Node { verb, node })
+    }
+}
+
+impl ServiceOpBody {
+    fn into_op(self) -> Result<TxnOp, String> {
+        let Self {
+            verb,
+            node,
+            service,
+        } = self;
+        let verb = row_verb(&verb, service.modifyindex, "Service")?;
+        if node.is_empty() {
+            return Err("Must provide node".to_owned());
+        }
+        let service = match verb {
+            CatalogVerb::Set | CatalogVerb::Cas(_) => service.row.into_row().map_err(text)?,
+            // By its id, or by its name where that is the id.
+            _ => service.row.into_id().map_err(text)?,
+        };
+        Ok(TxnOp::Service {
+            verb,
+            node,
+            service: Box::new(service),
+        })
+    }
+}
+
+impl CheckOpBody {
+    fn into_op(self) -> Result<TxnOp, String> {
+        let Self { verb, check } = self;
+        let verb = row_verb(&verb, check.modifyindex, "Check")?;
+        let node = check.row.node.clone();
+        if node.is_empty() {
+            return Err("Must provide node".to_owned());
+        }
+        let check = Box::new(check.row.into_row(&node).map_err(text)?);
+        Ok(TxnOp::Check { verb, check })
+    }
+}
+
+impl SessionOpBody {
+    fn into_op(self) -> Result<TxnOp, String> {
+        if self.verb != "delete" {
+            return Err(format!("unknown Session verb {:?}", self.verb));
+        }
+        match parse_id(&self.session.id) {
+            Some(id) => Ok(TxnOp::SessionDelete { id }),
+            None => Err(format!("invalid session {:?}", self.session.id)),
+        }
+    }
+}
+
+fn text(error: Error) -> String {
+    error.text.into_owned()
+}

@@ -1,0 +1,234 @@
+//! `/v1/internal/ui/`: the endpoints of Consul's web UI, and `cluster`, which Consul does not have.
+
+use std::collections::BTreeMap;
+
+use futures::future::ready;
+use hyper::StatusCode;
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::catalog::{named, unexpected};
+use crate::blocking::Headers;
+use crate::error::Error;
+use crate::render::{Shape, read_and_render};
+use crate::request::{Params, Request};
+use crate::response::empty;
+use crate::result_filter::ResultFilter;
+use crate::server::ResponseFuture;
+use crate::{Api, Server};
+use agent_state::filter::schema;
+use agent_state::views::NodeInfoView;
+use agent_state::{Answer, CheckStatus, NodeInfo, Query};
+
+pub(crate) mod cluster;
+mod instances;
+pub(crate) mod services;
+mod summary;
+pub(crate) mod syntax;
+pub(crate) mod topology;
+
+/// `GET /v1/internal/ui/nodes`: all nodes with their services and checks. With `?summary`, which Consul does not have,
+/// without those of services. With `?release`, also ours, each agent has its own version as `Release`.
+pub(crate) fn nodes<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
+    let params = request.params;
+    let parsed = ResultFilter::from_params(&params, &schema::NODE_INFO)
+        .map(|filter| (Query::NodeInfos { node: None }, filter));
+    read_and_render(server, params, parsed, None, show_nodes)
+}
+
+fn show_nodes<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    filter: ResultFilter,
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    let shown = infos(answer).map(|infos| {
+        let versions = Versions::of(server, &params);
+        let response = match params.has("summary") {
+            false => server.catalog_list(&params, filter, infos, move |info, out| {
+                out.push(&view(info, &versions))
+            }),
+            // The filter applies to the whole node.
+            true => {
+                server.catalog_list(&params, ResultFilter::default(), infos, move |info, out| {
+                    let whole = view(info, &versions);
+                    if filter.matches(&whole) {
+                        out.push(&whole.summary());
+                    }
+                })
+            }
+        };
+        headers.add_to(response)
+    });
+    Box::pin(ready(shown))
+}
+
+/// `GET /v1/internal/ui/node/NAME`: a node with its services and checks.
+pub(crate) fn node<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    name: String,
+) -> ResponseFuture<'_> {
+    let parsed =
+        named(name, "Missing node name").map(|node| (Query::NodeInfos { node: Some(node) }, ()));
+    read_and_render(server, request.params, parsed, None, show_node)
+}
+
+fn show_node<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    (): (),
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    let shown = infos(answer).map(|infos| {
+        headers.add_to(match infos.first() {
+            Some(info) => server.json(&params, &view(info, &Versions::of(server, &params))),
+            None => empty(StatusCode::NOT_FOUND),
+        })
+    });
+    Box::pin(ready(shown))
+}
+
+fn infos(answer: Answer) -> Result<Vec<NodeInfo>, Error> {
+    match answer {
+        Answer::NodeInfos(infos) => Ok(infos),
+        _ => Err(unexpected()),
+    }
+}
+
+/// The versions of agents, from gossip.
+#[derive(Default)]
+struct Versions {
+    /// The version of Consul that an agent is compatible with, by address.
+    compatible: BTreeMap<String, String>,
+    /// The agent's own version, by node id; empty for 0.2.0 and older. Only with `?release`.
+    releases: BTreeMap<Uuid, String>,
+}
+
+impl Versions {
+    fn of<A: Api>(server: &Server<A>, params: &Params) -> Self {
+        let (lan, wan) = (server.api().members(), server.api().wan_members());
+        let mut versions = Self::default();
+        for member in wan.iter().chain(&lan) {
+            // The tag is `VERSION:REVISION`.
+            let build = member.tags.get("build");
+            if let Some(version) = build.and_then(|build| build.split(':').next()) {
+                let address = member.addr.ip().to_string();
+                versions.compatible.insert(address, version.to_owned());
+            }
+            if params.has("release") {
+                let release = member.tags.get("release").unwrap_or_default().to_owned();
+                versions.releases.insert(member.id, release);
+            }
+        }
+        versions
+    }
+}
+
+fn view<'a>(info: &'a NodeInfo, versions: &Versions) -> NodeInfoView<'a> {
+    let version = versions.compatible.get(&info.node.address);
+    let mut view = NodeInfoView::of(info, version.map(String::as_str));
+    view.release = info
+        .node
+        .id
+        .and_then(|id| versions.releases.get(&id).cloned());
+    view
+}
+
+/// `GET /v1/internal/ui/catalog-overview`: counts nodes, instances and checks by status.
+pub(crate) fn overview<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
+    let parsed = Ok((Query::NodeInfos { node: None }, ()));
+    read_and_render(
+        server,
+        request.params,
+        parsed,
+        Some(Shape::Overview),
+        show_overview,
+    )
+}
+
+fn show_overview<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    (): (),
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    let shown =
+        infos(answer).map(|infos| headers.add_to(server.json(&params, &Overview::of(&infos))));
+    Box::pin(ready(shown))
+}
+
+/// The response of `/v1/internal/ui/catalog-overview`.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Overview<'a> {
+    /// A single entry for all nodes; null if there are none.
+    nodes: Option<[Health<'a>; 1]>,
+    services: Option<Vec<Health<'a>>>,
+    checks: Option<Vec<Health<'a>>>,
+}
+
+#[derive(Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Health<'a> {
+    #[serde(skip_serializing_if = "str::is_empty")]
+    name: &'a str,
+    total: usize,
+    passing: usize,
+    warning: usize,
+    critical: usize,
+}
+
+impl<'a> Overview<'a> {
+    fn of(infos: &'a [NodeInfo]) -> Self {
+        let mut nodes = Health::default();
+        let (mut services, mut checks) = (BTreeMap::new(), BTreeMap::new());
+        for info in infos {
+            // A node may have thousands of services.
+            let mut by_service: BTreeMap<&str, CheckStatus> = BTreeMap::new();
+            for check in &info.checks {
+                let worst = by_service.entry(&check.service_id).or_insert(check.status);
+                *worst = check.status.max(*worst);
+            }
+            let worst = |id: &str| by_service.get(id).copied();
+            nodes.add(worst("").unwrap_or(CheckStatus::Passing));
+            for service in &info.services {
+                let status = worst(&service.id).unwrap_or(CheckStatus::Passing);
+                Health::named(&mut services, &service.service).add(status);
+            }
+            for check in &info.checks {
+                Health::named(&mut checks, &check.name).add(check.status);
+            }
+        }
+        let list = |all: BTreeMap<&'a str, Health<'a>>| {
+            (!all.is_empty()).then(|| all.into_values().collect())
+        };
+        Self {
+            nodes: (nodes.total > 0).then_some([nodes]),
+            services: list(services),
+            checks: list(checks),
+        }
+    }
+}
+
+impl<'a> Health<'a> {
+    fn named<'s>(all: &'s mut BTreeMap<&'a str, Self>, name: &'a str) -> &'s mut Self {
+        let new = || Self {
+            name,
+            ..Self::default()
+        };
+        all.entry(name).or_insert_with(new)
+    }
+
+    fn add(&mut self, status: CheckStatus) {
+        self.total += 1;
+        match status {
+            CheckStatus::Passing => self.passing += 1,
+            CheckStatus::Warning => self.warning += 1,
+            CheckStatus::Critical => self.critical += 1,
+        }
+    }
+}

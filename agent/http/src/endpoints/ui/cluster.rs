@@ -1,0 +1,203 @@
+//! `GET /v1/internal/ui/cluster`: the diagnosis that the overview of the web interface and `agent status` show.
+
+use serde::Serialize;
+use uuid::Uuid;
+
+use crate::blocking::check_scope;
+use crate::endpoints::autopilot;
+use crate::endpoints::connect::time;
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::Response;
+use crate::{Api, Server};
+use agent_leader::autopilot::ServerHealth;
+use agent_node::ClusterObservations;
+use agent_node::diagnosis::observed::{last_contact, member, quorum, servers};
+use agent_node::diagnosis::{problems, survivor};
+use agent_rpc::StateUsage;
+use agent_state::{HistoryEntry, HistoryEvent};
+use agent_types::diagnosis::{CatalogHealth, Problem, Survivor};
+
+/// Servers, problems with their remedies, certificates and history of the cluster. Answers without a leader, too.
+pub(crate) async fn cluster<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    check_scope(server.settings(), &request.params)?;
+    let observed = server.api().observe_cluster().await?;
+    let servers = servers(&observed);
+    let shown = Overview::of(&observed, &servers, server.datacenter(), server.unix_ms());
+    Ok(server.json(&request.params, &shown))
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Overview<'a> {
+    /// Empty if it is unknown.
+    #[serde(rename = "ClusterID")]
+    cluster_id: String,
+    datacenter: &'a str,
+    /// Name and version of the agent that answers. The name is empty if it describes another datacenter.
+    node: &'a str,
+    release: &'static str,
+    /// Node name; empty without a leader.
+    leader: &'a str,
+    voters: usize,
+    quorum: usize,
+    failure_tolerance: usize,
+    servers: Vec<ServerView<'a>>,
+    catalog: Option<CatalogHealth>,
+    state: Option<&'a StateUsage>,
+    problems: Vec<Problem>,
+    /// Only if the quorum is lost, and the logs of all remaining servers were compared.
+    survivor: Option<Survivor>,
+    certificates: Vec<Certificate>,
+    /// The oldest first.
+    history: Vec<HistoryView<'a>>,
+}
+
+/// A server of the Raft configuration. Without a leader, only gossip says whether it is healthy, and times are empty.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ServerView<'a> {
+    name: &'a str,
+    #[serde(rename = "ID")]
+    id: Uuid,
+    address: String,
+    version: &'a str,
+    release: &'a str,
+    status: &'static str,
+    healthy: bool,
+    last_contact: String,
+    /// Null if it is unknown.
+    last_term: Option<u64>,
+    last_index: Option<u64>,
+    stable_since: String,
+    /// Whether it runs with `-bootstrap`.
+    bootstrap: bool,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Certificate {
+    name: String,
+    expires_at: String,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct HistoryView<'a> {
+    at: String,
+    event: &'static str,
+    node: &'a str,
+    text: &'a str,
+    evidence: &'a str,
+}
+
+impl<'a> Overview<'a> {
+    fn of(
+        observed: &'a ClusterObservations,
+        servers: &'a [ServerHealth],
+        datacenter: &'a str,
+        unix_ms: u64,
+    ) -> Self {
+        let leader = servers.iter().find(|server| server.leader);
+        let voters = servers.iter().filter(|server| server.voter).count();
+        let health = observed.health.as_ref();
+        Self {
+            cluster_id: observed
+                .cluster_id
+                .map_or_else(String::new, |id| id.to_string()),
+            datacenter,
+            node: &observed.node,
+            release: agent_types::version::AGENT_VERSION,
+            leader: leader.map_or("", |server| &server.name),
+            voters,
+            quorum: quorum(voters),
+            failure_tolerance: health.map_or(0, |health| health.failure_tolerance),
+            servers: servers
+                .iter()
+                .map(|server| ServerView::of(server, observed))
+                .collect(),
+            catalog: observed.catalog,
+            state: observed.state_usage.as_ref(),
+            survivor: survivor(observed, servers),
+            problems: problems(observed, servers, unix_ms),
+            certificates: certificates(observed),
+            history: observed
+                .history
+                .iter()
+                .map(|entry| HistoryView::of(entry))
+                .collect(),
+        }
+    }
+}
+
+impl<'a> ServerView<'a> {
+    fn of(server: &'a ServerHealth, observed: &'a ClusterObservations) -> Self {
+        let member = member(observed, server.id);
+        let release = member.and_then(|member| member.tags.get(agent_types::version::RELEASE_TAG));
+        let is_known = server.last_index > 0;
+        Self {
+            name: &server.name,
+            id: server.id,
+            address: server.address.to_string(),
+            version: &server.version,
+            release: release.unwrap_or_default(),
+            status: autopilot::status(server),
+            healthy: server.healthy,
+            last_contact: last_contact(server).unwrap_or_default(),
+            last_term: is_known.then_some(server.last_term),
+            last_index: is_known.then_some(server.last_index),
+            stable_since: match server.stable_since_ms {
+                0 => String::new(),
+                ms => time(ms),
+            },
+            bootstrap: member.is_some_and(|member| member.tags.contains_key("bootstrap")),
+        }
+    }
+}
+
+impl<'a> HistoryView<'a> {
+    fn of(entry: &'a HistoryEntry) -> Self {
+        Self {
+            at: time(entry.unix_ms),
+            event: match entry.event {
+                HistoryEvent::FormedAlone | HistoryEvent::FormedTogether => "formed",
+                HistoryEvent::Joined => "joined",
+                HistoryEvent::Voter => "voter",
+                HistoryEvent::Left => "left",
+                HistoryEvent::Removed => "removed",
+                HistoryEvent::Leader => "leader",
+                HistoryEvent::BootstrapEnded => "bootstrap-ended",
+            },
+            node: &entry.node,
+            text: &entry.text,
+            evidence: &entry.evidence,
+        }
+    }
+}
+
+/// The certificates that this agent presents, and the roots of the service mesh.
+fn certificates(observed: &ClusterObservations) -> Vec<Certificate> {
+    let at = |unix_seconds: i64| time(u64::try_from(unix_seconds).unwrap_or(0) * 1000);
+    let files = observed.certificates.iter().map(|file| Certificate {
+        name: format!("TLS certificate {} of this agent", file.path.display()),
+        expires_at: at(file.validity.ends),
+    });
+    let automatic = observed.automatic_certificate.map(|validity| Certificate {
+        name: "TLS certificate of this agent from auto_encrypt".to_owned(),
+        expires_at: at(validity.ends),
+    });
+    let roots = observed.roots.iter().map(|root| Certificate {
+        name: match root.active {
+            true => format!("Root certificate of the service mesh ({})", root.name),
+            false => format!(
+                "Former root certificate of the service mesh ({})",
+                root.name
+            ),
+        },
+        expires_at: time(root.not_after_ms),
+    });
+    files.chain(automatic).chain(roots).collect()
+}

@@ -1,0 +1,227 @@
+//! `GET /v1/internal/ui/services`: a summary of each service.
+//!
+//! An open page asks again after every change of the catalog. So a server keeps the summaries, and builds only those of
+//! services that have changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio::time::{Instant, sleep_until};
+
+use super::infos;
+use super::instances::InstanceCounts;
+use super::summary::{Summary, summaries};
+use crate::blocking::{Read, read_now};
+use crate::endpoints::catalog::unexpected;
+use crate::error::Error;
+use crate::request::{Params, Request};
+use crate::response::{Body, Response};
+use crate::result_filter::ResultFilter;
+use crate::server::ResponseFuture;
+use crate::{Api, Server};
+use agent_state::entries::gateways::{API, INGRESS, TERMINATING};
+use agent_state::filter::schema;
+use agent_state::views::HealthView;
+use agent_state::{Answer, NodeInfo, Query, ServiceHealth, Store};
+
+/// Time without a request after which the summaries are dropped. Longer than the blocking queries of a page.
+const UNUSED_TIME_MAX: Duration = Duration::from_secs(120);
+
+type SharedSummary = Arc<Summary<'static>>;
+
+/// The summaries of the whole catalog. Cloning is cheap.
+#[derive(Clone, Default)]
+pub(crate) struct SummaryCache(Arc<Mutex<Option<Cached>>>);
+
+struct Cached {
+    used: Instant,
+    /// By name in lower case: the version of the service, and a summary for each way in which its name is written.
+    services: BTreeMap<Arc<str>, ([u64; 2], Vec<SharedSummary>)>,
+}
+
+impl SummaryCache {
+    /// The summaries of all services in this state, in no order.
+    fn of(&self, store: &Store) -> Vec<SharedSummary> {
+        let mut cached = self.lock();
+        if cached.is_none() {
+            tokio::spawn(self.clone().drop_when_unused());
+        }
+        let mut before = cached
+            .take()
+            .map(|cached| cached.services)
+            .unwrap_or_default();
+        let services = store.service_versions().into_iter().map(|(name, version)| {
+            let known = before.remove(&name).filter(|(known, _)| *known == version);
+            let current = known.unwrap_or_else(|| (version, summaries_of(store, &name)));
+            (name, current)
+        });
+        let (services, used) = (services.collect(), Instant::now());
+        let services = cached.insert(Cached { used, services }).services.values();
+        services
+            .flat_map(|(_, summaries)| summaries.clone())
+            .collect()
+    }
+
+    async fn drop_when_unused(self) {
+        let mut end = Instant::now() + UNUSED_TIME_MAX;
+        loop {
+            sleep_until(end).await;
+            // The pool holds the lock for long, and this thread must not wait for it.
+            let Ok(mut cached) = self.0.try_lock() else {
+                end += UNUSED_TIME_MAX;
+                continue;
+            };
+            cached.take_if(|cached| cached.used.elapsed() >= UNUSED_TIME_MAX);
+            match &*cached {
+                Some(cached) => end = cached.used + UNUSED_TIME_MAX,
+                None => return,
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Cached>> {
+        // After a panic, the cache is empty.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn summaries_of(store: &Store, name: &str) -> Vec<SharedSummary> {
+    let instances = store.instances_and_proxies(name);
+    let own = summaries(instances.iter()).into_values();
+    let own = own.filter(|summary| summary.name.to_lowercase() == name);
+    own.map(|summary| Arc::new(summary.into_owned())).collect()
+}
+
+/// As in Consul, a summary covers only the instances that match the filter.
+///
+/// With `?health`, which Consul does not have, the filter selects the services that have a matching instance, each summary
+/// covers the whole service, and `Instances` counts its instances by health.
+pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
+    let params = request.params;
+    Box::pin(async move {
+        let filter = ResultFilter::from_params(&params, &schema::SERVICE_HEALTH)?;
+        let query = Query::NodeInfos { node: None };
+        let read = Read::new(server, &params, &query)?;
+        let found = read.find(server, &query).await?;
+        if found.is_large(&query) {
+            agent_env::move_to_pool().await;
+        }
+        let mut headers = read.headers(server, &found, found.index(&query));
+        let mut memory = None;
+        let services = match found.whole_catalog() {
+            Some(store) if filter.matches_all() => server.summaries().of(store),
+            _ => {
+                memory = Some(server.memory().reserve(found.bytes(&query)).await);
+                let reply = found.reply(&query).await;
+                headers = headers.filtered(server, reply.filtered);
+                let nodes = infos(reply.answer)?;
+                match params.has("health") {
+                    true => whole_summaries(&nodes, &filter),
+                    false => summaries_of_nodes(&nodes, &filter),
+                }
+            }
+        };
+        let response = with_gateways(server, &params, services).await?;
+        if let (Body::List(list), Some(memory)) = (&response.body, memory) {
+            list.hold(memory, None);
+        }
+        Ok(headers.add_to(response))
+    })
+}
+
+fn summaries_of_nodes(nodes: &[NodeInfo], filter: &ResultFilter) -> Vec<SharedSummary> {
+    let instances = nodes.iter().flat_map(instances);
+    let instances =
+        instances.filter(|one| filter.matches_all() || filter.matches(&HealthView::of(one)));
+    let instances: Vec<_> = instances.collect();
+    let all = summaries(instances.iter()).into_values();
+    all.map(|summary| Arc::new(summary.into_owned())).collect()
+}
+
+/// The summaries over all instances, of the services that have an instance which matches the filter.
+fn whole_summaries(nodes: &[NodeInfo], filter: &ResultFilter) -> Vec<SharedSummary> {
+    let instances: Vec<_> = nodes.iter().flat_map(instances).collect();
+    let mut all = summaries(instances.iter());
+    if !filter.matches_all() {
+        let matching = instances.iter();
+        let matching = matching.filter(|one| filter.matches(&HealthView::of(one)));
+        let names: BTreeSet<&str> = matching.map(|one| one.service.service.as_str()).collect();
+        all.retain(|name, _| names.contains(name));
+    }
+    let all = all.into_values();
+    all.map(|summary| Arc::new(summary.into_owned())).collect()
+}
+
+/// The response, with what the config entries of gateways add to the summaries.
+async fn with_gateways<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    mut services: Vec<SharedSummary>,
+) -> Result<Response, Error> {
+    services.sort_by(|one, other| one.name.cmp(&other.name));
+    let mut behind_gateway = BTreeSet::new();
+    for summary in &mut services {
+        if ![API, INGRESS, TERMINATING].contains(&&*summary.kind) {
+            continue;
+        }
+        let gateway = summary.name.to_string();
+        let Answer::GatewayServices(linked) =
+            read_now(server, params, Query::GatewayServices { gateway }).await?
+        else {
+            return Err(unexpected());
+        };
+        Arc::make_mut(summary)
+            .gateway_config
+            .associated_service_count = linked.len();
+        behind_gateway.extend(linked.into_iter().map(|one| one.service));
+    }
+    let with_health = params.has("health");
+    Ok(server.list(
+        params,
+        ResultFilter::default(),
+        services,
+        move |summary, out| {
+            out.push(&ServiceEntry {
+                summary,
+                instances: with_health.then_some(summary.instances),
+                connected_with_proxy: summary.has_proxy,
+                connected_with_gateway: summary.instance_count > 0
+                    && behind_gateway.contains(&*summary.name),
+            });
+        },
+    ))
+}
+
+/// An entry of the response.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ServiceEntry<'a> {
+    #[serde(flatten)]
+    summary: &'a Summary<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    instances: Option<InstanceCounts>,
+    connected_with_proxy: bool,
+    connected_with_gateway: bool,
+}
+
+/// A node's service instances, each with its own and the node's checks.
+fn instances(info: &NodeInfo) -> impl Iterator<Item = ServiceHealth> {
+    // A node may have thousands of services.
+    let mut by_service: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+    for check in &info.checks {
+        let checks = by_service.entry(&check.service_id).or_default();
+        checks.push(check.clone());
+    }
+    let of_node = by_service.remove("").unwrap_or_default();
+    info.services.iter().map(move |service| {
+        let own = by_service.get(service.id.as_str());
+        let checks = of_node.iter().chain(own.into_iter().flatten());
+        ServiceHealth {
+            node: info.node.clone(),
+            service: service.clone(),
+            checks: checks.cloned().collect(),
+        }
+    })
+}

@@ -1,0 +1,249 @@
+//! `/v1/internal/ui/`: the topology of a service, and the services behind a gateway.
+
+use std::collections::BTreeMap;
+
+use futures::future::ready;
+use serde::Serialize;
+
+use super::summary::{Summary, summaries};
+use crate::blocking::Headers;
+use crate::endpoints::catalog::{named, unexpected};
+use crate::error::Error;
+use crate::render::read_and_render;
+use crate::request::{Params, Request};
+use crate::server::ResponseFuture;
+use crate::{Api, Server};
+use agent_state::entries::gateways::{GatewayService, INGRESS};
+use agent_state::entries::intentions::{self, Intention};
+use agent_state::topology::{Decision, Source, TopologyRequest};
+use agent_state::{
+    Answer, GatewayBackend, GraphAnswer, GraphQuery, Query, ServiceTopology, TopologySide,
+};
+
+/// `GET .../service-topology/NAME`: the upstreams and downstreams of a service.
+pub(crate) fn topology<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    name: String,
+) -> ResponseFuture<'_> {
+    let params = request.params;
+    let default_allow = server.settings().intentions_allow_by_default;
+    let asked = named(name, "Missing service name").and_then(|service| {
+        let asked = TopologyRequest {
+            ingress: is_ingress(params.get("kind"))?,
+            default_allow,
+            service,
+        };
+        Ok((Query::Graph(GraphQuery::Topology(asked)), ()))
+    });
+    read_and_render(server, params, asked, None, show_topology)
+}
+
+/// Whether `?kind=` is an ingress gateway. The only other supported kind is the empty one.
+fn is_ingress(kind: Option<&str>) -> Result<bool, Error> {
+    match kind {
+        Some("") => Ok(false),
+        Some(INGRESS) => Ok(true),
+        Some(other) => Err(Error::bad_request(format!(
+            "Unsupported service kind {other:?}"
+        ))),
+        None => Err(Error::bad_request("Missing service kind")),
+    }
+}
+
+fn show_topology<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    (): (),
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    let shown = match answer {
+        Answer::Graph(GraphAnswer::Topology(found)) => {
+            let view = TopologyView::of(&found, server.datacenter(), headers.is_filtered());
+            Ok(headers.add_to(server.json(&params, &view)))
+        }
+        _ => Err(unexpected()),
+    };
+    Box::pin(ready(shown))
+}
+
+/// The response of `/v1/internal/ui/service-topology/`.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct TopologyView<'a> {
+    protocol: &'a str,
+    transparent_proxy: bool,
+    upstreams: Vec<LinkView<'a>>,
+    downstreams: Vec<LinkView<'a>>,
+    #[serde(rename = "FilteredByACLs")]
+    filtered_by_acls: bool,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct LinkView<'a> {
+    #[serde(flatten)]
+    summary: Summary<'a>,
+    source: &'static str,
+    intention: IntentionView<'a>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct IntentionView<'a> {
+    default_allow: bool,
+    allowed: bool,
+    has_permissions: bool,
+    external_source: &'a str,
+    has_exact: bool,
+}
+
+impl<'a> TopologyView<'a> {
+    fn of(found: &'a ServiceTopology, datacenter: &'a str, filtered_by_acls: bool) -> Self {
+        Self {
+            protocol: &found.protocol,
+            transparent_proxy: found.transparent,
+            upstreams: links(&found.upstreams, datacenter),
+            downstreams: links(&found.downstreams, datacenter),
+            filtered_by_acls,
+        }
+    }
+}
+
+/// The services with instances by name, then those that only route to others.
+fn links<'a>(side: &'a TopologySide, datacenter: &'a str) -> Vec<LinkView<'a>> {
+    let summed = summaries(side.instances.iter()).into_values();
+    let mut summed: BTreeMap<String, Summary<'a>> = summed
+        .map(|summary| (summary.name.to_lowercase(), summary))
+        .collect();
+    let (mut shown, mut routes) = (Vec::new(), Vec::new());
+    for link in &side.links {
+        let view = |summary| LinkView {
+            summary,
+            source: link.source.as_str(),
+            intention: IntentionView::of(&link.decision),
+        };
+        match summed.remove(&link.name.to_lowercase()) {
+            // Other proxies and gateways are no places of their own.
+            Some(summary) if !["", INGRESS].contains(&&*summary.kind) => {}
+            Some(summary) => shown.push(view(summary)),
+            None if link.source == Source::Routing => {
+                let mut summary = Summary::of(&link.name);
+                summary.datacenter = datacenter.into();
+                routes.push(view(summary));
+            }
+            // All its instances are hidden from whoever asks.
+            None => {}
+        }
+    }
+    shown.extend(routes);
+    shown
+}
+
+impl<'a> IntentionView<'a> {
+    fn of(decision: &'a Decision) -> Self {
+        Self {
+            default_allow: decision.default_allow,
+            allowed: decision.allowed,
+            has_permissions: decision.has_permissions,
+            external_source: &decision.external_source,
+            has_exact: decision.has_exact,
+        }
+    }
+}
+
+/// `GET .../gateway-services-nodes/GATEWAY`: the services that a gateway exposes, with their addresses.
+pub(crate) fn gateway_services<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    name: String,
+) -> ResponseFuture<'_> {
+    let asked = named(name, "Missing gateway name")
+        .map(|gateway| (Query::Graph(GraphQuery::Gateway { gateway }), ()));
+    read_and_render(server, request.params, asked, None, show_gateway_services)
+}
+
+fn show_gateway_services<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    (): (),
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    let shown = match answer {
+        Answer::Graph(GraphAnswer::Gateway(found)) => {
+            let datacenter = server.datacenter();
+            let domains = &server.settings().dns_domains;
+            let shown = found.iter().map(|one| behind(one, datacenter, domains));
+            Ok(headers.add_to(server.json(&params, &shown.collect::<Vec<_>>())))
+        }
+        _ => Err(unexpected()),
+    };
+    Box::pin(ready(shown))
+}
+
+fn behind<'a>(one: &'a GatewayBackend, datacenter: &str, domains: &[String]) -> Summary<'a> {
+    let mut summary = Summary::of(&one.service);
+    for instance in &one.instances {
+        summary.add(instance);
+    }
+    let known = &mut summary.gateway_config.addresses;
+    for said in &one.said {
+        for address in addresses(said, datacenter, domains) {
+            if !known.contains(&address) {
+                known.push(address);
+            }
+        }
+    }
+    summary
+}
+
+/// The `HOST:PORT` addresses at which a gateway accepts connections for a service; empty if the port is unknown.
+fn addresses(said: &GatewayService, datacenter: &str, domains: &[String]) -> Vec<String> {
+    let GatewayService {
+        service,
+        port,
+        hosts,
+        ..
+    } = said;
+    if *port == 0 {
+        return Vec::new();
+    }
+    let name = |domain: &String| format!("{service}.ingress.{datacenter}.{domain}");
+    let hosts: Vec<String> = match hosts.is_empty() {
+        true => domains.iter().map(name).collect(),
+        false => hosts.clone(),
+    };
+    let address = |host: &String| format!("{}:{port}", host.trim_end_matches('.'));
+    hosts.iter().map(address).collect()
+}
+
+/// `GET .../gateway-intentions/GATEWAY`: the intentions for the services that a gateway exposes.
+pub(crate) fn gateway_intentions<A: Api>(
+    server: &Server<A>,
+    request: Request,
+    name: String,
+) -> ResponseFuture<'_> {
+    let asked = named(name, "Missing gateway name")
+        .map(|gateway| (Query::Graph(GraphQuery::Intentions { gateway }), ()));
+    read_and_render(server, request.params, asked, None, show_gateway_intentions)
+}
+
+fn show_gateway_intentions<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    (): (),
+    answer: Answer,
+    headers: Headers,
+) -> ResponseFuture<'_> {
+    let shown = match answer {
+        Answer::Entries(entries) => {
+            let found = intentions::all(&entries);
+            let shown: Vec<_> = found.iter().map(Intention::show).collect();
+            Ok(headers.add_to(server.json(&params, &shown)))
+        }
+        _ => Err(unexpected()),
+    };
+    Box::pin(ready(shown))
+}

@@ -1,0 +1,140 @@
+//! `/v1/operator/usage`: counts of nodes and services.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::catalog::unexpected;
+use crate::blocking::{BodyMeta, Read, read_now};
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::{Response, Value};
+use crate::{Api, Server};
+use agent_state::{Answer, NodeInfo, Query, Service};
+
+/// The service kinds that are counted separately, with Consul's names.
+const KINDS: [&str; 5] = [
+    "api-gateway",
+    "connect-proxy",
+    "ingress-gateway",
+    "mesh-gateway",
+    "terminating-gateway",
+];
+
+/// The service of the servers themselves, which is not billable.
+const CONSUL: &str = "consul";
+
+#[derive(Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Counts<'a> {
+    nodes: usize,
+    services: usize,
+    service_instances: usize,
+    connect_service_instances: BTreeMap<&'a str, usize>,
+    billable_service_instances: usize,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Usage<'a> {
+    usage: BTreeMap<&'a str, Counts<'a>>,
+    #[serde(flatten)]
+    meta: BodyMeta,
+}
+
+/// `GET /v1/operator/usage/state`: the size of the state, its quota and its largest parts.
+pub(crate) async fn state<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    let usage = server.api().state_usage(true).await?;
+    Ok(server.json(&request.params, &usage))
+}
+
+/// `GET /v1/operator/top`: the requests of the last minute, in the datacenter or with `?local` at this agent.
+pub(crate) async fn top<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+    let is_local = request.params.switch("local")?;
+    if is_local && server.is_remote_datacenter() {
+        return Err(Error::bad_request(
+            "?local cannot be combined with another datacenter",
+        ));
+    }
+    let report = server.api().traffic(!is_local).await?;
+    Ok(server.json(&request.params, &report))
+}
+
+/// Counts nodes and services, with `?global` those of every datacenter that answers.
+pub(crate) async fn usage<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    let query = Query::NodeInfos { node: None };
+    let read = Read::new(server, params, &query)?;
+    let found = read.find(server, &query).await?;
+    let headers = read.headers(server, &found, found.index(&query));
+    let mut reply = found.reply(&query).await;
+    let headers = headers.filtered(server, reply.filtered);
+    reply.last_contact = Duration::ZERO;
+    let meta = BodyMeta::of(&reply, "leader");
+    let Answer::NodeInfos(nodes) = reply.answer else {
+        return Err(unexpected());
+    };
+    let mut all = vec![(server.datacenter().to_owned(), nodes)];
+    let mut missing = Vec::new();
+    if params.has("global") {
+        for datacenter in server.api().datacenters().await? {
+            if datacenter.name != server.datacenter() {
+                let remote = server.for_datacenter(&datacenter.name);
+                match read_now(&remote, params, Query::NodeInfos { node: None }).await {
+                    Ok(Answer::NodeInfos(nodes)) => all.push((datacenter.name, nodes)),
+                    Ok(_) => return Err(unexpected()),
+                    Err(error) => missing.push(format!(
+                        "{} is not counted: {}",
+                        datacenter.name, error.text
+                    )),
+                }
+            }
+        }
+    }
+    let usage = all
+        .iter()
+        .map(|(name, nodes)| (name.as_str(), count(nodes)))
+        .collect();
+    let shown = Usage { usage, meta };
+    let mut response = headers.add_to(server.json(params, &shown));
+    if !missing.is_empty() {
+        response.set("X-Consul-Usage-Warning", Value::Text(missing.join("; ")));
+    }
+    Ok(response)
+}
+
+fn count(nodes: &[NodeInfo]) -> Counts<'_> {
+    let is_native = |service: &Service| service.mesh.as_ref().is_some_and(|mesh| mesh.native);
+    let mut counts = Counts {
+        nodes: nodes.len(),
+        service_instances: nodes.iter().map(|node| node.services.len()).sum(),
+        connect_service_instances: KINDS.into_iter().map(|kind| (kind, 0)).collect(),
+        ..Counts::default()
+    };
+    counts.connect_service_instances.insert("connect-native", 0);
+    let mut names = BTreeSet::new();
+    for service in nodes.iter().flat_map(|node| &node.services) {
+        names.insert(&service.service);
+        let kind = service.kind.as_str();
+        if let Some(count) = counts.connect_service_instances.get_mut(kind) {
+            *count += 1;
+        }
+        if is_native(service)
+            && let Some(count) = counts.connect_service_instances.get_mut("connect-native")
+        {
+            *count += 1;
+        }
+        if kind.is_empty() && service.service != CONSUL {
+            counts.billable_service_instances += 1;
+        }
+    }
+    counts.services = names.len();
+    counts
+}

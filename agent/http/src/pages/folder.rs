@@ -1,0 +1,97 @@
+//! The files in `ui_config.dir`.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use super::File;
+use crate::error::Error;
+
+/// Maximum size of a file, in bytes: it is read as a whole. The largest one of Consul's interface has 2 MB.
+const FILE_BYTES_MAX: u64 = 32 << 20;
+
+/// Reads a file by its path in the folder; `None` if there is none.
+///
+/// No path leads out of the folder, neither with `..` nor through a symbolic link. Hidden files are not served, because
+/// a folder in development may contain `.git` or `.env`.
+///
+/// # Errors
+/// 500 if the file cannot be read, or is too large.
+pub(super) fn read(folder: &Path, name: &str) -> Result<Option<File>, Error> {
+    let is_hidden = |part: &str| part.is_empty() || part.starts_with('.');
+    if name.split('/').any(is_hidden) {
+        return Ok(None);
+    }
+    let failed = |why: &dyn std::fmt::Display| {
+        Error::internal(format!("ui_config.dir: cannot serve {name}: {why}"))
+    };
+    let resolved = folder.canonicalize().and_then(|folder| {
+        let path = folder.join(name).canonicalize()?;
+        Ok(path.starts_with(&folder).then_some(path))
+    });
+    let path = match resolved {
+        Ok(Some(path)) => path,
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => return Err(failed(&error)),
+        // Any path may be an address of the page, and so too long for a file, or below one.
+        Ok(None) | Err(_) => return Ok(None),
+    };
+    let about = fs::metadata(&path).map_err(|error| failed(&error))?;
+    // Neither folders, nor pipes and devices, which could be read for ever.
+    if !about.is_file() {
+        return Ok(None);
+    }
+    if about.len() > FILE_BYTES_MAX {
+        let (size, max) = (about.len(), FILE_BYTES_MAX);
+        return Err(failed(&format!("it has {size} bytes, more than {max}")));
+    }
+    let bytes = fs::read(&path).map_err(|error| failed(&error))?;
+    Ok(Some(File::new(name, bytes.into())))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn files_outside_the_folder_are_not_found() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = root.path().join("ui");
+        fs::create_dir_all(folder.join("..data/assets")).unwrap();
+        fs::write(root.path().join("secret"), "secret").unwrap();
+        fs::write(folder.join("..data/main.js"), "code").unwrap();
+        fs::write(folder.join(".env"), "secret").unwrap();
+        // Like the files of a ConfigMap on Kubernetes.
+        symlink("..data/main.js", folder.join("main.js")).unwrap();
+        symlink("../secret", folder.join("link")).unwrap();
+        symlink("..data/assets", folder.join("assets")).unwrap();
+        let read = |name: &str| read(&folder, name).unwrap();
+        assert_eq!(read("main.js").unwrap().bytes, "code");
+        let secret = root.path().join("secret");
+        let too_long = "x".repeat(5000);
+        for name in [
+            "",
+            ".env",
+            "../secret",
+            "assets/../../secret",
+            secret.to_str().unwrap(),
+            "link",
+            "assets",
+            "missing",
+            "main.js/below",
+            too_long.as_str(),
+        ] {
+            assert_eq!(read(name), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn large_files_are_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let large = fs::File::create(folder.path().join("a.bin")).unwrap();
+        large.set_len(FILE_BYTES_MAX + 1).unwrap();
+        let error = read(folder.path(), "a.bin").unwrap_err();
+        assert!(error.text.contains("more than 33554432"), "{}", error.text);
+    }
+}

@@ -1,0 +1,691 @@
+//! The HTTP server: accepts connections, routes requests, and gives handlers access to the node.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Either, ready};
+use hyper::StatusCode;
+use serde::Serialize;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::compact_json;
+use super::endpoints::kv;
+use super::endpoints::ui::services::SummaryCache;
+use super::error::{Error, wrong_method};
+use super::list::{self, Elements};
+use super::request::{Params, Request};
+use super::response::{self, Response, Value};
+use super::result_filter::ResultFilter;
+use super::sharing::{Memory, Questions};
+use super::unknown_fields::{LoggedWarnings, UnknownFields};
+use super::{Api, Process, Settings, near_sort, pages};
+use agent_acl::SharedResolvedToken;
+use agent_env::connection_limit::{ConnectionLimit, ConnectionPermit, refuse};
+use agent_env::{Env, Listener, Random};
+use agent_metrics::{Metrics, Timer};
+use agent_node as node;
+use agent_state::{Command, Outcome};
+use agent_state::{Prefetch, prefetch};
+use audit::Auditor;
+use authorization::Permission;
+use datacenter::{Destination, destination};
+use http1::{Http1Stream, RequestHead};
+use route::{ENDPOINTS, PathMatch, Route, match_path};
+use unchanged::{Cause, Digests, Routed};
+
+mod audit;
+pub(super) mod authorization;
+pub(super) mod connection;
+pub(super) mod cross_origin;
+pub(super) mod datacenter;
+pub(super) mod dispatch;
+pub(super) mod gzip;
+pub(super) mod http1;
+pub(super) mod listen;
+mod parameters;
+pub(super) mod restrictions;
+pub(super) mod route;
+mod traffic;
+mod unchanged;
+
+/// Pause after a failed accept. The process is usually out of file descriptors, and an immediate retry would spin.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Maximum number of open connections of all clients together. More are refused with 429.
+const MAX_CONNECTIONS: u32 = 65_536;
+
+const REFUSAL: &str = "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nContent-Length: 80\r\nConnection: close\r\nRetry-After: 1\r\n\r\nYour IP is issuing too many concurrent connections, please rate limit your calls";
+
+/// The future that a handler returns.
+pub(super) type ResponseFuture<'a> = BoxFuture<'a, Result<Response, Error>>;
+
+/// The dependencies of a [`Server`].
+pub struct Parts<A> {
+    /// The node.
+    pub api: A,
+    /// Random numbers for jitter and session ids; the clock.
+    pub env: Env,
+    /// Configuration.
+    pub settings: Settings,
+    /// Receives the metrics of requests, and is shown by `/v1/agent/metrics`.
+    pub metrics: Arc<Metrics>,
+    /// The process around the node.
+    pub process: Arc<dyn Process>,
+    /// Stops every listener, then every request.
+    pub shutdown: CancellationToken,
+}
+
+/// The HTTP API, for any number of listeners.
+pub struct Server<A> {
+    api: A,
+    /// The datacenter that `api` reads and writes, if it is not this agent's.
+    remote_datacenter: Option<String>,
+    /// The permissions of the request's token, if this agent checks them.
+    holder: Option<SharedResolvedToken>,
+    context: Arc<ServerContext>,
+}
+
+/// What is shared by all requests, whatever their datacenter and token.
+struct ServerContext {
+    env: Env,
+    settings: Settings,
+    metrics: Arc<Metrics>,
+    process: Arc<dyn Process>,
+    shutdown: CancellationToken,
+    auditor: Option<Arc<Auditor>>,
+    seats: ConnectionLimit,
+    questions: Questions,
+    digests: Digests,
+    memory: Memory,
+    summaries: SummaryCache,
+    logged_warnings: LoggedWarnings,
+    /// Request timers by index in [`ENDPOINTS`], then by index in the endpoint's methods.
+    timers: Vec<Vec<Timer>>,
+    /// Timers of writes, by [`write_kind`].
+    writes: [Timer; WRITES.len()],
+}
+
+impl<A: Api> Server<A> {
+    /// Creates a server that does not listen yet.
+    pub fn new(parts: Parts<A>) -> Arc<Self> {
+        let timers = ENDPOINTS.iter().map(|endpoint| {
+            let path = endpoint.pattern.trim_start_matches('/').replace('/', "_");
+            let timer = |method: &&str| {
+                parts
+                    .metrics
+                    .timer("api.http", &[("method", method), ("path", &path)])
+            };
+            endpoint.methods.iter().map(timer).collect()
+        });
+        let timers = timers.collect();
+        let Parts {
+            api,
+            env,
+            settings,
+            metrics,
+            process,
+            shutdown,
+        } = parts;
+        pages::check_folder(&settings.ui);
+        Arc::new(Self {
+            api,
+            remote_datacenter: None,
+            holder: None,
+            context: Arc::new(ServerContext {
+                auditor: process
+                    .audit_log()
+                    .map(|log| Auditor::new(log, env.clone())),
+                writes: WRITES.map(|name| metrics.timer(name, &[])),
+                env,
+                settings,
+                metrics,
+                process,
+                shutdown,
+                seats: ConnectionLimit::new(MAX_CONNECTIONS),
+                questions: Questions::default(),
+                digests: Digests::default(),
+                memory: Memory::default(),
+                summaries: SummaryCache::default(),
+                logged_warnings: LoggedWarnings::default(),
+                timers,
+            }),
+        })
+    }
+
+    /// This API for requests to a datacenter.
+    pub(super) fn for_datacenter(&self, datacenter: &str) -> Self {
+        let is_own = datacenter == self.context.settings.datacenter;
+        Self {
+            api: self.api.for_datacenter(datacenter),
+            remote_datacenter: (!is_own).then(|| datacenter.to_owned()),
+            holder: self.holder.clone(),
+            context: self.context.clone(),
+        }
+    }
+
+    /// The primary datacenter. The servers' setting takes precedence, because clients often have none.
+    pub(super) fn primary_datacenter(&self) -> String {
+        let configured = || self.context.settings.primary_datacenter.clone();
+        self.api.announced_primary().unwrap_or_else(configured)
+    }
+
+    /// Whether requests go to the primary datacenter.
+    pub(super) fn is_of_primary(&self) -> bool {
+        self.datacenter() == self.primary_datacenter()
+    }
+
+    /// This API with the permissions of a token.
+    pub(super) fn with_token(&self, secret: &str) -> Self {
+        Self {
+            api: self.api.with_token(secret),
+            remote_datacenter: self.remote_datacenter.clone(),
+            holder: None,
+            context: self.context.clone(),
+        }
+    }
+
+    /// This API with the permissions that the request's token has by now, for requests that have waited.
+    ///
+    /// # Errors
+    /// 403 if the token no longer exists.
+    pub(super) async fn with_current_permissions(&self) -> Result<Self, Error> {
+        let holder = self.api.holder().await?;
+        Ok(Self {
+            holder,
+            ..self.for_datacenter(self.datacenter())
+        })
+    }
+
+    /// This API with the agent's own permissions, whatever the request's token allows.
+    pub(super) fn as_agent(&self) -> Self {
+        Self {
+            api: self.api.as_agent(),
+            remote_datacenter: self.remote_datacenter.clone(),
+            holder: None,
+            context: self.context.clone(),
+        }
+    }
+
+    /// Serves several listeners until the shutdown; see [`Server::serve`].
+    pub async fn run(self: Arc<Self>, listeners: Vec<Box<dyn Listener>>) {
+        let served = listeners.into_iter().map(|l| self.clone().serve(l));
+        futures::future::join_all(served).await;
+    }
+
+    /// Serves a listener until the shutdown, then waits a bounded time for its requests to finish.
+    pub async fn serve(self: Arc<Self>, mut listener: Box<dyn Listener>) {
+        let shutdown = self.context.shutdown.clone();
+        let connections = TaskTracker::new();
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                () = shutdown.cancelled() => break,
+                accepted = listener.accept() => accepted,
+            };
+            match accepted {
+                Ok((stream, from)) => match self.connection_permit(from) {
+                    Some(permit) => {
+                        let serving = connection::serve(self.clone(), stream, from, permit);
+                        let threads = &self.context.env.threads;
+                        threads.spawn_connection(connections.track_future(serving));
+                    }
+                    None => drop(connections.spawn(refuse(stream, REFUSAL))),
+                },
+                Err(error) => {
+                    tracing::warn!(target: "http", %error, "Failed to accept a connection");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+        drop(listener);
+        connections.close();
+        connections.wait().await;
+    }
+
+    /// Counts a new connection; `None` if this client, or all clients together, have reached the limit.
+    pub(super) fn connection_permit(&self, from: SocketAddr) -> Option<ConnectionPermit> {
+        let max = self.context.settings.http_max_conns_per_client;
+        // Unix sockets have no client address to count by; the file's permissions restrict them.
+        let max = if from == agent_env::NO_ADDRESS {
+            0
+        } else {
+            max
+        };
+        self.context.seats.take(from.ip(), max)
+    }
+
+    /// Whether requests are recorded in an audit log.
+    fn is_audited(&self) -> bool {
+        self.context.auditor.is_some()
+    }
+
+    /// Handles one request.
+    pub(super) fn respond(
+        &self,
+        head: RequestHead,
+        http1: Http1Stream,
+        from: SocketAddr,
+    ) -> BoxFuture<'_, Response> {
+        match &self.context.auditor {
+            None => self.respond_unaudited(head, http1, from),
+            Some(auditor) => self.respond_audited(auditor, head, http1, from),
+        }
+    }
+
+    /// Handles one request. Its future is allocated with as much room as its route needs.
+    fn respond_unaudited(
+        &self,
+        head: RequestHead,
+        http1: Http1Stream,
+        from: SocketAddr,
+    ) -> BoxFuture<'_, Response> {
+        let started = Instant::now();
+        // Allocated only if debug logs are enabled.
+        let logged = tracing::enabled!(target: "http", tracing::Level::DEBUG).then(|| {
+            let path = head.target.split('?').next().unwrap_or_default();
+            Box::new((head.method.clone(), audit::path_for_log(path)))
+        });
+        let of_api = head.target.starts_with("/v1/");
+        let policy = self.settings().default_policy;
+        let finish = move |mut response: Response| {
+            if of_api {
+                response.set("X-Consul-Default-Acl-Policy", Value::Static(policy));
+            }
+            if let Some((method, url)) = logged.as_deref() {
+                tracing::debug!(
+                    target: "http",
+                    %method,
+                    url,
+                    %from,
+                    latency = ?started.elapsed(),
+                    "Request finished"
+                );
+            }
+            response
+        };
+        let request = restrictions::check_origin(&head).and_then(|()| Request::new(head, http1));
+        match request.map(|request| self.route(request, started, from)) {
+            Ok(Either::Left(of_key)) => Box::pin(of_key.map(finish)),
+            Ok(Either::Right(other)) => Box::pin(other.map(finish)),
+            Err(error) => Box::pin(ready(finish(error.into()))),
+        }
+    }
+
+    /// Finds the route of a request, and dispatches it. Most are about a key: theirs is the left future.
+    fn route(
+        &self,
+        mut request: Request,
+        started: Instant,
+        from: SocketAddr,
+    ) -> Either<
+        impl Future<Output = Response> + Send + '_,
+        impl Future<Output = Response> + Send + '_,
+    > {
+        let at_once = |response| Either::Right(Either::Right(response));
+        let (at, rest_start) = loop {
+            if let Err(error) = restrictions::check_path(self.settings(), &request.path) {
+                return at_once(now(error));
+            }
+            match match_path(&request.path) {
+                PathMatch::Endpoint(at, rest) => break (at, request.path.len() - rest.len()),
+                PathMatch::MissingSlash => return at_once(now(add_slash(&request))),
+                PathMatch::NotFound => match route::with_single_slashes(&request.path) {
+                    Some(path) => request.path = path,
+                    None => return at_once(pages::respond(self, &request)),
+                },
+            }
+        };
+        let endpoint = &ENDPOINTS[at];
+        let by_method = endpoint.methods.iter().position(|m| request.method == *m);
+        let Some(by_method) = by_method else {
+            let response = wrong_method(request.method.as_str(), endpoint.methods);
+            return at_once(now(response));
+        };
+        let ip = (from != agent_env::NO_ADDRESS).then_some(from.ip());
+        if let Err(error) = restrictions::check_write(self.settings(), &request.method, ip) {
+            return at_once(now(error));
+        }
+        let arrival = traffic::Arrival {
+            route: endpoint.route,
+            pattern: endpoint.pattern,
+            rest: &request.path[rest_start..],
+            address: ip,
+            at: started,
+        };
+        match self.admit(&request, &arrival) {
+            Ok(is_over_limit) => request.is_over_limit = is_over_limit,
+            Err(error) => return at_once(now(error)),
+        }
+        let method = endpoint.methods[by_method];
+        let warning = parameters::warning(endpoint.route, method, &request.params);
+        if let (Route::Query(route::Query::One), Some(ip)) = (endpoint.route, ip) {
+            let address = ip.to_canonical().to_string();
+            request.params.put_first(near_sort::CALLER, &address);
+        }
+        // The path after the pattern. The whole path is not needed any more.
+        let mut rest = std::mem::take(&mut request.path);
+        rest.drain(..rest_start);
+        datacenter::apply_alias(endpoint.route, &mut request.params);
+        let requested = request.params.non_empty("dc");
+        let to = destination(self.settings(), endpoint.route, method, requested, || {
+            self.primary_datacenter()
+        });
+        let finish = move |answer: Result<Response, Error>| {
+            self.context.timers[at][by_method].record(started.elapsed());
+            let mut response = answer.unwrap_or_else(|error| {
+                if error.status.is_server_error() {
+                    tracing::error!(
+                        target: "http",
+                        method = endpoint.methods[by_method],
+                        url = endpoint.pattern,
+                        %from,
+                        error = %error.text,
+                        "Request error"
+                    );
+                }
+                error.into()
+            });
+            if let Some(text) = warning {
+                response.set(parameters::WARNING, Value::Text(text.into()));
+            }
+            response
+        };
+        if let Some(cause) = Cause::of(endpoint.route, &request, self.settings().acl) {
+            let routed = Routed {
+                endpoint: at,
+                route: endpoint.route,
+                to,
+                request,
+                rest,
+            };
+            let answer = self.dispatch_until_changed(routed, cause);
+            return Either::Right(Either::Left(answer.map(finish)));
+        }
+        // Without another box: this is the most frequent request.
+        if endpoint.route == Route::Kv && to.is_none() && !self.has_token(&request) {
+            return Either::Left(kv::handle(self, request, rest).map(finish));
+        }
+        let answer = self.dispatch_routed(endpoint.route, to, method, request, rest);
+        Either::Right(Either::Left(answer.map(finish)))
+    }
+}
+
+impl<A: Api> Server<A> {
+    /// Whether a request has a token, if only the anonymous one.
+    fn has_token(&self, request: &Request) -> bool {
+        self.settings().acl || !request.token.0.is_empty()
+    }
+
+    /// Dispatches a request to its datacenter, with its token's permissions if it has one.
+    fn dispatch_routed(
+        &self,
+        route: Route,
+        to: Option<Destination>,
+        method: &'static str,
+        request: Request,
+        rest: String,
+    ) -> ResponseFuture<'_> {
+        match to {
+            to if self.has_token(&request) => {
+                self.dispatch_authorized(route, to, method, request, rest)
+            }
+            Some(to) => self.dispatch_to(to, route, request, rest),
+            None => self.dispatch(route, request, rest),
+        }
+    }
+
+    /// Checks the permission that the route requires, then dispatches the request with its token's permissions.
+    pub(super) fn dispatch_authorized(
+        &self,
+        route: Route,
+        to: Option<Destination>,
+        method: &'static str,
+        request: Request,
+        rest: String,
+    ) -> ResponseFuture<'_> {
+        Box::pin(async move {
+            let api = self.api.with_token(&request.token.0);
+            let permission = authorization::required_permission(route, method);
+            let holder = match permission.is_checked_here() {
+                true if authorization::is_ttl_report(route) => {
+                    Box::pin(api.holder_of_report()).await?
+                }
+                true => api.holder().await?,
+                false => None,
+            };
+            let server = Self {
+                api,
+                holder,
+                remote_datacenter: self.remote_datacenter.clone(),
+                context: self.context.clone(),
+            };
+            if let Permission::Agent(resource, access) = permission {
+                server.authorize(resource, &self.settings().node_name, access)?;
+            }
+            let may_wait = method == "GET" && request.params.non_empty("index").is_some();
+            let response = match to {
+                None => server.dispatch(route, request, rest),
+                Some(to) => server.dispatch_to(to, route, request, rest),
+            };
+            match permission {
+                Permission::Agent(resource, access) if may_wait => {
+                    Box::pin(server.authorize_again(response, resource, access)).await
+                }
+                _ => response.await,
+            }
+        })
+    }
+}
+
+/// Accessors and helpers for handlers.
+impl<A: Api> Server<A> {
+    pub(super) fn api(&self) -> &A {
+        &self.api
+    }
+
+    /// The permissions of the request's token; `None` if everything is allowed, or if a server checks them.
+    pub(super) fn holder(&self) -> Option<&SharedResolvedToken> {
+        self.holder.as_ref()
+    }
+
+    /// The datacenter that the request goes to.
+    pub(super) fn datacenter(&self) -> &str {
+        let own = &self.context.settings.datacenter;
+        self.remote_datacenter.as_ref().unwrap_or(own)
+    }
+
+    /// Whether the request goes to another datacenter than this agent's.
+    pub(super) fn is_remote_datacenter(&self) -> bool {
+        self.remote_datacenter.is_some()
+    }
+
+    pub(super) fn settings(&self) -> &Settings {
+        &self.context.settings
+    }
+
+    pub(super) fn random(&self) -> &dyn Random {
+        &*self.context.env.random
+    }
+
+    /// Whether long work runs on separate threads: not in a simulation.
+    pub(super) fn wants_threads(&self) -> bool {
+        self.context.env.disk.wants_threads()
+    }
+
+    pub(super) fn unix_ms(&self) -> u64 {
+        self.context.env.clock.unix_ms()
+    }
+
+    pub(super) fn metrics(&self) -> &Metrics {
+        &self.context.metrics
+    }
+
+    pub(super) fn shared_metrics(&self) -> Arc<Metrics> {
+        self.context.metrics.clone()
+    }
+
+    pub(super) fn process(&self) -> &Arc<dyn Process> {
+        &self.context.process
+    }
+
+    /// Runs work that reads or writes files on another thread, so that a stalled disk holds up no other request.
+    pub(super) async fn wait_for_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let done = agent_raft::run_blocking(self.context.env.disk.wants_threads(), work).await;
+        done.map_err(|error| Error::internal(error.to_string()))
+    }
+
+    pub(super) fn shutdown(&self) -> &CancellationToken {
+        &self.context.shutdown
+    }
+
+    /// A JSON response, indented for `?pretty` and in development mode.
+    pub(super) fn json<T: Serialize + ?Sized>(&self, params: &Params, value: &T) -> Response {
+        response::json(value, self.is_pretty(params))
+    }
+
+    /// A response of an endpoint, with the warning about the fields that it has ignored.
+    pub(super) fn with_warning(
+        &self,
+        endpoint: &'static str,
+        unknown: UnknownFields,
+        response: Response,
+    ) -> Response {
+        unknown.warn(&self.context.logged_warnings, endpoint, response)
+    }
+
+    /// Whether JSON is indented.
+    pub(super) fn is_pretty(&self, params: &Params) -> bool {
+        self.context.settings.pretty || params.has("pretty")
+    }
+
+    /// A response with a JSON array, which is streamed if it is long. `show` adds the element of a row.
+    pub(super) fn list<T: Send + Sync + 'static>(
+        &self,
+        params: &Params,
+        filter: ResultFilter,
+        rows: Vec<T>,
+        show: impl Fn(&T, &mut Elements<'_>) + Send + Sync + 'static,
+    ) -> Response {
+        list::json(
+            rows,
+            |_| {},
+            show,
+            filter,
+            self.is_pretty(params),
+            self.memory(),
+        )
+    }
+
+    /// As [`Server::list`], for rows of the catalog.
+    pub(super) fn catalog_list<T: Prefetch + Send + Sync + 'static>(
+        &self,
+        params: &Params,
+        filter: ResultFilter,
+        rows: Vec<T>,
+        show: impl Fn(&T, &mut Elements<'_>) + Send + Sync + 'static,
+    ) -> Response {
+        list::json(
+            rows,
+            prefetch,
+            show,
+            filter,
+            self.is_pretty(params),
+            self.memory(),
+        )
+    }
+
+    /// As [`Server::json`], but faster, and with more code for each type.
+    pub(super) fn compact_json<T: Serialize + ?Sized>(
+        &self,
+        params: &Params,
+        value: &T,
+    ) -> Response {
+        if self.is_pretty(params) {
+            return response::json(value, true);
+        }
+        let mut bytes = Vec::with_capacity(512);
+        compact_json::append(&mut bytes, value);
+        response::with_json(response::Body::Whole(bytes.into()))
+    }
+
+    pub(super) fn questions(&self) -> &Questions {
+        &self.context.questions
+    }
+
+    pub(super) fn memory(&self) -> &Memory {
+        &self.context.memory
+    }
+
+    pub(super) fn summaries(&self) -> &SummaryCache {
+        &self.context.summaries
+    }
+
+    /// Proposes a command to Raft, and records how long it took.
+    pub(super) fn propose(
+        &self,
+        command: Command,
+    ) -> impl Future<Output = Result<Outcome, node::Error>> + Send {
+        let timer = write_kind(&command).map(|kind| &self.context.writes[kind]);
+        let started = Instant::now();
+        self.api.propose(command).inspect(move |_| {
+            if let Some(timer) = timer {
+                timer.record(started.elapsed());
+            }
+        })
+    }
+
+    /// Proposes a command to Raft.
+    ///
+    /// # Errors
+    /// Also if the state machine refuses the command.
+    pub(super) async fn apply(&self, command: Command) -> Result<Outcome, Error> {
+        match self.propose(command).await? {
+            Outcome::Error { text, .. } => Err(Error::internal(text)),
+            outcome => Ok(outcome),
+        }
+    }
+}
+
+/// Consul's names for the timers of writes. Consul measures on the server, this program on the agent that receives the
+/// request.
+const WRITES: [&str; 6] = [
+    "kvs.apply",
+    "txn.apply",
+    "session.apply",
+    "catalog.register",
+    "catalog.deregister",
+    "prepared-query.apply",
+];
+
+/// The index of a command's timer in [`WRITES`].
+fn write_kind(command: &Command) -> Option<usize> {
+    Some(match command {
+        Command::Kv(_) => 0,
+        Command::Txn(_) => 1,
+        Command::SessionCreate(_) | Command::SessionDestroy { .. } => 2,
+        Command::Register(_) => 3,
+        Command::Deregister(_) => 4,
+        Command::Prepared(_) => 5,
+        _ => return None,
+    })
+}
+
+/// A response that is there already.
+pub(super) fn now<'a>(response: impl Into<Response>) -> BoxFuture<'a, Response> {
+    Box::pin(ready(response.into()))
+}
+
+/// A redirect to the same path with a final slash, and the same parameters.
+fn add_slash(request: &Request) -> Response {
+    let mut response = response::empty(StatusCode::MOVED_PERMANENTLY);
+    let (path, query) = (&request.path, request.params.to_query());
+    response.set("Location", Value::Text(format!("{path}/{query}")));
+    response
+}

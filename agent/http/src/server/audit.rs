@@ -1,0 +1,237 @@
+//! Records requests in the audit log, in the format of Consul Enterprise: one record at the start, and one with the status.
+//!
+//! Bodies and the texts of errors are never recorded. `redact` decides about paths and parameters.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use hyper::{Method, StatusCode};
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+use uuid::Uuid;
+
+use super::Server;
+use super::http1::{Http1Stream, RequestHead};
+use crate::Api;
+use crate::request::Params;
+use crate::response::Response;
+use agent_env::Env;
+use agent_env::NO_ADDRESS;
+use agent_log::audit::{AuditLog, timestamp};
+use identity::{Identities, Identity};
+pub(super) use redact::path_for_log;
+
+mod identity;
+mod redact;
+
+/// Most tokens that are resolved in the background, as when a client has lost its servers. Beyond that, a request waits
+/// for its own.
+const LOOKUPS_MAX: usize = 1024;
+
+/// What the requests of an agent with an audit log share.
+pub(super) struct Auditor {
+    log: Arc<AuditLog>,
+    env: Env,
+    identities: Identities,
+    lookups: Arc<Semaphore>,
+}
+
+/// One request. Its handler and the lookup of its token share it, and the last of them writes the second record, also if
+/// it is cancelled.
+struct Operation {
+    auditor: Arc<Auditor>,
+    started_ms: u64,
+    request: Unredacted,
+    progress: Mutex<Progress>,
+}
+
+/// A request as it was sent. What must be hidden is known only after the lookup of its token.
+struct Unredacted {
+    id: Uuid,
+    method: Method,
+    path: String,
+    params: Params,
+    token: String,
+    from: SocketAddr,
+    user_agent: String,
+    host: String,
+}
+
+/// What both records say about a request.
+struct Description {
+    auth: Value,
+    request: Value,
+    /// See [`redact::Endpoint::after_success`].
+    whole_endpoint: Option<String>,
+}
+
+#[derive(Default)]
+struct Progress {
+    /// Set when the first record is written.
+    description: Option<Description>,
+    /// The time and status of the response.
+    response: Option<(u64, StatusCode)>,
+}
+
+impl Auditor {
+    pub(super) fn new(log: Arc<AuditLog>, env: Env) -> Arc<Self> {
+        Arc::new(Self {
+            log,
+            env,
+            identities: Identities::default(),
+            lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
+        })
+    }
+}
+
+impl<A: Api> Server<A> {
+    /// As [`Server::respond_unaudited`], with records.
+    #[cold]
+    pub(super) fn respond_audited(
+        &self,
+        auditor: &Arc<Auditor>,
+        head: RequestHead,
+        http1: Http1Stream,
+        from: SocketAddr,
+    ) -> BoxFuture<'_, Response> {
+        let (path, query) = head.target.split_once('?').unwrap_or((&head.target, ""));
+        if redact::endpoint(path, "").is_none() {
+            return self.respond_unaudited(head, http1, from);
+        }
+        let params = Params::parse(query);
+        let in_header = head.token.as_ref().map_or("", |token| &token.0);
+        let token = params.non_empty("token").unwrap_or(in_header).to_owned();
+        let api = self.api.for_audit(&token);
+        let client = http1.client_headers();
+        let operation = Arc::new(Operation {
+            auditor: Arc::clone(auditor),
+            started_ms: self.unix_ms(),
+            request: Unredacted {
+                id: auditor.env.random.uuid(),
+                method: head.method.clone(),
+                path: path.to_owned(),
+                params,
+                token,
+                from,
+                user_agent: client.user_agent,
+                host: client.host,
+            },
+            progress: Mutex::default(),
+        });
+        let mut lookup = Box::pin(Arc::clone(&operation).identify(api));
+        Box::pin(async move {
+            // Usually the token is known here. If servers must be asked, the request does not wait: probes need none.
+            if (&mut lookup).now_or_never().is_none() {
+                match Arc::clone(&operation.auditor.lookups).try_acquire_owned() {
+                    Ok(permit) => drop(tokio::spawn(lookup.map(move |()| drop(permit)))),
+                    Err(_) => lookup.await,
+                }
+            }
+            let response = self.respond_unaudited(head, http1, from).await;
+            operation.progress().response = Some((self.unix_ms(), response.status));
+            response
+        })
+    }
+}
+
+impl Unredacted {
+    fn describe(&self, identity: Identity) -> Description {
+        let secret = match identity.is_secret(&self.token) {
+            true => self.token.as_str(),
+            false => "",
+        };
+        let endpoint = redact::endpoint(&self.path, secret);
+        let mut request = json!({
+            "id": self.id,
+            "operation": redact::text(self.method.as_str(), secret),
+            "endpoint": endpoint.as_ref().map(|endpoint| &endpoint.safe),
+            // As Go names the client of a Unix socket.
+            "remote_addr": if self.from == NO_ADDRESS { "@".to_owned() } else { self.from.to_string() },
+            "user_agent": redact::text(&self.user_agent, secret),
+            "host": redact::text(&self.host, secret),
+        });
+        if self.params.pairs().next().is_some() {
+            request["query_params"] = redact::params(&self.params, secret).into();
+        }
+        Description {
+            auth: identity.into_auth(),
+            request,
+            // `OPTIONS` succeeds for every path.
+            whole_endpoint: endpoint
+                .and_then(|endpoint| endpoint.after_success)
+                .filter(|_| self.method != Method::OPTIONS),
+        }
+    }
+}
+
+impl Operation {
+    /// Resolves the token, and writes the first record.
+    async fn identify<A: Api>(self: Arc<Self>, api: A) {
+        let description = self.start(self.auditor.identities.of(&api).await);
+        self.progress().description = Some(description);
+    }
+
+    /// Writes the first record.
+    fn start(&self, identity: Identity) -> Description {
+        let description = self.request.describe(identity);
+        self.record(self.started_ms, &description, None);
+        description
+    }
+
+    fn progress(&self) -> std::sync::MutexGuard<'_, Progress> {
+        // Each field is set at once.
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn record(&self, unix_ms: u64, description: &Description, response: Option<Value>) {
+        let env = &self.auditor.env;
+        let mut payload = json!({
+            "id": env.random.uuid(),
+            "version": "1",
+            "type": "HTTPEvent",
+            "timestamp": timestamp(unix_ms),
+            "auth": description.auth,
+            "request": description.request,
+        });
+        payload["stage"] = match response {
+            None => "OperationStart".into(),
+            Some(response) => {
+                payload["response"] = response;
+                "OperationComplete".into()
+            }
+        };
+        self.auditor.log.record(env.clock.unix_ms(), &payload);
+    }
+}
+
+impl Drop for Operation {
+    fn drop(&mut self) {
+        let Progress {
+            description,
+            response,
+        } = std::mem::take(&mut *self.progress());
+        let mut description = description.unwrap_or_else(|| self.start(Identity::Unknown));
+        let Some((unix_ms, status)) = response else {
+            let response = json!({"error": "the connection was closed before the response"});
+            return self.record(
+                self.auditor.env.clock.unix_ms(),
+                &description,
+                Some(response),
+            );
+        };
+        if let Some(whole) = description
+            .whole_endpoint
+            .take()
+            .filter(|_| status.is_success())
+        {
+            description.request["endpoint"] = whole.into();
+        }
+        self.record(
+            unix_ms,
+            &description,
+            Some(json!({"status": status.as_str()})),
+        );
+    }
+}

@@ -1,0 +1,138 @@
+//! Finds out whose token a request has.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::Api;
+use agent_log::audit::timestamp;
+use agent_node::{Error, ReadOptions};
+use agent_state::{ANONYMOUS_SECRET, AclQuery, Answer, Query};
+
+/// How long the description of a token is kept.
+const TTL: Duration = Duration::from_secs(60);
+
+/// Most tokens that are kept. When there are more, all are forgotten.
+const TOKENS_MAX: usize = 4096;
+
+/// What is known about the token of a request.
+pub(super) enum Identity {
+    /// ACLs are disabled.
+    Unchecked,
+    /// There is no such token.
+    Missing,
+    /// The lookup has failed, or was cancelled.
+    Unknown,
+    /// The field `auth`.
+    Found(Value),
+}
+
+impl Identity {
+    /// Whether `token` may be a secret. Otherwise a client could erase any text from the records by sending it as a token.
+    pub(super) fn is_secret(&self, token: &str) -> bool {
+        match self {
+            Self::Unchecked => false,
+            // It may be too new for this server. The request is refused anyway.
+            Self::Missing => Uuid::try_parse(token).is_ok(),
+            Self::Unknown | Self::Found(_) => token != ANONYMOUS_SECRET,
+        }
+    }
+
+    /// The field `auth`.
+    pub(super) fn into_auth(self) -> Value {
+        match self {
+            Self::Unchecked | Self::Missing => json!({}),
+            Self::Unknown => json!({"error": "the identity is unknown"}),
+            Self::Found(auth) => auth,
+        }
+    }
+}
+
+/// The field `auth` of recent tokens, by accessor id.
+#[derive(Default)]
+pub(super) struct Identities(Mutex<HashMap<Uuid, (Instant, Value)>>);
+
+impl Identities {
+    /// Looks up the token of `api`.
+    pub(super) async fn of<A: Api>(&self, api: &A) -> Identity {
+        match api.holder().await {
+            Ok(Some(holder)) => Identity::Found(self.describe(api, holder.accessor()).await),
+            Ok(None) => Identity::Unchecked,
+            Err(Error::Denied(_)) => Identity::Missing,
+            Err(_) => Identity::Unknown,
+        }
+    }
+
+    async fn describe<A: Api>(&self, api: &A, accessor: Uuid) -> Value {
+        let mut auth = json!({"accessor_id": accessor});
+        // The agent recovery token, or one that no server could resolve.
+        if accessor.is_nil() {
+            return auth;
+        }
+        if let Some((_, known)) = self
+            .lock()
+            .get(&accessor)
+            .filter(|(since, _)| since.elapsed() < TTL)
+        {
+            return known.clone();
+        }
+        // Also the mark that somebody is reading the token, so that a burst of requests reads it once.
+        self.keep(accessor, auth.clone());
+        let query = Query::Acl(AclQuery::SecretToken(api.secret()));
+        let reply = api
+            .read(query, ReadOptions::stale_after(0, Duration::ZERO))
+            .await;
+        if let Ok(Answer::Acl(answer)) = reply.map(|reply| reply.answer)
+            && let Some(token) = answer
+                .into_tokens()
+                .and_then(|(mut tokens, _)| tokens.pop())
+        {
+            auth["description"] = super::redact::text(&token.description, &token.secret).into();
+            // The anonymous token has none.
+            if token.created_ms > 0 {
+                auth["create_time"] = timestamp(token.created_ms).into();
+            }
+            self.keep(accessor, auth.clone());
+        }
+        auth
+    }
+
+    fn keep(&self, accessor: Uuid, auth: Value) {
+        let mut known = self.lock();
+        if known.len() >= TOKENS_MAX {
+            known.clear();
+        }
+        known.insert(accessor, (Instant::now(), auth));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<Uuid, (Instant, Value)>> {
+        // A panic cannot leave the map inconsistent.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_can_be_a_token_is_a_secret() {
+        let (id, found) = (
+            "0123abcd-5ec7-4e75-8ec7-e75ec7e75ec7",
+            Identity::Found(json!({})),
+        );
+        assert!(found.is_secret("root-token") && !found.is_secret("anonymous"));
+        assert!(Identity::Missing.is_secret(id) && !Identity::Missing.is_secret("production"));
+        assert!(Identity::Unknown.is_secret("root-token") && !Identity::Unchecked.is_secret(id));
+    }
+
+    #[test]
+    fn unknown_identity_differs_from_a_missing_token() {
+        assert_eq!(Identity::Missing.into_auth(), json!({}));
+        assert!(Identity::Unknown.into_auth()["error"].is_string());
+    }
+}

@@ -1,0 +1,362 @@
+//! The task of one connection: handles its requests one after the other.
+
+use std::cell::RefCell;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream as BoxedStream;
+use hyper::Method;
+use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::gzip;
+use super::http1::{Framing, Http1Stream, RequestHead, Unread, chunk, encode};
+use crate::list::List;
+use crate::request::BODY_TIMEOUT;
+use crate::response::{self, Body, Response};
+use crate::{Api, Server};
+use agent_env::BoxStream;
+use agent_env::connection_limit::ConnectionPermit;
+
+/// How long a client may take to send a request's head, and how long it may keep a connection without one. Consul's
+/// own client lets go of idle connections after 90 s, so it never meets a connection that is just being closed.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How long requests may continue after the shutdown began.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How much of a refused body is read before the connection is closed: eight times the largest value.
+///
+/// Many clients send all of a body before they look for an answer; closing the connection on them would reset it, and
+/// the answer with it.
+const MAX_DISCARDED_BYTES: usize = 4 << 20;
+
+/// How long to wait for the client to close its side after the last response.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Initial capacity for a response's head, in bytes.
+const HEAD_BYTES: usize = 384;
+
+/// Serves a connection until it ends, or for a bounded time after the shutdown.
+///
+/// No `async fn`, nor are others on the way of a request: those keep their arguments twice for as long as they wait,
+/// and ten thousand blocking queries wait for long.
+pub(crate) fn serve<A: Api>(
+    server: Arc<Server<A>>,
+    stream: BoxStream,
+    from: SocketAddr,
+    permit: ConnectionPermit,
+) -> impl Future<Output = ()> + Send {
+    let tls_changes = server.process().tls_changes();
+    let http1 = Http1Stream::new(stream, server.settings().header_bytes_max, tls_changes);
+    if server.is_audited() {
+        http1.keep_client_headers();
+    }
+    async move {
+        let shutdown = server.shutdown();
+        let ended = tokio::select! {
+            biased;
+            ended = requests(&server, &http1, &from, shutdown) => ended,
+            () = drain_deadline(shutdown) => {
+                tracing::debug!(target: "http", %from, "Closed a connection in the middle of a request");
+                Ok(())
+            }
+        };
+        if let Err(error) = ended {
+            // One that went away, or was too slow: the client's own business.
+            tracing::debug!(target: "http", %from, %error, "Connection failed");
+        }
+        drop(permit);
+    }
+}
+
+async fn drain_deadline(shutdown: &CancellationToken) {
+    shutdown.cancelled().await;
+    Box::pin(sleep(DRAIN_TIMEOUT)).await;
+}
+
+async fn requests<A: Api>(
+    server: &Server<A>,
+    http1: &Http1Stream,
+    from: &SocketAddr,
+    shutdown: &CancellationToken,
+) -> io::Result<()> {
+    let mut stopped = pin!(shutdown.cancelled());
+    let mut idle = pin!(IdleTimer::new(HEAD_TIMEOUT));
+    loop {
+        idle.as_mut().restart();
+        let head = tokio::select! {
+            biased;
+            head = http1.head() => head?,
+            () = idle.as_mut().expired() => return Err(io::ErrorKind::TimedOut.into()),
+            () = stopped.as_mut() => return Ok(()),
+        };
+        let head = match head {
+            Ok(Some(head)) => head,
+            Ok(None) => return Ok(()),
+            Err(status) => {
+                let framing = Framing {
+                    http10: false,
+                    keep_alive: false,
+                    without_body: false,
+                };
+                send(server, http1, response::empty(status), framing).await?;
+                return linger(http1).await;
+            }
+        };
+        let (http10, asked, gzip) = (head.http10, head.keep_alive, head.gzip);
+        let without_body = head.method == Method::HEAD;
+        let Some(mut response) = answer(server, http1, head, *from).await else {
+            return Ok(());
+        };
+        if gzip && gzip::is_worth_it(&response) {
+            response = Box::pin(gzip::compress(response)).await;
+        } else if !gzip && gzip::is_packed(&response) {
+            gzip::unpack_body(&mut response);
+        }
+        let must_end =
+            shutdown.is_cancelled() || http1.tls_changes() != server.process().tls_changes();
+        let framing = Framing {
+            http10,
+            keep_alive: asked && !must_end && !(http10 && is_stream(&response)),
+            without_body,
+        };
+        send(server, http1, response, framing).await?;
+        http1.end_request();
+        agent_env::leave_pool().await;
+        if !framing.keep_alive {
+            return linger(http1).await;
+        }
+        // Nearly always there is nothing left of it, and nothing to wait for.
+        if !http1.has_read_body() && !skip_body(http1).await {
+            return linger(http1).await;
+        }
+    }
+}
+
+/// The response to a request; `None` if the client has abandoned it.
+fn answer<A: Api>(
+    server: &Server<A>,
+    http1: &Http1Stream,
+    head: RequestHead,
+    from: SocketAddr,
+) -> impl Future<Output = Option<Response>> + Send {
+    let response = server.respond(head, http1.clone(), from);
+    async move {
+        tokio::select! {
+            biased;
+            response = response => Some(response),
+            () = http1.abandoned() => None,
+        }
+    }
+}
+
+fn is_stream(response: &Response) -> bool {
+    !matches!(response.body, Body::Whole(_))
+}
+
+fn send<A: Api>(
+    server: &Server<A>,
+    http1: &Http1Stream,
+    response: Response,
+    framing: Framing,
+) -> impl Future<Output = io::Result<()>> + Send {
+    let body = match &response.body {
+        Body::Whole(bytes) => bytes.len(),
+        Body::List(_) | Body::Stream(_) => 0,
+    };
+    let mut out = Vec::with_capacity(HEAD_BYTES + body);
+    let more = &server.settings().response_headers;
+    with_date(server.unix_ms(), |date| {
+        encode(&response, framing, date, more, &mut out);
+    });
+    let compressed = gzip::is_packed(&response);
+    let rest: Option<BoxFuture<'_, _>> = match response.body {
+        Body::List(list) if !framing.without_body => {
+            Some(Box::pin(send_list(http1, list, compressed, framing)))
+        }
+        Body::Stream(stream) if !framing.without_body => {
+            Some(Box::pin(send_stream(http1, stream, framing)))
+        }
+        _ => None,
+    };
+    async move {
+        http1.write_in_time(out).await?;
+        match rest {
+            Some(rest) => rest.await,
+            None => Ok(()),
+        }
+    }
+}
+
+async fn send_list(
+    http1: &Http1Stream,
+    list: Arc<List>,
+    compressed: bool,
+    framing: Framing,
+) -> io::Result<()> {
+    if compressed {
+        http1.write_in_time(chunk(framing, &gzip::START)).await?;
+    }
+    let (mut next, mut checksum) = (Some(0), flate2::Crc::new());
+    while let Some(first) = next {
+        agent_env::move_to_pool().await;
+        let framed = {
+            let piece = list.piece(first, compressed);
+            checksum.combine(&piece.checksum);
+            next = piece.next;
+            chunk(framing, &piece.bytes)
+        };
+        http1.write_in_time(framed).await?;
+    }
+    // Here, because it may hold the last reference to many rows.
+    agent_env::move_to_pool().await;
+    drop(list);
+    let mut end = if compressed {
+        chunk(framing, &gzip::end(&checksum))
+    } else {
+        Vec::new()
+    };
+    end.extend(chunk(framing, b""));
+    http1.write_in_time(end).await
+}
+
+async fn send_stream(
+    http1: &Http1Stream,
+    mut stream: BoxedStream<'static, Bytes>,
+    framing: Framing,
+) -> io::Result<()> {
+    loop {
+        let next = tokio::select! {
+            biased;
+            next = stream.next() => next,
+            () = http1.closed_by_client() => return Err(io::ErrorKind::ConnectionReset.into()),
+        };
+        match next {
+            // An empty chunk would be taken for the end.
+            Some(bytes) if bytes.is_empty() => {}
+            Some(bytes) => http1.write_in_time(chunk(framing, &bytes)).await?,
+            None => return http1.write_in_time(chunk(framing, b"")).await,
+        }
+    }
+}
+
+/// Discards the rest of a body. False if the next request cannot be found after it.
+fn skip_body(http1: &Http1Stream) -> BoxFuture<'_, bool> {
+    Box::pin(async {
+        let skipped = timeout(BODY_TIMEOUT, http1.skip_body(MAX_DISCARDED_BYTES));
+        skipped.await == Ok(true)
+    })
+}
+
+/// Ends the connection so that the client can still read what it was told: closing while something unread waits would
+/// reset the connection.
+fn linger(http1: &Http1Stream) -> BoxFuture<'_, io::Result<()>> {
+    Box::pin(async {
+        http1.shutdown_write().await?;
+        let patience = match http1.unread() {
+            Unread::Nothing => return Ok(()),
+            Unread::Body => BODY_TIMEOUT,
+            Unread::Unknown => LINGER_TIMEOUT,
+        };
+        // However it ends, it is over.
+        let _ = timeout(patience, http1.discard_input(MAX_DISCARDED_BYTES)).await;
+        Ok(())
+    })
+}
+
+/// Measures how long a client has been idle, without resetting a timer for each request.
+struct IdleTimer {
+    limit: Duration,
+    since: Instant,
+    timer: Pin<Box<Sleep>>,
+}
+
+impl IdleTimer {
+    fn new(limit: Duration) -> Self {
+        let since = Instant::now();
+        Self {
+            limit,
+            since,
+            timer: Box::pin(sleep_until(since + limit)),
+        }
+    }
+
+    /// Restarts the idle time.
+    fn restart(mut self: Pin<&mut Self>) {
+        self.since = Instant::now();
+    }
+
+    /// Returns when the client has been idle for too long.
+    async fn expired(mut self: Pin<&mut Self>) {
+        loop {
+            self.timer.as_mut().await;
+            let end = self.since + self.limit;
+            if self.timer.deadline() >= end {
+                return;
+            }
+            self.timer.as_mut().reset(end);
+        }
+    }
+}
+
+thread_local! {
+    /// The last formatted `Date` and its time in Unix seconds.
+    static DATE: RefCell<(u64, String)> = const { RefCell::new((u64::MAX, String::new())) };
+}
+
+/// Calls `with` with the value of `Date`, which is formatted once a second.
+fn with_date(unix_ms: u64, with: impl FnOnce(&str)) {
+    let second = unix_ms / 1000;
+    DATE.with_borrow_mut(|(shown, text)| {
+        if *shown != second {
+            *text = date(second);
+            *shown = second;
+        }
+        with(text);
+    });
+}
+
+/// Formats a date as in RFC 9110.
+fn date(unix_seconds: u64) -> String {
+    let timestamp = i64::try_from(unix_seconds)
+        .ok()
+        .and_then(|seconds| jiff::Timestamp::from_second(seconds).ok())
+        .unwrap_or_default();
+    jiff::fmt::rfc2822::DateTimePrinter::new()
+        .timestamp_to_rfc9110_string(&timestamp)
+        .unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dates_are_those_of_http() {
+        assert_eq!(date(784_111_777), "Sun, 06 Nov 1994 08:49:37 GMT");
+        let mut seen = Vec::new();
+        for unix_ms in [0, 999, 1000] {
+            with_date(unix_ms, |date| seen.push(date.to_owned()));
+        }
+        assert_eq!(seen[0], seen[1]);
+        assert_ne!(seen[1], seen[2]);
+    }
+
+    #[tokio::test]
+    async fn silence_is_measured_from_its_beginning() {
+        let limit = Duration::from_millis(20);
+        let mut idle = pin!(IdleTimer::new(limit));
+        tokio::time::sleep(limit / 2).await;
+        let begin = Instant::now();
+        idle.as_mut().restart();
+        idle.as_mut().expired().await;
+        assert!(begin.elapsed() >= limit);
+    }
+}

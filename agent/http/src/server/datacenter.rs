@@ -1,0 +1,184 @@
+//! `?dc=`: forwards requests to other datacenters.
+
+use super::route::{Catalog, Connect, Coordinate, Event, Operator, Route};
+use super::{ResponseFuture, Server};
+use crate::error::Error;
+use crate::request::{Params, Request};
+use crate::{Api, Settings};
+use agent_node as node;
+
+/// Where a request is handled that is not for this datacenter.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Destination {
+    /// In this datacenter.
+    Remote(String),
+    /// On this agent, because the route concerns the agent itself. The named datacenter must exist.
+    Local(String),
+}
+
+/// Turns `?datacenter=` into `?dc=`, over which it takes precedence as in Consul. Routes about this agent or
+/// about all datacenters ignore it.
+pub(super) fn apply_alias(route: Route, params: &mut Params) {
+    if let Some(name) = params.non_empty("datacenter").map(str::to_ascii_lowercase)
+        && !matches!(
+            route,
+            Route::Connect(Connect::Authorize) | Route::Operator(Operator::Keyring)
+        )
+        && !is_about_agent(route)
+    {
+        params.put_first("dc", &name);
+    }
+}
+
+fn is_about_agent(route: Route) -> bool {
+    matches!(
+        route,
+        Route::Agent(_)
+            | Route::Local(_)
+            | Route::Tokens(_)
+            | Route::Event(Event::List)
+            | Route::Catalog(Catalog::Datacenters)
+            | Route::Coordinate(Coordinate::Datacenters)
+    )
+}
+
+/// Where a request is handled; `None` for this datacenter. Pure.
+///
+/// `requested` is the value of `?dc=`.
+pub(crate) fn destination(
+    settings: &Settings,
+    route: Route,
+    method: &str,
+    requested: Option<&str>,
+    primary: impl FnOnce() -> String,
+) -> Option<Destination> {
+    let requested = requested.unwrap_or(&settings.datacenter);
+    let is_read = matches!(method, "GET" | "HEAD");
+    match route {
+        _ if is_about_agent(route) && requested != settings.datacenter => {
+            Some(Destination::Local(requested.to_owned()))
+        }
+        // Config entries, and intentions, which are part of them, are always written in the primary datacenter. The
+        // others replicate them from there.
+        Route::Config(_) | Route::Connect(Connect::Intentions | Connect::Intention) if !is_read => {
+            let primary = primary();
+            (primary != settings.datacenter).then_some(Destination::Remote(primary))
+        }
+        _ => (requested != settings.datacenter).then(|| Destination::Remote(requested.to_owned())),
+    }
+}
+
+impl<A: Api> Server<A> {
+    /// Dispatches a request to its [`Destination`].
+    pub(crate) fn dispatch_to(
+        &self,
+        to: Destination,
+        route: Route,
+        request: Request,
+        rest: String,
+    ) -> ResponseFuture<'_> {
+        Box::pin(async move {
+            match to {
+                Destination::Remote(datacenter) => {
+                    let remote = self.for_datacenter(&datacenter);
+                    remote.dispatch(route, request, rest).await
+                }
+                Destination::Local(datacenter) => {
+                    let known = self.api().datacenters().await?;
+                    if !known.iter().any(|one| one.name == datacenter) {
+                        return Err(Error::from(node::Error::NoPath));
+                    }
+                    self.dispatch(route, request, rest).await
+                }
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::route::{Agent, Config};
+    use super::*;
+    use crate::tests::settings;
+
+    #[test]
+    fn the_alias_has_any_case_and_does_not_move_an_authorization() {
+        for (route, wanted) in [
+            (Route::Txn, Some("dc2")),
+            (Route::Connect(Connect::Authorize), None),
+            (Route::Operator(Operator::Keyring), None),
+        ] {
+            let mut params = Params::parse("datacenter=DC2");
+            apply_alias(route, &mut params);
+            assert_eq!(params.get("dc"), wanted, "{route:?}");
+        }
+    }
+
+    fn to(route: Route, method: &str, asked: Option<&str>) -> Option<Destination> {
+        destination(&settings(), route, method, asked, || "dc7".to_owned())
+    }
+
+    #[test]
+    fn requests_are_forwarded_to_the_right_datacenter() {
+        let remote = |dc: &str| Some(Destination::Remote(dc.into()));
+        let own = |dc: &str| Some(Destination::Local(dc.into()));
+        for (route, method, asked, wanted) in [
+            (Route::Kv, "GET", None, None),
+            (Route::Kv, "GET", Some("dc1"), None),
+            (Route::Kv, "PUT", Some("dc2"), remote("dc2")),
+            (Route::Event(Event::Fire), "PUT", Some("dc2"), remote("dc2")),
+            (Route::Event(Event::List), "GET", Some("dc2"), own("dc2")),
+            (
+                Route::Agent(Agent::SelfInfo),
+                "GET",
+                Some("dc2"),
+                own("dc2"),
+            ),
+            (Route::Agent(Agent::SelfInfo), "GET", Some("dc1"), None),
+            (Route::Catalog(Catalog::Datacenters), "GET", None, None),
+            (
+                Route::Config(Config::Entries),
+                "GET",
+                Some("dc2"),
+                remote("dc2"),
+            ),
+            (Route::Config(Config::Entries), "GET", None, None),
+            (
+                Route::Config(Config::Entries),
+                "DELETE",
+                Some("dc2"),
+                remote("dc7"),
+            ),
+            (Route::Config(Config::Apply), "PUT", None, remote("dc7")),
+            (
+                Route::Config(Config::Apply),
+                "PUT",
+                Some("dc7"),
+                remote("dc7"),
+            ),
+            (
+                Route::Connect(Connect::Intentions),
+                "POST",
+                None,
+                remote("dc7"),
+            ),
+            (Route::Connect(Connect::Intentions), "GET", None, None),
+        ] {
+            assert_eq!(
+                to(route, method, asked),
+                wanted,
+                "{route:?} {method} {asked:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_primary_writes_its_entries_itself_even_if_asked_to_write_them_elsewhere() {
+        let to = |asked| {
+            let route = Route::Config(Config::Apply);
+            destination(&settings(), route, "PUT", asked, || "dc1".to_owned())
+        };
+        assert_eq!(to(None), None);
+        assert_eq!(to(Some("dc2")), None);
+    }
+}

@@ -1,0 +1,65 @@
+//! Requests that are refused whatever their token allows: those that `http_config` restricts (`block_endpoints` and
+//! `allow_write_http_from`), and those of foreign web pages. Pure.
+
+use std::net::IpAddr;
+
+use hyper::{Method, StatusCode};
+
+use super::http1::RequestHead;
+use crate::Settings;
+use crate::error::Error;
+
+/// Refuses changes by web pages of other origins, unless a browser has asked for permission before.
+///
+/// # Errors
+/// 403.
+pub(crate) fn check_origin(head: &RequestHead) -> Result<(), Error> {
+    match head.is_forgeable {
+        true => Err(forbidden(
+            "Cross-origin write request rejected: a web page that is allowed to use this API must set the header X-Requested-With",
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Refuses paths with a prefix from `block_endpoints`.
+///
+/// # Errors
+/// 403 with Consul's text.
+pub(crate) fn check_path(settings: &Settings, path: &str) -> Result<(), Error> {
+    let blocked = &settings.block_endpoints;
+    if blocked.iter().any(|prefix| path.starts_with(&**prefix)) {
+        return Err(forbidden("Endpoint is blocked by agent configuration"));
+    }
+    Ok(())
+}
+
+/// Refuses writes from addresses outside `allow_write_http_from`.
+///
+/// `from` is `None` on a Unix socket, where the file's permissions apply instead.
+///
+/// # Errors
+/// 403 with Consul's text.
+pub(crate) fn check_write(
+    settings: &Settings,
+    method: &Method,
+    from: Option<IpAddr>,
+) -> Result<(), Error> {
+    let allowed = &settings.allow_write_http_from;
+    if allowed.is_empty() || method.is_safe() {
+        return Ok(());
+    }
+    match from {
+        Some(ip) if !allowed.iter().any(|cidr| cidr.contains(ip)) => {
+            Err(forbidden("Access is restricted"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn forbidden(text: &'static str) -> Error {
+    Error {
+        status: StatusCode::FORBIDDEN,
+        text: text.into(),
+    }
+}

@@ -1,0 +1,145 @@
+//! Counts requests for `agent top`, and applies the limits of single tokens and addresses.
+
+use std::net::IpAddr;
+
+use hyper::StatusCode;
+use tokio::time::Instant;
+
+use super::Server;
+use super::route::{Acl, Agent, Catalog, Config, Health, Local, Operator, Route, Tokens, Ui};
+use crate::Api;
+use crate::error::Error;
+use crate::request::Request;
+use agent_rpc::traffic::Subject;
+use agent_state::entries::rate_limit;
+use agent_state::{CheckStatus, Command};
+use agent_types::go_bool;
+
+/// A request that has found its route.
+pub(super) struct Arrival<'a> {
+    pub(super) route: Route,
+    pub(super) pattern: &'static str,
+    /// The path after the pattern.
+    pub(super) rest: &'a str,
+    pub(super) address: Option<IpAddr>,
+    pub(super) at: Instant,
+}
+
+/// What the limit of a client does to the requests of a route.
+#[derive(PartialEq)]
+enum Limit {
+    Applies,
+    /// The handler decides, with [`Server::admit_command`] or [`Server::admit_check_status`].
+    UnlessBadNews,
+    Exempt,
+}
+
+impl<A: Api> Server<A> {
+    /// Counts a request. Returns [`Request::is_over_limit`].
+    ///
+    /// # Errors
+    /// 429 if its token or address is over its limit.
+    pub(super) fn admit(&self, request: &Request, arrival: &Arrival<'_>) -> Result<bool, Error> {
+        let secret = &request.token.0;
+        let limit = arrival.limit(request);
+        let is_admitted =
+            limit == Limit::Exempt || self.api().admits_client(secret, arrival.address);
+        if let Some(mut sample) = self.api().sample_request(secret, arrival.at) {
+            let route = format!("{} {}", request.method, arrival.pattern);
+            sample.describe(arrival.address, route, arrival.subject());
+            (sample.is_write, sample.is_refused) = (request.method != "GET", !is_admitted);
+            let is_stream = matches!(
+                arrival.route,
+                Route::Agent(Agent::Monitor | Agent::MetricsStream)
+            );
+            request.keep_sample(sample, is_stream);
+        }
+        refuse_if(!is_admitted && limit == Limit::Applies)?;
+        Ok(!is_admitted)
+    }
+
+    /// Refuses a write to the catalog by a client over its limit, unless it is bad news.
+    pub(crate) fn admit_command(&self, request: &Request, command: &Command) -> Result<(), Error> {
+        refuse_if(request.is_over_limit && !self.api().is_bad_news(command))
+    }
+
+    /// Refuses a TTL report by a client over its limit, unless it makes the check worse.
+    pub(crate) fn admit_check_status(
+        &self,
+        request: &Request,
+        id: &str,
+        status: CheckStatus,
+    ) -> Result<(), Error> {
+        let current = || self.api().local().check(id);
+        refuse_if(request.is_over_limit && current().is_none_or(|check| status <= check.row.status))
+    }
+}
+
+fn refuse_if(is_refused: bool) -> Result<(), Error> {
+    if !is_refused {
+        return Ok(());
+    }
+    Err(Error {
+        status: StatusCode::TOO_MANY_REQUESTS,
+        text: "rate limit exceeded for this token or address: 'agent operator limit' lists and removes such limits".into(),
+    })
+}
+
+impl Arrival<'_> {
+    /// Follows the kinds of `node::limits::operations`, which apply to the same requests through a client agent.
+    fn limit(&self, request: &Request) -> Limit {
+        let enables = || request.params.get("enable").and_then(go_bool::parse) == Some(true);
+        match self.route {
+            Route::Catalog(Catalog::Register | Catalog::Deregister)
+            | Route::Local(Local::CheckWarn | Local::CheckFail | Local::CheckUpdate) => {
+                Limit::UnlessBadNews
+            }
+            // Bad news whose repetition writes nothing.
+            Route::Local(Local::Maintenance | Local::ServiceMaintenance) if enables() => {
+                Limit::Exempt
+            }
+            Route::Local(Local::ServiceDeregister | Local::CheckDeregister) => Limit::Exempt,
+            Route::Config(Config::Entries) if self.rest.starts_with(rate_limit::KIND) => {
+                Limit::Exempt
+            }
+            Route::Operator(Operator::Usage | Operator::Keyring) => Limit::Applies,
+            // The kind of the entry is in the body.
+            Route::Config(Config::Apply)
+            | Route::Status(_)
+            | Route::Agent(_)
+            | Route::Operator(_)
+            | Route::Snapshot
+            | Route::Acl(Acl::TokenSelf | Acl::Replication)
+            | Route::Tokens(Tokens::Authorize | Tokens::SetAgentToken)
+            | Route::Ui(Ui::Cluster) => Limit::Exempt,
+            Route::Kv
+            | Route::History(_)
+            | Route::Undo(_)
+            | Route::Local(_)
+            | Route::Catalog(_)
+            | Route::Health(_)
+            | Route::Session(_)
+            | Route::Query(_)
+            | Route::Coordinate(_)
+            | Route::Config(_)
+            | Route::Connect(_)
+            | Route::Event(_)
+            | Route::Mesh(_)
+            | Route::Ui(_)
+            | Route::Txn
+            | Route::Acl(_)
+            | Route::Unsupported(_) => Limit::Applies,
+        }
+    }
+
+    fn subject(&self) -> Subject<'_> {
+        match self.route {
+            Route::Kv => Subject::Key(self.rest),
+            Route::Catalog(Catalog::Service | Catalog::Connect)
+            | Route::Health(Health::Service | Health::Connect | Health::Ingress | Health::Checks) => {
+                Subject::Service(self.rest)
+            }
+            _ => Subject::Nothing,
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! Lets a blocking query go on waiting when a write has not changed its response.
+//!
+//! The state wakes a query when one of its rows changes, also one that a filter or the token hides, and has one index for
+//! all config entries. For such queries the agent remembers a digest of each response. The `?index=` of the next request
+//! then says which response the client has, without a second evaluation.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, Hash as _, Hasher as _, RandomState};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use hyper::Method;
+use tokio::time::{Instant, sleep};
+
+use super::datacenter::Destination;
+use super::route::{Catalog, Config, Connect, Mesh, Route};
+use super::{ResponseFuture, Server};
+use crate::Api;
+use crate::blocking::{FILTERED_BY_ACLS, INDEX, requested_wait};
+use crate::error::Error;
+use crate::request::{Params, Request, parse_u64};
+use crate::response::{Body, Response, Value};
+
+/// Digests of one generation. The two latest generations are kept.
+const GENERATION_MAX: usize = 8192;
+
+/// Largest body that gets a digest, which is computed on a request thread.
+const BODY_BYTES_MAX: usize = 128 << 10;
+
+/// Time before a query whose response was unchanged waits again. It limits the evaluations that nobody receives.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Why a query may wake although its response is the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// It selects among the rows that it waits for.
+    Selection,
+    /// Its token may hide rows, which only the response tells.
+    Token,
+}
+
+impl Cause {
+    /// The cause that applies to a request, if any. Pure.
+    pub(super) fn of(route: Route, request: &Request, has_acls: bool) -> Option<Self> {
+        let has = |names: &[&str]| names.iter().any(|name| request.params.has(name));
+        let cause = match route {
+            Route::Kv if has_acls && has(&["recurse", "keys"]) => Self::Token,
+            Route::Config(Config::Entries)
+            | Route::Mesh(Mesh::DiscoveryChain)
+            | Route::Connect(Connect::Intentions | Connect::Intention)
+            | Route::Catalog(Catalog::GatewayServices) => Self::Selection,
+            Route::Catalog(_) | Route::Health(_) if has(&["filter", "tag", "node-meta"]) => {
+                Self::Selection
+            }
+            Route::Catalog(_) | Route::Health(_) | Route::Session(_) if has_acls => Self::Token,
+            _ => return None,
+        };
+        (request.method == Method::GET).then_some(cause)
+    }
+}
+
+/// The digests of recent responses, by question and index. `None` if clients got different responses with that index,
+/// as after a change of the token's permissions.
+#[derive(Default)]
+pub(super) struct Digests {
+    hasher: RandomState,
+    /// The newest first.
+    generations: Mutex<[Generation; 2]>,
+}
+
+type Generation = HashMap<(u64, u64), Option<u64>>;
+
+impl Digests {
+    /// Identifies what a request asks, and with which token.
+    fn question(&self, endpoint: usize, request: &Request, rest: &str) -> u64 {
+        let mut hasher = self.hasher.build_hasher();
+        (endpoint, rest, &request.token.0).hash(&mut hasher);
+        let pairs = request.params.pairs();
+        pairs
+            .filter(|(name, _)| !["index", "wait"].contains(name))
+            .for_each(|pair| pair.hash(&mut hasher));
+        hasher.finish()
+    }
+
+    /// The index and the digest of a response, if it has an index and is small.
+    fn of(&self, response: &Response) -> Option<(u64, u64)> {
+        match (response.header(INDEX)?, &response.body) {
+            (Value::Number(index), Body::Whole(body)) if body.len() <= BODY_BYTES_MAX => {
+                Some((*index, self.hasher.hash_one((response.status, body))))
+            }
+            _ => None,
+        }
+    }
+
+    fn get(&self, question: u64, index: u64) -> Option<u64> {
+        let generations = self.lock();
+        *generations
+            .iter()
+            .find_map(|one| one.get(&(question, index)))?
+    }
+
+    fn insert(&self, question: u64, index: u64, digest: u64) {
+        let (key, mut generations) = ((question, index), self.lock());
+        let known = generations.iter().find_map(|one| one.get(&key));
+        let digest = Some(digest).filter(|_| known.is_none_or(|known| *known == Some(digest)));
+        let [newest, older] = &mut *generations;
+        if newest.len() >= GENERATION_MAX {
+            *older = std::mem::take(newest);
+        }
+        newest.insert(key, digest);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, [Generation; 2]> {
+        // No operation under the lock can panic half way.
+        self.generations
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A request with what is needed to dispatch it.
+pub(super) struct Routed {
+    /// Index in `ENDPOINTS`.
+    pub(super) endpoint: usize,
+    pub(super) route: Route,
+    pub(super) to: Option<Destination>,
+    pub(super) request: Request,
+    pub(super) rest: String,
+}
+
+impl<A: Api> Server<A> {
+    /// Dispatches a read, and repeats it while its response is the one that the client has.
+    pub(super) fn dispatch_until_changed(
+        &self,
+        routed: Routed,
+        cause: Cause,
+    ) -> ResponseFuture<'_> {
+        let digests = &self.context.digests;
+        let question = digests.question(routed.endpoint, &routed.request, &routed.rest);
+        let response = match self.known_response(question, &routed.request.params) {
+            Some(known) => Box::pin(self.repeat_while_unchanged(routed, known)),
+            None => {
+                self.dispatch_routed(routed.route, routed.to, "GET", routed.request, routed.rest)
+            }
+        };
+        Box::pin(async move {
+            let response = response.await?;
+            if (cause == Cause::Selection || response.header(FILTERED_BY_ACLS).is_some())
+                && let Some((index, digest)) = digests.of(&response)
+            {
+                digests.insert(question, index, digest);
+            }
+            Ok(response)
+        })
+    }
+
+    /// The response that the client of a blocking query has, if this agent remembers it.
+    fn known_response(&self, question: u64, params: &Params) -> Option<Known> {
+        let index = parse_u64(params.non_empty("index")?).ok()?;
+        Some(Known {
+            index,
+            digest: self.context.digests.get(question, index)?,
+            until: Instant::now() + requested_wait(self.settings(), params).ok()?,
+        })
+    }
+
+    async fn repeat_while_unchanged(
+        &self,
+        routed: Routed,
+        mut known: Known,
+    ) -> Result<Response, Error> {
+        let mut request = routed.request.without_body();
+        loop {
+            let (to, rest) = (routed.to.clone(), routed.rest.clone());
+            let response = self
+                .dispatch_routed(routed.route, to, "GET", request, rest)
+                .await?;
+            let left = known.until.saturating_duration_since(Instant::now());
+            let left = left.saturating_sub(PAUSE).as_millis();
+            known.index = match self.context.digests.of(&response) {
+                // A wait of zero would mean the default.
+                Some((index, digest))
+                    if digest == known.digest && index > known.index && left > 0 =>
+                {
+                    index
+                }
+                _ => return Ok(response),
+            };
+            drop(response);
+            sleep(PAUSE).await;
+            request = routed.request.without_body();
+            request.params.put_first("index", &known.index.to_string());
+            request.params.put_first("wait", &format!("{left}ms"));
+        }
+    }
+}
+
+/// The response that a client has, and the end of its wait.
+struct Known {
+    index: u64,
+    digest: u64,
+    until: Instant,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_index_with_two_responses_has_no_digest() {
+        let digests = Digests::default();
+        digests.insert(1, 7, 100);
+        digests.insert(1, 7, 100);
+        assert_eq!((digests.get(1, 7), digests.get(2, 7)), (Some(100), None));
+        digests.insert(1, 7, 101);
+        digests.insert(1, 7, 101);
+        assert_eq!(digests.get(1, 7), None);
+    }
+
+    #[test]
+    fn the_oldest_generation_is_dropped() {
+        let (digests, generation) = (Digests::default(), GENERATION_MAX as u64);
+        (0..=2 * generation).for_each(|index| digests.insert(1, index, 100));
+        assert_eq!(digests.get(1, generation - 1), None);
+        assert_eq!(digests.get(1, generation), Some(100));
+    }
+}

@@ -1,0 +1,199 @@
+//! Lets requests for the same list share one evaluation and one encoding, and bounds the memory of all lists.
+//!
+//! Each request waits, and has its consistency and its token checked, by itself. Only then does it look for a body of the
+//! [`Version`] that it has found.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use bytes::Bytes;
+use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+
+use super::list::List;
+use super::response::Body;
+use agent_node::Version;
+
+/// Memory for the rows of all lists that are being sent. Further large reads wait for it.
+const ROWS_BYTES_MAX: u32 = 256 << 20;
+
+/// Memory for JSON that is kept for other readers. Without it, they encode their own.
+const KEPT_BYTES_MAX: usize = 64 << 20;
+
+/// Most bodies that are kept for one question: tokens with other permissions have other ones.
+const VERSIONS_MAX: usize = 8;
+
+/// The memory that large responses may use together. Cloning is cheap.
+#[derive(Clone)]
+pub(super) struct Memory {
+    rows: Arc<Semaphore>,
+    kept: Arc<Semaphore>,
+}
+
+impl Default for Memory {
+    fn default() -> Self {
+        Self {
+            rows: Arc::new(Semaphore::new(ROWS_BYTES_MAX as usize)),
+            kept: Arc::new(Semaphore::new(KEPT_BYTES_MAX)),
+        }
+    }
+}
+
+impl Memory {
+    /// Waits until there is memory for the rows of a list. One that exceeds the limit waits until it is alone.
+    pub(super) async fn reserve(&self, bytes: usize) -> OwnedSemaphorePermit {
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let permit = self
+            .rows
+            .clone()
+            .acquire_many_owned(bytes.min(ROWS_BYTES_MAX));
+        permit.await.expect("the semaphore is never closed")
+    }
+
+    /// Memory to keep JSON for other readers, if there is any left.
+    pub(super) fn keep(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let bytes = u32::try_from(bytes).ok()?;
+        self.kept.clone().try_acquire_many_owned(bytes).ok()
+    }
+}
+
+type Key = Arc<[u8]>;
+
+/// Where a body is kept. Locked by the request that builds it.
+type Place = Arc<tokio::sync::Mutex<Option<SharedBody>>>;
+
+/// The questions that requests are waiting or reading for.
+#[derive(Clone, Default)]
+pub(super) struct Questions(Arc<Mutex<BTreeMap<Key, Weak<Question>>>>);
+
+/// The bodies for one question. It exists while a request for it does.
+pub(super) struct Question {
+    all: Questions,
+    key: Key,
+    /// Oldest first.
+    versions: Mutex<Vec<(Version, Place)>>,
+}
+
+/// A body, and whether ACLs removed something from it.
+pub(super) struct SharedBody(KeptBody, bool);
+
+enum KeptBody {
+    Whole {
+        bytes: Bytes,
+        _memory: OwnedSemaphorePermit,
+    },
+    /// Only while somebody reads it, or watchers that wait would keep its memory from others.
+    List(Weak<List>),
+}
+
+impl Questions {
+    /// The question with this key, which says everything that its body depends on, apart from the [`Version`].
+    pub(super) fn join(&self, key: &[u8]) -> Arc<Question> {
+        let mut all = lock(&self.0);
+        if let Some(question) = all.get(key).and_then(Weak::upgrade) {
+            return question;
+        }
+        let question = Arc::new(Question {
+            all: self.clone(),
+            key: key.into(),
+            versions: Mutex::default(),
+        });
+        all.insert(question.key.clone(), Arc::downgrade(&question));
+        question
+    }
+}
+
+impl Question {
+    /// The place for the body of a version, once no other request is building that.
+    pub(super) async fn lock(&self, version: Version) -> OwnedMutexGuard<Option<SharedBody>> {
+        let place = {
+            let mut versions = lock(&self.versions);
+            let known = versions.iter().find(|(known, _)| *known == version);
+            known.map(|(_, place)| place.clone()).unwrap_or_else(|| {
+                versions.retain(|(known, _)| known.is_as_recent_as(&version));
+                if versions.len() >= VERSIONS_MAX {
+                    versions.remove(0);
+                }
+                let place = Arc::default();
+                versions.push((version, Arc::clone(&place)));
+                place
+            })
+        };
+        place.lock_owned().await
+    }
+}
+
+impl Drop for Question {
+    fn drop(&mut self) {
+        let mut all = lock(&self.all.0);
+        // Another request may have replaced the entry already.
+        if all
+            .get(&self.key)
+            .is_some_and(|entry| entry.strong_count() == 0)
+        {
+            all.remove(&self.key);
+        }
+    }
+}
+
+impl SharedBody {
+    /// Keeps a body for other requests, if there is memory for that.
+    pub(super) fn of(body: &Body, is_filtered: bool, memory: &Memory) -> Option<Self> {
+        let kept = match body {
+            Body::Whole(bytes) => KeptBody::Whole {
+                _memory: memory.keep(bytes.len())?,
+                bytes: bytes.clone(),
+            },
+            Body::List(list) => KeptBody::List(Arc::downgrade(list)),
+            Body::Stream(_) => return None,
+        };
+        Some(Self(kept, is_filtered))
+    }
+
+    /// The body, if it still exists, and whether ACLs removed something from it.
+    pub(super) fn get(&self) -> Option<(Body, bool)> {
+        let body = match &self.0 {
+            KeptBody::Whole { bytes, .. } => Body::Whole(bytes.clone()),
+            KeptBody::List(list) => Body::List(list.upgrade()?),
+        };
+        Some((body, self.1))
+    }
+}
+
+fn lock<T>(what: &Mutex<T>) -> MutexGuard<'_, T> {
+    // No operation under the lock can panic half way.
+    what.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_body_is_built_once_for_its_version_and_goes_with_the_last_request() {
+        let (questions, memory) = (Questions::default(), Memory::default());
+        let (one, other) = (questions.join(b"a"), questions.join(b"a"));
+        let version = |index| Version::State(index, None);
+        let mut place = one.lock(version(7)).await;
+        assert!(other.lock(version(7)).now_or_never().is_none());
+        *place = SharedBody::of(&Body::Whole("[]".into()), true, &memory);
+        drop((place, one));
+        assert!(other.lock(version(7)).await.is_some());
+        assert!(questions.join(b"b").lock(version(7)).await.is_none());
+        assert!(other.lock(version(8)).await.is_none());
+        assert_eq!(memory.kept.available_permits(), KEPT_BYTES_MAX);
+        drop(other);
+        assert!(lock(&questions.0).is_empty());
+    }
+
+    #[tokio::test]
+    async fn large_reads_wait_for_memory_and_the_largest_is_not_refused() {
+        let memory = Memory::default();
+        let all = memory.reserve(usize::MAX).await;
+        assert!(memory.reserve(1).now_or_never().is_none());
+        drop(all);
+        assert!(memory.reserve(1).now_or_never().is_some());
+        assert!(memory.keep(KEPT_BYTES_MAX + 1).is_none());
+    }
+}

@@ -1,0 +1,99 @@
+//! How much memory a request takes that waits.
+
+use super::super::request::Request;
+use super::*;
+use crate::endpoints::kv;
+use crate::server::http1::Http1Stream;
+use crate::server::route::{Catalog, Health, Route};
+
+/// A blocking query.
+async fn query(path: &str) -> Request {
+    let (mut client, stream) = tokio::io::duplex(1024);
+    let http1 = Http1Stream::new(Box::new(stream), 4096, 0);
+    let text = format!("GET {path}?passing&index=7&wait=10m HTTP/1.1\r\nHost: a\r\n\r\n");
+    client.write_all(text.as_bytes()).await.unwrap();
+    let head = http1.head().await.unwrap().unwrap().unwrap();
+    Request::new(head, http1).unwrap()
+}
+
+/// Bytes of what is kept at an endpoint while a blocking query waits there.
+async fn waiting(route: Route, path: &str, rest: &str) -> usize {
+    let server = server();
+    let answer = server.dispatch(route, query(path).await, rest.to_owned());
+    size_of_val(&*answer)
+}
+
+/// What stands around that where tokens are asked for.
+#[tokio::test]
+async fn a_blocking_query_with_a_token_needs_little_more_memory() {
+    let server = server();
+    let request = query("/v1/kv/a").await;
+    let answer = server.dispatch_authorized(Route::Kv, None, "GET", request, "a".to_owned());
+    let size = size_of_val(&*answer);
+    // With a node, whose handle is larger than the fake one's, it must not grow past this either.
+    assert!(size <= 512, "{size} bytes");
+}
+
+/// The C library keeps pieces of up to 1032 bytes at hand for the next request; larger ones it has to look for.
+#[tokio::test]
+async fn a_waiting_write_needs_little_memory() {
+    let server = server();
+    let (mut client, stream) = tokio::io::duplex(1024);
+    let http1 = Http1Stream::new(Box::new(stream), 4096, 0);
+    let text = "PUT /v1/kv/a HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx";
+    client.write_all(text.as_bytes()).await.unwrap();
+    let head = http1.head().await.unwrap().unwrap().unwrap();
+    let request = Request::new(head, http1).unwrap();
+    let size = size_of_val(&kv::put(&server, request, "a".to_owned()));
+    // With a node; the fake one's own answer is smaller.
+    assert!(size <= 1032, "{size} bytes");
+}
+
+fn server() -> Arc<Server<Arc<FakeNode>>> {
+    let env = Env::real();
+    Server::new(Parts {
+        api: Arc::new(FakeNode::new()),
+        metrics: Arc::new(Metrics::new(
+            env.clock.clone(),
+            metrics::Settings::default(),
+        )),
+        env,
+        settings: settings(),
+        process: Arc::new(FakeProcess),
+        shutdown: CancellationToken::new(),
+    })
+}
+
+#[tokio::test]
+async fn a_blocking_query_on_a_service_needs_little_more_memory_than_on_a_key() {
+    let of_key = waiting(Route::Kv, "/v1/kv/a", "a").await;
+    for (route, path) in [
+        (Route::Health(Health::Service), "/v1/health/service/web"),
+        (Route::Health(Health::Checks), "/v1/health/checks/web"),
+        (Route::Health(Health::Node), "/v1/health/node/web"),
+        (Route::Catalog(Catalog::Service), "/v1/catalog/service/web"),
+        (Route::Catalog(Catalog::Node), "/v1/catalog/node/web"),
+        (Route::Catalog(Catalog::Services), "/v1/catalog/services"),
+        (Route::Catalog(Catalog::Nodes), "/v1/catalog/nodes"),
+    ] {
+        let size = waiting(route, path, "web").await;
+        // A filter, a shared body, and how it is shown.
+        let more = 4 * size_of::<usize>();
+        assert!(
+            size <= of_key + more,
+            "{path}: {size} bytes, a key's {of_key}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_idle_connection_needs_little_memory() {
+    let server = server();
+    let (_client, stream) = tokio::io::duplex(1024);
+    let permit = server.connection_permit(address("127.0.0.1:1")).unwrap();
+    let serving =
+        server::connection::serve(server, Box::new(stream), address("127.0.0.1:1"), permit);
+    let size = size_of_val(&serving);
+    // The head of the last request, two waits for the end of the process, a clock for silence.
+    assert!(size <= 800, "{size} bytes");
+}

@@ -1,0 +1,187 @@
+use super::*;
+use agent_client::archive::{self, About};
+use agent_state::{AclCommand, AclToken};
+
+#[tokio::test]
+async fn a_snapshot_is_saved_and_restored() {
+    let bench = TestServer::new();
+    bench.put("/v1/kv/a", "1").await.is(200, "true");
+    bench.register("n");
+    let mut stream = bench.connect();
+    let request = b"GET /v1/snapshot?stale HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
+    stream.write_all(request).await.unwrap();
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await.unwrap();
+    assert_eq!(bench.calls(), ["save true"]);
+    let head = String::from_utf8_lossy(&response).to_lowercase();
+    assert!(head.contains("\r\nx-consul-knownleader: true\r\n"));
+    assert!(head.contains("\r\nx-consul-lastcontact: 7\r\n"));
+    let archive = body(&response);
+    bench.put("/v1/kv/a", "2").await.is(200, "true");
+    bench.put("/v1/kv/b", "3").await.is(200, "true");
+    let restored = bench.put("/v1/snapshot", &archive).await;
+    restored.is(200, "");
+    bench.get("/v1/kv/a?raw").await.is(200, "1");
+    bench.get("/v1/kv/b").await.is(404, "");
+    let index = bench.fake.shared.load().last_index();
+    assert_eq!(bench.get("/v1/kv/a").await.index(), index);
+    assert_eq!(bench.get("/v1/catalog/nodes").await.index(), index);
+    let mut damaged = archive.clone();
+    let middle = damaged.len() / 2;
+    damaged[middle] ^= 1;
+    let refused = bench.put("/v1/snapshot", &damaged).await;
+    assert_eq!(refused.status, 400);
+    let refused = bench.put("/v1/snapshot", b"\x1f\x8b\x08\x00").await;
+    assert_eq!(refused.status, 400);
+    let damaged = "the Consul snapshot is truncated or corrupt: ";
+    assert!(refused.body.starts_with(damaged), "{refused:?}");
+    // What was refused never came near the log.
+    assert_eq!(bench.fake.shared.load().last_index(), index);
+}
+
+#[tokio::test]
+async fn a_snapshot_of_consul_is_restored_and_the_answer_names_the_rest() {
+    let bench = TestServer::new();
+    bench.put("/v1/kv/own", "1").await.is(200, "true");
+    let archive = include_bytes!("../../../../tests/consul-snapshots/with-acls.snap");
+    let restored = bench.put("/v1/snapshot", archive).await;
+    assert_eq!(restored.status, 200);
+    let report = restored.json();
+    let left_out = report["LeftOut"].as_array().unwrap();
+    assert!(left_out.iter().any(|item| item["Type"] == "Peering"));
+    bench.get("/v1/kv/greeting?raw").await.is(200, "hello");
+    bench.get("/v1/kv/own").await.is(404, "");
+    let index = bench.fake.shared.load().state_index();
+    assert_eq!(bench.get("/v1/kv/greeting").await.index(), index);
+    let saved = agent_data_dir::consul_snapshot::read(archive)
+        .unwrap()
+        .about
+        .index;
+    assert!(index > saved, "{index} is not above {saved}");
+    let health = bench.get("/v1/health/service/db").await.json();
+    assert_eq!(health[0]["Checks"].as_array().unwrap().len(), 2);
+    let splitter = bench.get("/v1/config/service-splitter/api").await.json();
+    assert_eq!(splitter["Splits"][0]["Weight"], 90.5);
+
+    let mut damaged = archive.to_vec();
+    damaged.truncate(archive.len() / 2);
+    let refused = bench.put("/v1/snapshot", &damaged).await;
+    assert_eq!(refused.status, 400);
+    bench.get("/v1/kv/greeting?raw").await.is(200, "hello");
+}
+
+#[tokio::test]
+async fn a_snapshot_that_an_older_server_could_not_read_is_refused() {
+    let bench = TestServer::new();
+    let token = AclToken {
+        name: "Ann".into(),
+        accessor: Uuid::from_u128(31),
+        secret: "a".into(),
+        ..AclToken::default()
+    };
+    let named = Command::Acl(AclCommand::set_token(Box::new(token), 0));
+    assert_eq!(bench.fake.apply(named), Outcome::Done);
+    let state = bench.fake.shared.load().encode();
+    let about = About::new(1, 2, 3, state.len() as u64);
+    let snapshot = archive::write(&about, vec![state.into()]).concat();
+
+    bench.fake.upgrading.store(true, Ordering::SeqCst);
+    let index = bench.fake.shared.load().last_index();
+    let refused = bench.put("/v1/snapshot", &snapshot).await;
+    assert_eq!(refused.status, 500);
+    assert!(refused.body.contains("upgrade it first"), "{refused:?}");
+    assert_eq!(bench.fake.shared.load().last_index(), index);
+    bench.fake.upgrading.store(false, Ordering::SeqCst);
+    bench.put("/v1/snapshot", &snapshot).await.is(200, "");
+}
+
+#[tokio::test]
+async fn a_restore_raises_the_indexes_only_if_all_servers_can() {
+    let other = TestServer::new();
+    other
+        .fake
+        .apply(Command::SetClusterId(uuid::Uuid::from_u128(7)));
+    let state = other.fake.shared.load().encode();
+    let about = About::new(1, 1_000_000, 3, state.len() as u64);
+    let snapshot = archive::write(&about, vec![state.into()]).concat();
+    for is_upgrading in [true, false] {
+        let bench = TestServer::new();
+        bench.fake.upgrading.store(is_upgrading, Ordering::SeqCst);
+        bench.put("/v1/snapshot", &snapshot).await.is(200, "");
+        assert_eq!(bench.fake.shared.load().has_index_offset(), !is_upgrading);
+    }
+}
+
+#[tokio::test]
+async fn a_restore_of_an_own_snapshot_does_not_raise_the_indexes_again() {
+    let bench = TestServer::new();
+    bench
+        .put("/v1/snapshot?index-above=5", "")
+        .await
+        .is(200, "");
+    let saved = bench.fake.shared.load().without_history();
+    let (state, index) = (saved.encode(), saved.last_index());
+    let snapshot = archive::write(
+        &About::new(1, index, 3, state.len() as u64),
+        vec![state.into()],
+    )
+    .concat();
+    bench.put("/v1/snapshot", &snapshot).await.is(200, "");
+    // One part, and the commit.
+    assert_eq!(bench.fake.shared.load().state_index(), index + 2);
+}
+
+#[tokio::test]
+async fn an_unknown_datacenter_is_reported_before_the_archive_is_read() {
+    let bench = TestServer::new();
+    let refused = bench.put("/v1/snapshot?dc=dc9", "").await;
+    refused.is(500, "No path to datacenter");
+}
+
+#[tokio::test]
+async fn a_snapshot_that_is_too_large_is_refused_with_a_remedy() {
+    let bench = TestServer::new();
+    let head = "PUT /v1/snapshot HTTP/1.1\r\nHost: x\r\nContent-Length: 1073741825\r\n\r\n";
+    bench.first_answer(head.as_bytes()).await.is(
+        413,
+        "Request body(1073741825 bytes) too large, max size: 1073741824 bytes. Copy the data from the running cluster with 'agent migrate', or delete keys there and save a smaller snapshot.",
+    );
+}
+
+/// The body of a response, whatever says where it ends.
+fn body(response: &[u8]) -> Vec<u8> {
+    let at = response.windows(4).position(|w| w == b"\r\n\r\n").unwrap();
+    let (head, mut rest) = (&response[..at], &response[at + 4..]);
+    let chunked = String::from_utf8_lossy(head)
+        .to_lowercase()
+        .contains("transfer-encoding: chunked");
+    if !chunked {
+        return rest.to_vec();
+    }
+    let mut body = Vec::new();
+    loop {
+        let end = rest.windows(2).position(|w| w == b"\r\n").unwrap();
+        let len = std::str::from_utf8(&rest[..end]).unwrap();
+        let len = usize::from_str_radix(len, 16).unwrap();
+        if len == 0 {
+            return body;
+        }
+        body.extend_from_slice(&rest[end + 2..end + 2 + len]);
+        rest = &rest[end + 4 + len..];
+    }
+}
+
+#[tokio::test]
+async fn gauges_are_read_when_metrics_are_requested() {
+    let bench = TestServer::new();
+    bench.put("/v1/kv/a", "1").await.is(200, "true");
+    let metrics = bench.get("/v1/agent/metrics").await.json();
+    let gauges = metrics["Gauges"].as_array().unwrap();
+    let entries = gauges.iter().find(|gauge| {
+        gauge["Name"]
+            .as_str()
+            .unwrap()
+            .ends_with("state.kv_entries")
+    });
+    assert_eq!(entries.unwrap()["Value"], 1.0);
+}

@@ -1,0 +1,385 @@
+//! What Consul's web pages ask for.
+
+use super::*;
+use agent_state::{HistoryEntry, HistoryEvent};
+
+impl TestServer {
+    async fn add(&self, node: &str, service: Value, status: &str) {
+        let id = service["Service"].as_str().unwrap().to_owned();
+        let body = json!({
+            "Node": node,
+            "Address": format!("10.0.0.{}", node.len()),
+            "Service": service,
+            "Checks": [
+                {"CheckID": "alive", "Name": "Alive", "Status": "passing"},
+                {"CheckID": id, "Name": "Works", "ServiceID": id, "Status": status},
+            ],
+        });
+        let reply = self.put("/v1/catalog/register", body.to_string()).await;
+        reply.is(200, "true");
+    }
+
+    async fn fill(&self) {
+        let web =
+            json!({"Service": "web", "Tags": ["b", "a"], "Meta": {"external-source": "nomad"}});
+        self.add("one", web.clone(), "passing").await;
+        self.add("three", web, "critical").await;
+        let proxy = |mode: &str| {
+            json!({
+                "Kind": "connect-proxy",
+                "Service": "web-proxy",
+                "Port": 1,
+                "Proxy": {"DestinationServiceName": "web", "Mode": mode},
+            })
+        };
+        self.add("one", proxy("transparent"), "warning").await;
+        self.add("three", proxy("transparent"), "passing").await;
+    }
+}
+
+#[tokio::test]
+async fn nodes_are_shown_with_services_and_checks() {
+    let bench = TestServer::new();
+    bench.get("/v1/internal/ui/nodes").await.is(200, "[]");
+    bench.fill().await;
+    let reply = bench.get("/v1/internal/ui/nodes").await;
+    let nodes = reply.json();
+    let named: Vec<_> = nodes
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|n| &n["Node"])
+        .collect();
+    assert_eq!(named, ["one", "three"]);
+    let one = &nodes[0];
+    assert_eq!(
+        (&one["ID"], &one["Address"]),
+        (&json!(""), &json!("10.0.0.3"))
+    );
+    assert_eq!(one["Services"][0]["ID"], "web");
+    assert_eq!(one["Services"][1]["Kind"], "connect-proxy");
+    let checks = one["Checks"].as_array().unwrap();
+    let checks: Vec<_> = checks.iter().map(|check| &check["CheckID"]).collect();
+    assert_eq!(checks, ["alive", "web", "web-proxy"]);
+    // The same for one of them, in any case.
+    let alone = bench.get("/v1/internal/ui/node/ONE").await;
+    assert_eq!(alone.json(), *one);
+    bench.get("/v1/internal/ui/node/two").await.is(404, "");
+    bench
+        .get("/v1/internal/ui/node/")
+        .await
+        .is(400, "Missing node name");
+    let chosen = bench.get("/v1/internal/ui/nodes?filter=Node==three").await;
+    assert_eq!(chosen.json().as_array().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn versions_come_from_node_meta_or_else_gossip() {
+    let bench = TestServer::new();
+    for (node, address, meta) in [
+        ("known", "127.0.0.1", json!({"rack": "1"})),
+        ("says", "127.0.0.1", json!({"consul-version": "9"})),
+        ("unknown", "10.0.0.1", json!({})),
+    ] {
+        let body = json!({"Node": node, "Address": address, "NodeMeta": meta});
+        let reply = bench.put("/v1/catalog/register", body.to_string()).await;
+        reply.is(200, "true");
+    }
+    let nodes = bench.get("/v1/internal/ui/nodes").await.json();
+    let metas: Vec<_> = nodes
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|n| &n["Meta"])
+        .collect();
+    assert_eq!(metas[0], &json!({"rack": "1", "consul-version": "1.19.0"}));
+    assert_eq!(metas[1], &json!({"consul-version": "9"}));
+    assert_eq!(metas[2], &json!({}));
+}
+
+#[tokio::test]
+async fn services_are_summarized() {
+    let bench = TestServer::new();
+    bench.get("/v1/internal/ui/services").await.is(200, "[]");
+    bench.fill().await;
+    let services = bench.get("/v1/internal/ui/services").await.json();
+    assert_eq!(
+        services[0],
+        json!({
+            "Name": "web",
+            "Datacenter": "dc1",
+            "Tags": ["a", "b"],
+            "Nodes": ["one", "three"],
+            "ExternalSources": ["nomad"],
+            "InstanceCount": 2,
+            // Each node's own counts once, and those of its proxies count too.
+            "ChecksPassing": 4,
+            "ChecksWarning": 1,
+            "ChecksCritical": 1,
+            "GatewayConfig": {},
+            "TransparentProxy": true,
+            "ConnectNative": false,
+            "ConnectedWithProxy": true,
+            "ConnectedWithGateway": false,
+        })
+    );
+    let proxy = &services[1];
+    assert_eq!(
+        (&proxy["Name"], &proxy["Kind"]),
+        (&json!("web-proxy"), &json!("connect-proxy"))
+    );
+    assert_eq!(
+        (&proxy["Tags"], &proxy["ExternalSources"]),
+        (&Value::Null, &Value::Null)
+    );
+    assert_eq!(services.as_array().unwrap().len(), 2);
+    // One proxy that is not transparent is enough.
+    let plain = json!({
+        "Kind": "connect-proxy",
+        "Service": "web-proxy",
+        "Port": 1,
+        "Proxy": {"DestinationServiceName": "web"},
+    });
+    bench.add("three", plain, "passing").await;
+    let services = bench.get("/v1/internal/ui/services").await.json();
+    assert_eq!(services[0]["TransparentProxy"], false);
+    // A filter is asked about instances.
+    let path = "/v1/internal/ui/services?filter=Node.Node==one";
+    let services = bench.get(path).await.json();
+    assert_eq!(services[0]["InstanceCount"], 1);
+    assert_eq!(services[0]["ChecksCritical"], 0);
+}
+
+#[tokio::test]
+async fn with_health_a_filter_selects_services_and_instances_are_counted() {
+    let bench = TestServer::new();
+    bench.fill().await;
+    let counts = |passing: usize, warning: usize, critical: usize, maintenance: usize| json!({"Passing": passing, "Warning": warning, "Critical": critical, "Maintenance": maintenance});
+    let path = "/v1/internal/ui/services?health";
+    let all = bench.get(path).await.json();
+    // The warning is that of the sidecar proxy.
+    assert_eq!(all[0]["Instances"], counts(0, 1, 1, 0));
+    let filtered = format!("{path}&filter=Node.Node==one+and+Service.Service==web");
+    assert_eq!(bench.get(&filtered).await.json(), json!([all[0]]));
+
+    // A sidecar proxy counts for its own instance alone.
+    for id in ["db-1", "db-2"] {
+        let body =
+            json!({"Node": "four", "Address": "10.0.0.4", "Service": {"Service": "db", "ID": id}});
+        bench.put("/v1/catalog/register", body.to_string()).await;
+    }
+    let proxy = json!({"DestinationServiceName": "db", "DestinationServiceID": "db-2"});
+    let proxy = json!({"Kind": "connect-proxy", "Service": "db-proxy", "Port": 1, "Proxy": proxy});
+    bench.add("four", proxy, "critical").await;
+    let db = async || bench.get(path).await.json()[0]["Instances"].clone();
+    assert_eq!(db().await, counts(1, 0, 1, 0));
+    let check =
+        json!({"CheckID": "_node_maintenance", "Name": "Maintenance", "Status": "critical"});
+    let body = json!({"Node": "four", "Address": "10.0.0.4", "Check": check});
+    bench.put("/v1/catalog/register", body.to_string()).await;
+    assert_eq!(db().await, counts(0, 0, 2, 2));
+}
+
+#[tokio::test]
+async fn syntax_errors_have_line_and_column() {
+    let bench = TestServer::new();
+    let check = async |format: &str, text: &[u8]| {
+        let path = format!("/v1/internal/ui/syntax/a/b?format={format}");
+        bench.send("POST", &path, text).await
+    };
+    for (format, text, place) in [
+        ("hcl", "", None),
+        ("hcl", "\u{feff}a \"b\" { c = [1] }", None),
+        ("hcl", "a = 1\nb = text", Some((2, 5))),
+        ("yaml", "", None),
+        ("yaml", "a: &x {a: a}\nb: [a, a, {a: *x}]\n---\na: 1", None),
+        ("yaml", "a: {b: 1}\nc: 2\na: 3", Some((3, 1))),
+        ("yaml", "a: 1\nb: *unknown", Some((2, 4))),
+    ] {
+        let error = check(format, text.as_bytes()).await.json();
+        let found = error["Line"].as_u64().zip(error["Column"].as_u64());
+        assert_eq!(found, place, "{text}: {error}");
+    }
+    let deep = check("yaml", "[".repeat(10_000).as_bytes()).await.json();
+    assert_eq!(deep["Line"], 1);
+    let unknown = check("toml", b"").await;
+    unknown.is(400, "Set ?format= to hcl or yaml");
+    let binary = check("hcl", &[255]).await;
+    binary.is(400, "The value is not UTF-8 text");
+}
+
+#[tokio::test]
+async fn gateways_count_their_services() {
+    let bench = TestServer::new();
+    bench.fill().await;
+    let entry = json!({
+        "Kind": "terminating-gateway",
+        "Name": "door",
+        "Services": [{"Name": "web"}, {"Name": "absent"}],
+    });
+    bench
+        .put("/v1/config", entry.to_string())
+        .await
+        .is(200, "true");
+    let of = |services: &Value, name: &str| {
+        let services = services.as_array().unwrap();
+        services
+            .iter()
+            .find(|one| one["Name"] == name)
+            .cloned()
+            .unwrap()
+    };
+    let before = bench.get("/v1/internal/ui/services").await.json();
+    assert_eq!(of(&before, "web")["ConnectedWithGateway"], false);
+    let door = json!({"Kind": "terminating-gateway", "Service": "door", "Port": 2});
+    bench.add("one", door, "passing").await;
+    let after = bench.get("/v1/internal/ui/services").await.json();
+    assert_eq!(of(&after, "web")["ConnectedWithGateway"], true);
+    assert_eq!(
+        of(&after, "door")["GatewayConfig"],
+        json!({"AssociatedServiceCount": 2})
+    );
+}
+
+#[tokio::test]
+async fn an_overview_counts_the_worst_of_each() {
+    let bench = TestServer::new();
+    let path = "/v1/internal/ui/catalog-overview";
+    let nothing = json!({"Nodes": null, "Services": null, "Checks": null});
+    assert_eq!(bench.get(path).await.json(), nothing);
+    bench.fill().await;
+    let counts = |total: usize, passing: usize, warning: usize, critical: usize| json!({"Total": total, "Passing": passing, "Warning": warning, "Critical": critical});
+    let named = |name: &str, mut counts: Value| {
+        counts["Name"] = json!(name);
+        counts
+    };
+    assert_eq!(
+        bench.get(path).await.json(),
+        json!({
+            "Nodes": [counts(2, 2, 0, 0)],
+            "Services": [
+                named("web", counts(2, 1, 0, 1)),
+                named("web-proxy", counts(2, 1, 1, 0)),
+            ],
+            "Checks": [
+                named("Alive", counts(2, 2, 0, 0)),
+                named("Works", counts(4, 2, 1, 1)),
+            ],
+        })
+    );
+}
+
+#[tokio::test]
+async fn blocking_queries_see_changes_of_nodes_services_and_checks() {
+    let bench = TestServer::new();
+    bench.fill().await;
+    let index = bench.get("/v1/internal/ui/nodes").await.index();
+    let web = json!({"Service": "web"});
+    for (at, status) in [(index, "warning"), (index + 1, "passing")] {
+        let path = format!("/v1/internal/ui/node/one?index={at}&wait=10m");
+        let (reply, ()) = tokio::join!(bench.get(&path), async {
+            while bench.fake.shared.waiting() == 0 {
+                tokio::task::yield_now().await;
+            }
+            bench.add("one", web.clone(), status).await;
+        });
+        assert!(reply.index() > at, "{reply:?}");
+        assert_eq!(reply.json()["Checks"][1]["Status"], status);
+    }
+}
+
+#[tokio::test]
+async fn the_cluster_is_shown_with_its_problems_and_history_also_without_a_leader() {
+    let bench = TestServer::new();
+    let id = Uuid::from_u128(7);
+    bench.fake.apply(Command::SetClusterId(id));
+    bench.fake.apply(Command::History(Box::new(HistoryEntry {
+        unix_ms: 1_604_670_704_500,
+        event: HistoryEvent::FormedAlone,
+        raft_id: 3,
+        node: "a".into(),
+        text: "a formed the cluster with -bootstrap".into(),
+        evidence: "voters: a".into(),
+        index: 0,
+    })));
+    let path = "/v1/internal/ui/cluster";
+    let mut shown = bench.get(path).await.json();
+    let history = json!([{
+        "At": "2020-11-06T13:51:44Z",
+        "Event": "formed",
+        "Node": "a",
+        "Text": "a formed the cluster with -bootstrap",
+        "Evidence": "voters: a",
+    }]);
+    assert_eq!(shown["History"].take(), history);
+    let server = |n: u8, status: &str, healthy: bool, contact: &str| {
+        json!({
+            "Name": format!("s{n}"),
+            "ID": Uuid::from_u128(n.into()),
+            "Address": format!("127.0.0.{n}:8300"),
+            "Version": "1.19.0",
+            "Release": "",
+            "Status": status,
+            "Healthy": healthy,
+            "LastContact": contact,
+            "LastTerm": 2,
+            "LastIndex": 90,
+            "StableSince": "2020-11-06T13:51:44Z",
+            "Bootstrap": false,
+        })
+    };
+    let servers = [
+        server(1, "leader", true, "0s"),
+        server(3, "voter", false, "3ms"),
+    ];
+    assert_eq!(shown["Servers"].take(), json!(servers));
+    let problems = shown["Problems"].take();
+    // One of two voters is no quorum.
+    assert_eq!(problems[0]["Severity"], "critical");
+    assert_eq!(problems[1]["Severity"], "warning");
+    let what = problems[1]["What"].as_str().unwrap();
+    assert!(what.starts_with("Server s3 is not healthy"), "{what}");
+    assert!(problems[1]["Remedy"].is_string());
+    let rest = json!({
+        "ClusterID": id,
+        "Datacenter": "dc1",
+        "Node": "",
+        "Release": agent_types::version::AGENT_VERSION,
+        "Catalog": null,
+        "State": null,
+        "Survivor": null,
+        "Leader": "s1",
+        "Voters": 2,
+        "Quorum": 2,
+        "FailureTolerance": 0,
+        "Servers": null,
+        "Problems": null,
+        "Certificates": [],
+        "History": null,
+    });
+    assert_eq!(shown, rest);
+
+    bench.fake.leaderless.store(true, Ordering::SeqCst);
+    let reply = bench.get(path).await;
+    assert_eq!(reply.status, 200);
+    let shown = reply.json();
+    assert_eq!(shown["Leader"], "");
+    assert_eq!(shown["History"], history);
+    assert_eq!(shown["Problems"][0]["Severity"], "critical");
+    let server = &shown["Servers"][0];
+    assert_eq!(
+        (&server["Name"], &server["Status"], &server["StableSince"]),
+        (&json!("a"), &json!("voter"), &json!(""))
+    );
+}
+
+#[tokio::test]
+async fn peered_services_are_empty() {
+    let bench = TestServer::new();
+    for path in [
+        "/v1/imported-services",
+        "/v1/internal/ui/exported-services?peer=p",
+    ] {
+        bench.get(path).await.is(200, "[]");
+    }
+}

@@ -1,0 +1,572 @@
+//! The leader's main loop: applies the changes that the other modules of `leader` decide on.
+//!
+//! No task depends on the success of another. The tasks take turns, and what is refused pauses alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::sync::broadcast::{self, error::TryRecvError};
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::acl::AclDuty;
+use super::autopilot::Stability;
+use super::backoff::{Backoff, Subject};
+use super::catalog;
+use super::coordinates::PendingCoordinates;
+use super::expiry::Expiry;
+use super::feature_gate::{FeatureGate, all_servers_support};
+use super::history::{HistoryRecorder, Observed};
+use super::peers::{Policy, View};
+use super::session_timers::SessionTimers;
+use super::timings::{Timings, Work};
+use agent_config::Connect;
+use agent_data_dir::takeover::awaited::is_awaited;
+use agent_env::Env;
+use agent_gossip::{self, Event, Gossip, Member};
+use agent_raft::SharedStore;
+use agent_raft::{self, Consensus, RaftId, Status};
+use agent_state::{Autopilot, Command, ConfigEntry, Feature, Outcome, Refusal, Stamped};
+use server_change::ServerChange;
+
+mod server_change;
+mod servers;
+mod setup;
+
+/// Longest time between two reconciliations.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time for which a change may wait for the quorum before that counts as an outage.
+const OUTAGE_MIN: Duration = Duration::from_secs(3);
+
+/// Time between two looks for a lost quorum.
+const OUTAGE_PAUSE: Duration = Duration::from_millis(100);
+
+/// Pause after a change that could not be proposed.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// Interval of the deletion of expired tokens, which are not accepted any more anyway.
+const TOKEN_EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// What the leader needs for its work.
+pub struct Duties {
+    /// Clock and randomness.
+    pub env: Env,
+    /// The LAN pool.
+    pub gossip: Gossip,
+    /// Raft: the peers, and proposals.
+    pub consensus: Consensus,
+    /// The replicated state.
+    pub shared: Arc<SharedStore>,
+    /// Own datacenter.
+    pub datacenter: String,
+    /// Own node name.
+    pub name: String,
+    /// Whether this server runs with `-bootstrap`.
+    pub bootstrap: bool,
+    /// Initial autopilot configuration of the cluster.
+    pub autopilot: Autopilot,
+    /// Config entries of `config_entries.bootstrap`, which are written if they do not exist.
+    pub entries: Vec<ConfigEntry>,
+    /// Health of the servers, with the times of changes.
+    pub stability: Arc<Mutex<Stability>>,
+    /// Session TTLs, shared with renewals.
+    pub timers: Arc<SessionTimers>,
+    /// Network coordinates that are not written yet.
+    pub coordinates: Arc<PendingCoordinates>,
+    /// Configuration of the service mesh and its certificate authority.
+    pub connect: Connect,
+    /// Whether this datacenter uses the primary datacenter's CA roots, so that the leader neither creates nor prunes
+    /// roots.
+    pub is_secondary: bool,
+    /// Work on ACL tokens.
+    pub acl: Arc<AclDuty>,
+    /// The features that commands may use.
+    pub features: Arc<FeatureGate>,
+    /// Durations of the work.
+    pub timings: Arc<Timings>,
+}
+
+/// A part of the leader's work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Task {
+    /// The cluster id and the first autopilot configuration.
+    InitialState,
+    /// The history of the servers.
+    History,
+    /// The configured management token.
+    InitialToken,
+    /// Virtual IPs, configured entries, certificate authority.
+    Mesh,
+    /// The start of checks that follow sessions.
+    SessionChecks,
+    /// The Raft configuration.
+    Servers,
+    /// The catalog's nodes.
+    Members,
+    /// Sessions, lock delays, coordinates and tombstones.
+    Expiry,
+    /// Expired ACL tokens.
+    ExpiredTokens,
+}
+
+impl Task {
+    /// In the order in which a new leader begins.
+    const ALL: [Self; 9] = [
+        Self::InitialState,
+        Self::History,
+        Self::InitialToken,
+        Self::Mesh,
+        Self::SessionChecks,
+        Self::Servers,
+        Self::Members,
+        Self::Expiry,
+        Self::ExpiredTokens,
+    ];
+
+    /// All tasks with their positions, beginning at `first`. The leader continues behind the task that made the last
+    /// change, so that a task with much to do does not keep the others waiting.
+    fn in_turn(first: usize) -> impl Iterator<Item = (usize, Self)> {
+        let positions = (0..Self::ALL.len()).map(move |offset| (first + offset) % Self::ALL.len());
+        positions.map(|position| (position, Self::ALL[position]))
+    }
+}
+
+/// Memory of one leadership; a new leader starts with an empty one.
+struct LeadershipState {
+    /// Position of the [`Task`] that is looked at first.
+    next_task: usize,
+    /// Pauses of what was refused.
+    backoff: Backoff,
+    /// Time since which each learner has been caught up.
+    caught_up: BTreeMap<RaftId, Instant>,
+    /// The change of the Raft configuration that is in progress.
+    server_change: ServerChange,
+    /// What the history of the servers does not tell yet.
+    history: HistoryRecorder,
+    /// Positions of the config entries of `entries` that are done.
+    entries_done: BTreeSet<usize>,
+    /// Expiry of sessions, lock delays and tombstones.
+    expiry: Expiry,
+    /// Time of the next check for expired tokens.
+    token_expiry_at: Instant,
+    /// Memory of [`AclDuty::initial_token`].
+    first_token: Option<u64>,
+    /// Nodes that are to be compared with gossip.
+    nodes: catalog::Queue,
+    /// Changes of members that are not in `nodes` yet.
+    events: broadcast::Receiver<Event>,
+}
+
+impl LeadershipState {
+    fn new(duties: &Duties) -> Self {
+        let (timers, coordinates) = (duties.timers.clone(), duties.coordinates.clone());
+        // Before the list is read, or a change in between would be lost.
+        let events = duties.gossip.events();
+        Self {
+            next_task: 0,
+            backoff: Backoff::default(),
+            caught_up: BTreeMap::new(),
+            server_change: ServerChange::default(),
+            history: HistoryRecorder::default(),
+            entries_done: BTreeSet::new(),
+            expiry: Expiry::start(timers, coordinates, Instant::now()),
+            token_expiry_at: Instant::now(),
+            first_token: None,
+            nodes: catalog::Queue::new(&duties.gossip.member_list(), Instant::now()),
+            events,
+        }
+    }
+
+    /// Records and logs the result of a change: `refusal` says why it was not made.
+    fn record(&mut self, subject: Subject, refusal: Option<&str>) {
+        let now = Instant::now();
+        if let Some(reason) = refusal {
+            let text = subject.refusal_text(reason);
+            if self.backoff.refused(subject, reason, now) {
+                tracing::warn!(target: "consul", "{text}");
+            }
+            return;
+        }
+        let name = subject.to_string();
+        if self.backoff.made(subject, now) {
+            tracing::warn!(
+                target: "consul",
+                "the leader's changes to {name} keep being overwritten, backing off: something else also writes it"
+            );
+        }
+    }
+
+    /// Records the outcome of a command, and returns whether it took effect.
+    fn record_outcome(&mut self, subject: Subject, outcome: Outcome) -> bool {
+        if let Outcome::Error { text, .. } = outcome {
+            self.record(subject, Some(&text));
+            return false;
+        }
+        self.record(subject, None);
+        // Another change may have come first. The next reconciliation sees its result.
+        outcome != Outcome::Bool(false)
+    }
+
+    /// Records the result of a change of the Raft configuration, if one has ended. Returns whether it did.
+    fn record_server_change(&mut self) -> Result<bool, agent_raft::Error> {
+        let Some((subject, result)) = self.server_change.take_result() else {
+            return Ok(false);
+        };
+        match result {
+            Ok(()) => self.record(subject, None),
+            Err(agent_raft::Error::Refused(why)) => self.record(subject, Some(&why)),
+            Err(error) => {
+                self.backoff.set_in_progress(&subject, false);
+                return Err(error);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Time of the next reconciliation, if nothing changes before.
+    fn next_time(&mut self) -> Instant {
+        let now = Instant::now();
+        self.backoff.forget_settled(now);
+        // What is due already became due just now, or pauses: without a minimum, that would be a busy loop.
+        let expiry = self.expiry.next_time().max(now + RETRY_PAUSE);
+        let pause = self.backoff.next_end(now).unwrap_or(expiry);
+        expiry.min(pause).min(now + RECONCILE_INTERVAL)
+    }
+
+    /// Learners that have not been caught up for long enough to be promoted.
+    fn unstable(
+        &mut self,
+        view: &View<'_>,
+        policy: &Policy,
+        long_enough: Duration,
+    ) -> BTreeSet<RaftId> {
+        let now = Instant::now();
+        let ready = |id: &RaftId| !view.voters.contains(id) && view.caught_up(*id, policy);
+        self.caught_up.retain(|id, _| ready(id));
+        for id in view.peers.keys().filter(|id| ready(id)) {
+            self.caught_up.entry(*id).or_insert(now);
+        }
+        let is_recent = |since: &Instant| now.duration_since(*since) < long_enough;
+        self.caught_up
+            .iter()
+            .filter(|(_, since)| is_recent(since))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+}
+
+impl Duties {
+    /// Does the leader's work whenever this server leads, until Raft stops.
+    pub async fn run(self) {
+        let mut status = self.consensus.watch();
+        loop {
+            if self.consensus.leads() {
+                tracing::info!(target: "consul", "cluster leadership acquired");
+                tracing::info!(target: "consul", "New leader elected: payload={}", self.name);
+                *self
+                    .stability
+                    .lock()
+                    .expect("no code panics while it holds this lock") = Stability::default();
+                self.lead().await;
+                tracing::info!(target: "consul", "cluster leadership lost");
+            }
+            if !status.roles_changed().await {
+                return;
+            }
+        }
+    }
+
+    async fn lead(&self) {
+        let mut status = self.consensus.watch();
+        let mut progress = self.consensus.watch();
+        let mut members = self.gossip.watch();
+        let mut state = LeadershipState::new(self);
+        let _barrier = self.measure_barrier();
+        let mut started = Instant::now();
+        let mut had_quorum = true;
+        loop {
+            members.mark_unchanged();
+            let now = self.consensus.status();
+            if !now.is_leader() {
+                return;
+            }
+            if !self.consensus.has_active_leader() {
+                had_quorum = false;
+                tokio::time::sleep(OUTAGE_PAUSE).await;
+                continue;
+            }
+            if !had_quorum {
+                self.timers.restart();
+            }
+            let begun = Instant::now();
+            let reconciled = self.reconcile(&now, &mut state).await;
+            // A change waits for the quorum.
+            had_quorum = begun.elapsed() < OUTAGE_MIN;
+            match reconciled {
+                Ok(true) => continue,
+                Ok(false) => self.timings.record(Work::Reconcile, started),
+                Err(agent_raft::Error::Stopped(_)) => return,
+                // Either another server becomes the leader, or the disk gets room again.
+                Err(agent_raft::Error::NoRoom(_)) => {
+                    tokio::time::sleep(RECONCILE_INTERVAL).await;
+                    continue;
+                }
+                // Leadership is lost, or a quorum has not confirmed it yet. Always wait for the whole pause: each refusal
+                // changes the status that would end the wait.
+                Err(_) => {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                    continue;
+                }
+            }
+            let next_time = state.next_time();
+            let is_leaving = |member: &Arc<Member>| member.status == agent_gossip::Status::Leaving;
+            let awaits_response = !now.is_settled()
+                || (!now.silent_voters().is_empty()
+                    && self.gossip.servers().iter().any(is_leaving));
+            tokio::select! {
+                _ = members.changed() => {}
+                alive = status.roles_changed() => if !alive { return },
+                // Log progress matters only while a server catches up, or a removal waits for a voter.
+                alive = progress.changed(), if awaits_response => if !alive { return },
+                () = state.server_change.finished() => {}
+                () = tokio::time::sleep_until(next_time) => {}
+            }
+            started = Instant::now();
+        }
+    }
+
+    /// Measures the time until this leader has applied every write that was acknowledged before. Nothing waits for it.
+    fn measure_barrier(&self) -> AbortOnDropHandle<()> {
+        let (consensus, timings) = (self.consensus.clone(), self.timings.clone());
+        let started = Instant::now();
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            if consensus.linearize(false).await.is_ok() {
+                timings.record(Work::Barrier, started);
+            }
+        }))
+    }
+
+    /// Makes the next change, if one is due, and returns whether it tried one. The caller then reconciles again with a new
+    /// view.
+    async fn reconcile(
+        &self,
+        status: &Status,
+        state: &mut LeadershipState,
+    ) -> Result<bool, agent_raft::Error> {
+        if state.record_server_change()? {
+            return Ok(true);
+        }
+        let Some(cluster) = self.consensus.identity().cluster() else {
+            return Ok(false);
+        };
+        let peers = status.peers.values().map(|peer| peer.node_id);
+        let members = self.gossip.member_list().servers_and(peers);
+        let configured = self.shared.load().autopilot().cloned();
+        let autopilot = configured.as_ref().unwrap_or(&self.autopilot);
+        let policy = Policy::of(autopilot);
+        // Updated at least every second, to have the times of health changes.
+        self.stability
+            .lock()
+            .expect("no code panics while it holds this lock")
+            .update(status, &members, autopilot, self.env.clock.unix_ms());
+        self.features.follow(&members);
+        let (none, paused) = (
+            BTreeSet::new(),
+            state.backoff.paused_servers(Instant::now()),
+        );
+        let mut view = View {
+            cluster,
+            datacenter: &self.datacenter,
+            own: status.id,
+            members: &members,
+            peers: &status.peers,
+            voters: &status.voters,
+            joint: status.joint,
+            last_index: status.last_index,
+            matched: &status.matched,
+            silent: &status.silent_voters(),
+            unstable: &none,
+            paused: &paused,
+        };
+        let unstable = state.unstable(&view, &policy, autopilot.server_stabilization_time);
+        view.unstable = &unstable;
+        state.history.observe(&Observed {
+            cluster,
+            status,
+            members: &members,
+            store: &self.shared.load(),
+            bootstrap: self.bootstrap,
+            unix_ms: self.env.clock.unix_ms(),
+        });
+        for (position, task) in Task::in_turn(state.next_task) {
+            let result = match task {
+                Task::InitialState => self.write_initial_state(cluster, state).await,
+                // It must not hold up the end of a change of the servers.
+                Task::History if !status.membership_committed || status.joint => Ok(false),
+                Task::History => self.write_history(&members, state).await,
+                Task::InitialToken => self.create_initial_token(state).await,
+                Task::Mesh => self.reconcile_mesh(cluster, state).await,
+                // The gate would refuse it, with a warning and a pause.
+                Task::SessionChecks
+                    if !all_servers_support(&members, Feature::SessionChecks.tag()) =>
+                {
+                    Ok(false)
+                }
+                Task::SessionChecks => self.begin_session_checks(state).await,
+                Task::Servers if !status.membership_committed => Ok(false),
+                Task::Servers => Ok(self.reconcile_servers(&view, &policy, state)),
+                Task::Members => self.reconcile_catalog(state).await,
+                Task::Expiry => self.expire_due(state).await,
+                Task::ExpiredTokens => self.delete_expired_tokens(state).await,
+            };
+            if !matches!(result, Ok(false)) {
+                state.next_task = position + 1;
+                return result;
+            }
+        }
+        Ok(false)
+    }
+
+    /// Writes the next entry of the history of the servers. Returns whether there was one.
+    async fn write_history(
+        &self,
+        members: &[Arc<Member>],
+        state: &mut LeadershipState,
+    ) -> Result<bool, agent_raft::Error> {
+        let Some(entry) = state.history.next(members) else {
+            return Ok(false);
+        };
+        let command = Command::History(Box::new(entry));
+        self.propose(Subject::History, command, state).await?;
+        Ok(true)
+    }
+
+    /// Makes the next changes of the catalog. Returns whether it tried any, or has more to compare.
+    async fn reconcile_catalog(
+        &self,
+        state: &mut LeadershipState,
+    ) -> Result<bool, agent_raft::Error> {
+        let started = Instant::now();
+        loop {
+            match state.events.try_recv() {
+                Ok(event) => state.nodes.add(&event),
+                Err(TryRecvError::Lagged(_)) => state.nodes.add_all(&self.gossip.member_list()),
+                Err(TryRecvError::Empty | TryRecvError::Closed) => break,
+            }
+        }
+        let changes = {
+            let (members, store) = (self.gossip.member_list(), self.shared.load());
+            let is_paused = |name: &str| {
+                let subject = Subject::Member(name.to_owned());
+                state.backoff.is_paused(&subject, started)
+                    || (members.named(name).next().is_none()
+                        && is_awaited(&store, name, self.env.clock.unix_ms()))
+            };
+            (state.nodes).next_changes(&members, &self.datacenter, &store, started, is_paused)
+        };
+        if changes.is_empty() && state.nodes.has_more() {
+            // Gossip runs on this thread.
+            tokio::task::yield_now().await;
+        }
+        let proposals = changes.into_iter().map(|change| async move {
+            (change.node, change.event, self.submit(change.command).await)
+        });
+        for (node, event, outcome) in join_all(proposals).await {
+            if state.record_outcome(Subject::Member(node), outcome?)
+                && let Some(event) = event
+            {
+                tracing::info!(target: "consul", "{event}");
+            }
+            self.timings.record(Work::ReconcileMember, started);
+        }
+        Ok(state.nodes.has_more())
+    }
+
+    /// Applies the next due expiry or coordinate update. Returns whether one was due.
+    async fn expire_due(&self, state: &mut LeadershipState) -> Result<bool, agent_raft::Error> {
+        let started = Instant::now();
+        if state.backoff.is_paused(&Subject::Expiry, started) {
+            return Ok(false);
+        }
+        let unix_ms = self.env.clock.unix_ms();
+        let due = state
+            .expiry
+            .next_command(&self.shared.load(), started, unix_ms);
+        let Some(command) = due else {
+            return Ok(false);
+        };
+        let is_reap = matches!(command, Command::ReapTombstones { .. });
+        self.propose(Subject::Expiry, command, state).await?;
+        if is_reap {
+            self.timings.record(Work::ReapTombstones, started);
+        }
+        Ok(true)
+    }
+
+    /// Deletes expired ACL tokens at regular intervals. Returns whether there were any.
+    async fn delete_expired_tokens(
+        &self,
+        state: &mut LeadershipState,
+    ) -> Result<bool, agent_raft::Error> {
+        let now = Instant::now();
+        if now < state.token_expiry_at || state.backoff.is_paused(&Subject::ExpiredTokens, now) {
+            return Ok(false);
+        }
+        let unix_ms = self.env.clock.unix_ms();
+        let due = self.acl.expired_tokens(self.shared.load().acl(), unix_ms);
+        let Some(step) = due else {
+            state.token_expiry_at = now + TOKEN_EXPIRY_INTERVAL;
+            return Ok(false);
+        };
+        self.propose(Subject::ExpiredTokens, Command::Acl(step), state)
+            .await?;
+        Ok(true)
+    }
+
+    /// Proposes a command. If the state refuses it, the reason is logged, and its subject pauses. Returns whether the
+    /// command took effect.
+    async fn propose(
+        &self,
+        subject: Subject,
+        command: Command,
+        state: &mut LeadershipState,
+    ) -> Result<bool, agent_raft::Error> {
+        let outcome = self.submit(command).await?;
+        Ok(state.record_outcome(subject, outcome))
+    }
+
+    async fn submit(&self, command: Command) -> Result<Outcome, agent_raft::Error> {
+        let stamped = Stamped {
+            unix_ms: self.env.clock.unix_ms(),
+            command,
+        };
+        let command = stamped.encode();
+        if let Err(error) = self.features.check(&self.shared.load(), &command) {
+            return Ok(Outcome::Error {
+                code: Refusal::MissingFeature,
+                text: error.to_string(),
+            });
+        }
+        self.consensus.propose(command).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_task_after_the_one_that_made_a_change_is_next() {
+        let order = |first| Task::in_turn(first).map(|(_, task)| task);
+        assert_eq!(order(0).collect::<Vec<_>>(), Task::ALL);
+        // A stream of members to register leaves expiry its turn.
+        let members = Task::in_turn(0).find(|(_, task)| *task == Task::Members);
+        let (position, _) = members.unwrap();
+        assert_eq!(order(position + 1).next(), Some(Task::Expiry));
+        assert_eq!(order(position + 1).last(), Some(Task::Members));
+        assert_eq!(order(Task::ALL.len()).next(), Some(Task::ALL[0]));
+    }
+}

@@ -1,0 +1,24 @@
+//! Tasks of the leader: reconciles Raft peers and the catalog with gossip, and expires sessions, lock delays and tombstones.
+
+mod acl;
+pub mod autopilot;
+mod backoff;
+pub mod bootstrap;
+pub mod catalog;
+mod coordinates;
+mod duties;
+mod expiry;
+mod feature_gate;
+mod history;
+pub mod peers;
+mod session_timers;
+mod timings;
+
+pub use acl::AclDuty;
+pub use catalog::own_row;
+pub use coordinates::PendingCoordinates;
+pub use duties::Duties;
+pub use feature_gate::FeatureGate;
+pub use feature_gate::all_servers_support;
+pub use session_timers::SessionTimers;
+pub use timings::Timings;

@@ -1,0 +1,122 @@
+//! Alias checks that follow another node, or a service on it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::table::{missing, worst};
+use super::{CatalogToken, Cause, Local, Refusal};
+use agent_config::service_definition::CheckDefinition;
+use agent_env::with_jitter;
+use agent_rpc::{ReadOptions, Reply};
+use agent_state::{Answer, CheckStatus, Query};
+
+/// Maximum duration of a blocking query.
+const WAIT: Duration = Duration::from_secs(60);
+
+/// The same while ACLs hide the target: a new permission does not end the query.
+const HIDDEN_WAIT: Duration = Duration::from_secs(5);
+
+/// Pause after a failed query, plus a random time of up to the same length.
+const RETRY: Duration = Duration::from_millis(400);
+
+/// Output of a failing alias whose target only the agent's token may read.
+const WITHOUT_DETAILS: &str =
+    "The aliased node or service is failing or missing. Details need a token that can read it";
+
+/// Reports the health of the target at each change. It is read with the check's token, or else with the agent's.
+///
+/// An outage of the servers is no result: the catalog would get it after the outage, and end the check's sessions.
+pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &str, service: &str) {
+    let Some(servers) = local.wait_for_servers().await else {
+        return;
+    };
+    let query = Query::NodeInfos {
+        node: Some(node.to_owned()),
+    };
+    // Whether the last read has reached a leader.
+    let mut has_leader = false;
+    loop {
+        let token_of_check = || local.table().token_of_check(&check.id).cloned();
+        let (mut version, registered) = (local.watch(), token_of_check());
+        let own = registered
+            .clone()
+            .filter(|token| *token != CatalogToken::Agent);
+        let mut result = (CheckStatus::Critical, hidden(node, service));
+        let (mut watch, had_leader, mut is_conclusive) = (None, has_leader, true);
+        for token in own.into_iter().chain([CatalogToken::Agent]) {
+            let reply = servers
+                .read(&token, query.clone(), ReadOptions::default())
+                .await;
+            has_leader = !reply
+                .as_ref()
+                .is_err_and(|error| Refusal::from(error).cause == Cause::Unavailable);
+            is_conclusive &= has_leader;
+            match reply {
+                Ok(reply) => {
+                    if let Some(mut found) = health(&reply, node, service) {
+                        if registered.as_ref() != Some(&token) && found.0 != CheckStatus::Passing {
+                            WITHOUT_DETAILS.clone_into(&mut found.1);
+                        }
+                        (result, watch) = (found, Some((token, reply.index, WAIT)));
+                        is_conclusive = true;
+                        break;
+                    }
+                    watch = Some((token, reply.index, HIDDEN_WAIT));
+                }
+                Err(error) => result.1 = format!("Failed to read the aliased checks: {error}"),
+            }
+        }
+        // A read that fails between two responses has another cause than an outage.
+        if is_conclusive || (had_leader && has_leader) {
+            local.report(check, result.0, &result.1);
+        }
+        if let Some((token, min_index, wait)) = watch {
+            let options = ReadOptions {
+                min_index,
+                wait,
+                ..ReadOptions::default()
+            };
+            let new_token = async {
+                while token_of_check() == registered && version.changed().await.is_ok() {}
+            };
+            tokio::select! {
+                () = new_token => continue,
+                reply = servers.read(&token, query.clone(), options) => if reply.is_ok() {
+                    continue;
+                }
+            }
+            has_leader = false;
+        }
+        tokio::time::sleep(with_jitter(RETRY, &*local.inner.env.random)).await;
+    }
+}
+
+/// Status and output of the alias; `None` if ACLs may have hidden its target.
+fn health(reply: &Reply, node: &str, service: &str) -> Option<(CheckStatus, String)> {
+    let Answer::NodeInfos(found) = &reply.answer else {
+        return None;
+    };
+    match found.first() {
+        Some(info) if service.is_empty() || info.services.iter().any(|row| row.id == service) => {
+            let checks = info.checks.iter().map(|check| &**check);
+            Some(worst(checks.filter(|check| {
+                check.service_id == service || check.service_id.is_empty()
+            })))
+        }
+        _ if reply.filtered => None,
+        _ if service.is_empty() => Some((
+            CheckStatus::Critical,
+            format!("Node {node} could not be found"),
+        )),
+        _ => Some(missing(service, node)),
+    }
+}
+
+fn hidden(node: &str, service: &str) -> String {
+    match service {
+        "" => format!("Node {node} cannot be read: the token of this check needs node:read on it"),
+        _ => format!(
+            "Service {service} could not be found on node {node}, or the token of this check lacks node:read or service:read for it"
+        ),
+    }
+}

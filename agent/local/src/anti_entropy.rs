@@ -1,0 +1,297 @@
+//! Anti-entropy: sends the writes that `sync.rs` plans, and reads the node's rows from the catalog regularly.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::sync::{Inventory, Pacing, Plan, Write};
+use super::{CatalogToken, Cause, Local, MemberPeriod, Refusal, Servers, SyncReport};
+use agent_env::{Backoff, with_jitter};
+use agent_gossip::interval_factor;
+use agent_rpc::{Error, ReadOptions};
+use agent_state::{Answer, Query};
+
+/// Time between two full syncs in a small cluster, plus a random time of up to the same length.
+const INTERVAL: Duration = Duration::from_secs(60);
+
+/// Largest number of nodes without a longer interval.
+const SMALL_CLUSTER: usize = 128;
+
+/// Pause between attempts to reach a leader, plus a random time of up to the same length.
+const OUTAGE_PAUSE: Duration = Duration::from_millis(200);
+
+/// The same while gossip knows no server. A server that appears ends it.
+const NO_SERVER_PAUSE: Duration = Duration::from_secs(15);
+
+/// Pauses after a read that was refused or incomplete.
+const READ_RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(15));
+
+/// Time until a second read after a write of unknown outcome, which may still be applied after the first.
+const LATE_WRITE_DELAY: Duration = Duration::from_secs(5);
+
+/// Random delay per node after servers become available, so that the agents do not all sync at once.
+const STAGGER_PER_NODE: Duration = Duration::from_millis(20);
+
+/// Upper bound of this delay, unless that would mean more than 500 syncs a second.
+const STAGGER_MAX: Duration = Duration::from_secs(3);
+const STAGGER_PER_NODE_MIN: Duration = Duration::from_millis(2);
+
+/// How long a registration waits for the catalog. Source: Consul's default of `rpc_hold_timeout`, for which its
+/// requests wait for a leader.
+const REGISTRATION_WAIT: Duration = Duration::from_secs(7);
+
+impl Local {
+    /// Starts a full sync that includes all refused rows, because the agent may have other tokens.
+    pub fn retry_denied(&self) {
+        self.sync().retry(|_| true);
+        self.inner.wants_full_sync.store(true, Relaxed);
+        self.changed();
+    }
+
+    /// What keeps the catalog from following this agent.
+    pub fn sync_report(&self) -> SyncReport {
+        self.sync().report(&self.table())
+    }
+
+    /// Waits until all changes made so far are in the catalog, so that clients find there what they have registered.
+    ///
+    /// Also returns when the servers refuse the changes or have no leader for too long. The changes are written later
+    /// then.
+    pub(super) async fn wait_for_catalog(&self) {
+        let servers = self.inner.servers.borrow().clone();
+        if !servers.is_some_and(|servers| servers.are_known()) {
+            return;
+        }
+        let wanted = *self.inner.version.borrow();
+        let mut attempted = self.inner.attempted.subscribe();
+        let attempt = async { drop(attempted.wait_for(|version| *version >= wanted).await) };
+        tokio::select! {
+            () = self.inner.stop.cancelled() => {}
+            () = attempt => {}
+            () = sleep(REGISTRATION_WAIT) => {}
+        }
+    }
+}
+
+/// Shortest time between two periodic full syncs of an agent among so many nodes.
+pub fn full_sync_interval(nodes: usize) -> Duration {
+    INTERVAL * interval_factor(nodes, SMALL_CLUSTER)
+}
+
+/// Keeps the catalog in sync with the agent until the agent stops.
+pub(super) async fn run(local: Local, servers: Arc<dyn Servers>) {
+    let mut driver = Driver {
+        local: &local,
+        servers: &*servers,
+        members: BTreeSet::new(),
+        full_sync_at: Instant::now(),
+        read_retry: None,
+        read_version: 0,
+        has_late_write: false,
+        is_unreachable: false,
+    };
+    let (stop, mut version) = (&local.inner.stop, local.watch());
+    while !stop.is_cancelled() {
+        // Subscribes before it looks, or a change in between would be lost.
+        let servers_changed = servers.servers_changed();
+        let seen = *version.borrow_and_update();
+        let Some(wake_at) = driver.step(seen).await else {
+            continue;
+        };
+        local.inner.attempted.send_replace(seen);
+        let delay = if driver.is_unreachable {
+            driver.stagger()
+        } else {
+            Duration::ZERO
+        };
+        tokio::select! {
+            () = stop.cancelled() => {}
+            () = sleep_until(wake_at) => {}
+            _ = version.changed() => {}
+            () = async { servers_changed.await; sleep(delay).await } => {}
+        }
+    }
+}
+
+struct Driver<'a> {
+    local: &'a Local,
+    servers: &'a dyn Servers,
+    /// The periods of this node and the servers at the last step.
+    members: BTreeSet<MemberPeriod>,
+    full_sync_at: Instant,
+    /// When a read that was refused or incomplete is repeated.
+    read_retry: Option<(Instant, Backoff)>,
+    /// The version of the table at the last read.
+    read_version: u64,
+    /// Whether a write has had an unknown outcome since the last full sync.
+    has_late_write: bool,
+    /// Whether the last step has reached no leader.
+    is_unreachable: bool,
+}
+
+impl Driver<'_> {
+    /// Reads the catalog if that is due, and sends one round of writes. Returns until when nothing is to be done.
+    async fn step(&mut self, version: u64) -> Option<Instant> {
+        let now = Instant::now();
+        let members = self.servers.alive();
+        if !members.is_subset(&self.members) {
+            // A server may have lost its data or restored a snapshot, or this node was removed while it was taken for dead.
+            self.full_sync_at = self.full_sync_at.min(now + self.stagger());
+        }
+        self.members = members;
+        let mut plan = self.plan(version);
+        let wants_read = self.local.inner.wants_full_sync.swap(false, Relaxed);
+        if wants_read || (plan.needs_read && self.read_version != version) {
+            self.full_sync_at = now;
+        }
+        if self.next_read() <= now {
+            self.read_version = version;
+            // Only writes must end before the agent leaves.
+            let stop = &self.local.inner.stop;
+            let inventory = stop.run_until_cancelled(self.read()).await?;
+            self.observe(inventory, now);
+            plan = self.plan(version);
+        }
+        self.local
+            .inner
+            .attempted
+            .send_modify(|tried| *tried = plan.attempted.max(*tried));
+        let is_idle = plan.writes.is_empty();
+        if !is_idle && self.local.sync().outage.is_none() {
+            self.write(plan.writes).await;
+        }
+        let outage = self.local.sync().outage.clone();
+        let was_unreachable = std::mem::replace(&mut self.is_unreachable, outage.is_some());
+        let Some(Refusal { text, .. }) = outage else {
+            return is_idle.then(|| {
+                plan.retry_at
+                    .map_or(self.next_read(), |at| at.min(self.next_read()))
+            });
+        };
+        if !was_unreachable {
+            tracing::warn!(target: "agent", "failed to sync with the catalog, will retry: {text}");
+        }
+        let pause = if plan.is_urgent {
+            OUTAGE_PAUSE
+        } else if self.servers.are_known() {
+            OUTAGE_PAUSE + self.stagger()
+        } else {
+            NO_SERVER_PAUSE
+        };
+        Some(Instant::now() + with_jitter(pause, &*self.local.inner.env.random))
+    }
+
+    fn plan(&self, version: u64) -> Plan {
+        self.local
+            .sync()
+            .plan(&self.local.table(), version, Instant::now())
+    }
+
+    fn next_read(&self) -> Instant {
+        self.read_retry
+            .map_or(self.full_sync_at, |(at, _)| at.min(self.full_sync_at))
+    }
+
+    /// Reads at the leader: an older state could lack a write that is confirmed already.
+    async fn read(&self) -> Result<Inventory, Error> {
+        let node = self.local.node().node.clone();
+        let read = |query| {
+            self.servers
+                .read(&CatalogToken::Agent, query, ReadOptions::default())
+        };
+        let reply = match read(Query::NodeInventory { node: node.clone() }).await {
+            // Servers before 0.5.0 do not know that query.
+            Err(Error::Refused(_)) => read(Query::NodeInfos { node: Some(node) }).await?,
+            reply => reply?,
+        };
+        match reply.answer {
+            Answer::NodeInfos(mut found) => Ok(Inventory {
+                found: found.pop(),
+                is_complete: !reply.filtered,
+            }),
+            _ => Err(Error::Unknown),
+        }
+    }
+
+    /// Takes in a read that has begun at `started`, and schedules the next one. A refused read holds up no write.
+    fn observe(&mut self, inventory: Result<Inventory, Error>, started: Instant) {
+        let mut sync = self.local.sync();
+        let mut failure = match &inventory {
+            Ok(inventory) => (!inventory.is_complete).then(|| Refusal {
+                cause: Cause::Acl,
+                text: "ACLs hide some of them from the agent token".to_owned(),
+            }),
+            Err(error) => Some(Refusal::from(error)),
+        };
+        sync.outage = failure.take_if(|failure| failure.cause == Cause::Unavailable);
+        if sync.outage.is_some() {
+            return;
+        }
+        let (now, random) = (Instant::now(), &*self.local.inner.env.random);
+        // Rows that cannot be read are written again, but only once for each full sync.
+        if failure.is_none() || self.full_sync_at <= started {
+            let inventory = inventory.map_err(|error| Refusal::from(&error).cause);
+            sync.observe(&mut self.local.table(), inventory);
+            let interval = if std::mem::take(&mut self.has_late_write) {
+                LATE_WRITE_DELAY
+            } else {
+                INTERVAL
+            };
+            self.full_sync_at = now + with_jitter(interval * self.factor(), random);
+        }
+        let mut backoff = self
+            .read_retry
+            .take()
+            .map_or(READ_RETRY, |(_, backoff)| backoff);
+        if let Some(Refusal { text, .. }) = &failure {
+            if sync.unread.is_none() {
+                tracing::warn!(target: "agent", "failed to read this node's services and checks from the catalog, will retry: {text}");
+            }
+            self.read_retry = Some((now + backoff.next_pause(random) * self.factor(), backoff));
+        }
+        sync.unread = failure;
+        if self
+            .local
+            .table()
+            .drop_kept_results(|own| sync.lists(own), now)
+        {
+            self.local.changed();
+        }
+    }
+
+    async fn write(&mut self, writes: Vec<Write>) {
+        let node = self.local.node();
+        let send = |write: &Write| self.servers.propose(&write.token, write.command(&node));
+        let outcomes = join_all(writes.iter().map(send)).await;
+        self.has_late_write |= outcomes.contains(&Err(Error::Unknown));
+        let pacing = Pacing {
+            now: Instant::now(),
+            factor: self.factor(),
+            random: &*self.local.inner.env.random,
+        };
+        let round = writes.into_iter().zip(outcomes).collect();
+        if self
+            .local
+            .sync()
+            .record(&self.local.table(), round, &pacing)
+        {
+            self.full_sync_at = pacing.now;
+        }
+    }
+
+    fn factor(&self) -> u32 {
+        interval_factor(self.servers.nodes(), SMALL_CLUSTER)
+    }
+
+    /// A random delay before a sync that many agents have the same reason for.
+    fn stagger(&self) -> Duration {
+        let nodes = u32::try_from(self.servers.nodes()).unwrap_or(u32::MAX);
+        let max = STAGGER_PER_NODE.saturating_mul(nodes).min(STAGGER_MAX);
+        let random = &self.local.inner.env.random;
+        random.time_below(max.max(STAGGER_PER_NODE_MIN.saturating_mul(nodes)))
+    }
+}

@@ -1,0 +1,184 @@
+//! Definitions on their way into the table. Every check stands alone, also if it came inside a service. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use super::table::Table;
+use super::{Error, maintenance};
+use agent_config::service_definition::{
+    CheckDefinition, RawDefinition, ServiceDefinition, Sidecar, choose_port,
+};
+
+/// The origin of a definition.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Source {
+    /// The API, with the form that the data directory stores.
+    Api(Arc<RawDefinition>),
+    /// A configuration file, which is read again at each start and reload.
+    File,
+    /// A file of the data directory that cannot be loaded, and is left in place for its repair.
+    Damaged,
+}
+
+impl Source {
+    /// What the data directory stores.
+    pub(super) fn stored(&self) -> Option<&Arc<RawDefinition>> {
+        match self {
+            Self::Api(raw) => Some(raw),
+            Self::File | Self::Damaged => None,
+        }
+    }
+}
+
+/// Validated definitions by ID. Of two with one ID, the later one counts.
+#[derive(Debug, Default)]
+pub(super) struct Definitions {
+    /// Without their checks.
+    pub(super) services: BTreeMap<String, (ServiceDefinition, Source)>,
+    pub(super) checks: BTreeMap<String, (CheckDefinition, Source)>,
+}
+
+impl Definitions {
+    /// The definitions of configuration files, with the sidecars that they request.
+    pub(super) fn from_files(
+        services: &[RawDefinition],
+        checks: &[RawDefinition],
+        table: &Table,
+    ) -> Result<Self, Error> {
+        let (mut all, mut sidecars) = (Self::default(), Vec::new());
+        for raw in services {
+            let (raw, sidecar) = raw.split()?;
+            all.add_file_service(&raw)?;
+            sidecars.extend(sidecar);
+        }
+        for raw in all.with_ports(sidecars, table)? {
+            all.add_file_service(&raw)?;
+        }
+        for raw in checks {
+            all.insert_check(raw.to_check()?, Source::File);
+        }
+        Ok(all)
+    }
+
+    /// Adds a service from the API or the data directory, with its checks and the sidecar that it requests. Returns its ID.
+    pub(super) fn add_service(
+        &mut self,
+        raw: &RawDefinition,
+        table: &Table,
+    ) -> Result<String, Error> {
+        let (mut raw, sidecar) = raw.split()?;
+        let mut definition = raw.to_service()?;
+        let checks = std::mem::take(&mut definition.checks);
+        for (check, mut fields) in checks.into_iter().zip(take_checks(&mut raw)) {
+            fields["checkid"] = json!(check.id);
+            fields["name"] = json!(check.name);
+            fields["serviceid"] = json!(check.service_id);
+            self.insert_check(check, Source::Api(Arc::new(RawDefinition(fields))));
+        }
+        let id = definition.service.id.clone();
+        self.services
+            .insert(id.clone(), (definition, Source::Api(Arc::new(raw))));
+        for sidecar in self.with_ports(Vec::from_iter(sidecar), table)? {
+            self.add_service(&sidecar, table)?;
+        }
+        Ok(id)
+    }
+
+    /// Adds a check from the API or the data directory. Returns its ID.
+    pub(super) fn add_check(&mut self, raw: &RawDefinition) -> Result<String, Error> {
+        let check = maintenance::read(raw).map_or_else(|| raw.to_check(), Ok)?;
+        let id = check.id.clone();
+        self.insert_check(check, Source::Api(Arc::new(raw.clone())));
+        Ok(id)
+    }
+
+    /// Whether one of the checks runs a program.
+    pub(super) fn runs_programs(&self) -> bool {
+        self.checks.values().any(|(check, _)| check.runs_program())
+    }
+
+    /// Refuses a check whose service is not among these definitions, and does not exist otherwise.
+    pub(super) fn require_services(&self, exists: impl Fn(&str) -> bool) -> Result<(), Error> {
+        let mut ids = self.checks.values().map(|(check, _)| &check.service_id);
+        let missing =
+            ids.find(|id| !(id.is_empty() || self.services.contains_key(*id) || exists(id)));
+        missing.map_or(Ok(()), |id| Err(Error::NoService(id.clone())))
+    }
+
+    fn add_file_service(&mut self, raw: &RawDefinition) -> Result<(), Error> {
+        let mut definition = raw.to_service()?;
+        for check in std::mem::take(&mut definition.checks) {
+            self.insert_check(check, Source::File);
+        }
+        let id = definition.service.id.clone();
+        self.services.insert(id, (definition, Source::File));
+        Ok(())
+    }
+
+    pub(super) fn insert_check(&mut self, check: CheckDefinition, source: Source) {
+        if let Some((old, _)) = self.checks.get(&check.id).filter(|(old, _)| *old != check) {
+            warn_about_shared_id(old);
+        }
+        self.checks.insert(check.id.clone(), (check, source));
+    }
+
+    /// Assigns ports to sidecars: the one that each has had, or the lowest that no service uses.
+    fn with_ports(
+        &self,
+        sidecars: Vec<Sidecar>,
+        table: &Table,
+    ) -> Result<Vec<RawDefinition>, Error> {
+        if sidecars.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut used: BTreeSet<u16> = table.services.values().map(|own| own.row.port).collect();
+        used.extend(self.services.values().map(|(own, _)| own.service.port));
+        let range = table.settings.sidecar_ports;
+        let mut known = BTreeMap::new();
+        for id in sidecars.iter().map(Sidecar::id) {
+            let own = table
+                .services
+                .get(&id)
+                .filter(|own| own.sidecar && own.row.port != 0);
+            let is_free = |port: &u16| {
+                range.is_some_and(|(first, last)| (first..=last).contains(port))
+                    && !used.contains(port)
+            };
+            let former = table.former_ports.get(&id).copied().filter(is_free);
+            known.extend(
+                own.map(|own| own.row.port)
+                    .or(former)
+                    .map(|port| (id, port)),
+            );
+        }
+        used.extend(known.values());
+        let assign = |sidecar: Sidecar| {
+            let port = match known.get(&sidecar.id()) {
+                _ if !sidecar.needs_port() => 0,
+                Some(port) => *port,
+                None => choose_port(range, |port| used.contains(&port))?,
+            };
+            let raw = sidecar.with_port(port);
+            used.insert(raw.to_service()?.service.port);
+            Ok(raw)
+        };
+        sidecars.into_iter().map(assign).collect()
+    }
+}
+
+/// Warns that a service, or the node, loses this check.
+pub(super) fn warn_about_shared_id(CheckDefinition { id, service_id, .. }: &CheckDefinition) {
+    tracing::warn!(target: "agent", "A check is replaced by another one with the same ID; to keep both, give each its own: check={id} service={service_id:?}");
+}
+
+/// Removes the checks from a service, in the order of [`ServiceDefinition::checks`].
+fn take_checks(service: &mut RawDefinition) -> Vec<Value> {
+    let mut take = |field| service.0.as_object_mut()?.shift_remove(field);
+    let mut checks = Vec::from_iter(take("check").filter(|check| !check.is_null()));
+    if let Some(Value::Array(more)) = take("checks") {
+        checks.extend(more);
+    }
+    checks
+}

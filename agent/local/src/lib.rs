@@ -1,0 +1,347 @@
+//! Services and checks that are registered on this agent: persists them, runs the checks, and syncs the catalog.
+//!
+//! `table.rs` has what the agent was told, and nothing else. Three followers compare themselves with it: the data
+//! directory (`persistence.rs`), the tasks of the checks (`run.rs`), and the catalog (`sync.rs`). The agent is
+//! authoritative for its own node, so unknown rows are removed from the catalog.
+
+mod alias;
+mod anti_entropy;
+mod definitions;
+mod join;
+mod load;
+mod maintenance;
+mod output;
+mod persistence;
+mod probe;
+mod register;
+mod run;
+mod store;
+mod sync;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
+
+use agent_config::service_definition;
+use agent_env::Env;
+use agent_rpc::{self as rpc, ReadOptions, Reply};
+use agent_state::{Check, Command, Node, Outcome, Query};
+use agent_tls::Tls;
+use persistence::Persistence;
+use table::{Table, TableSettings};
+
+pub use anti_entropy::full_sync_interval;
+pub use maintenance::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
+pub use persistence::consul as consul_files;
+pub use sync::{Cause, Refusal, Row, SyncReport, Unsynced};
+pub use table::{CatalogToken, LocalCheck, LocalService};
+
+/// How long the agent waits for a pending write to the catalog when it leaves.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Settings of an agent's local services and checks.
+#[derive(Clone)]
+pub struct Settings {
+    /// The node's entry in the catalog.
+    pub node: Node,
+    /// Folder for persisted definitions; `None` persists nothing.
+    pub data_dir: Option<PathBuf>,
+    /// Maximum length of a check's output, in bytes.
+    pub output_max: usize,
+    /// Whether outputs of checks are discarded.
+    pub discard_output: bool,
+    /// How long a changed output may wait to be written if the status is unchanged.
+    pub update_interval: Duration,
+    /// Whether checks from the API may run programs.
+    pub scripts_from_api: bool,
+    /// Whether checks from configuration files may run programs.
+    pub scripts_from_files: bool,
+    /// First and last port for sidecars without a configured port; `None` disables the assignment.
+    pub sidecar_ports: Option<(u16, u16)>,
+    /// First and last port for checks that a proxy exposes; `None` disables that.
+    pub expose_ports: Option<(u16, u16)>,
+    /// Whether writes to the catalog need a token.
+    pub acl_enabled: bool,
+    /// The agent's certificates, for checks that use them.
+    pub tls: Option<Arc<Tls>>,
+}
+
+/// The part of the servers' interface that local services need.
+pub trait Servers: Send + Sync + 'static {
+    /// Reads from the replicated state with the given token.
+    fn read(
+        &self,
+        token: &CatalogToken,
+        query: Query,
+        options: ReadOptions,
+    ) -> BoxFuture<'_, Result<Reply, rpc::Error>>;
+    /// Proposes a command with the given token, and waits until it is applied.
+    fn propose(
+        &self,
+        token: &CatalogToken,
+        command: Command,
+    ) -> BoxFuture<'_, Result<Outcome, rpc::Error>>;
+    /// Number of nodes in the cluster.
+    fn nodes(&self) -> usize;
+    /// Whether a server is known, which may have a leader soon.
+    fn are_known(&self) -> bool;
+    /// The periods of this node, and of each server that is alive.
+    fn alive(&self) -> BTreeSet<MemberPeriod>;
+    /// Waits until further servers may be available, or [`Servers::alive`] may have changed.
+    fn servers_changed(&self) -> BoxFuture<'_, ()>;
+}
+
+/// A period in the life of a member. When a new one begins, the catalog may no longer have what this agent has written.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MemberPeriod {
+    /// The node id.
+    pub id: Uuid,
+    /// New after a restart, and after the member was declared failed.
+    pub generation: u64,
+    /// New after a server has applied a restore.
+    pub last_restore: Option<u64>,
+}
+
+/// Why a registration or another operation failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The definition is invalid.
+    #[error(transparent)]
+    Definition(#[from] service_definition::Error),
+    /// A check from the API would run a program, which is disabled.
+    #[error(
+        "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true"
+    )]
+    NoScripts,
+    /// A check from a configuration file would run a program, which is disabled.
+    #[error(
+        "Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or 'enable_local_script_checks' to true"
+    )]
+    NoScriptsInFiles,
+    /// The check's service is not registered here.
+    #[error("ServiceID {0:?} does not exist")]
+    NoService(String),
+    /// The service to deregister or to put into maintenance mode is not registered here.
+    #[error(
+        "Unknown service ID {0:?}. Ensure that the service ID is passed, not the service name."
+    )]
+    UnknownService(String),
+    /// The check is not registered here.
+    #[error("Unknown check ID {0:?}. Ensure that the check ID is passed, not the check name.")]
+    UnknownCheck(String),
+    /// The check has no TTL, so its status cannot be reported through the API.
+    #[error("CheckID {0:?} does not have associated TTL")]
+    NoTtl(String),
+    /// Persisted services or checks cannot be read for now.
+    #[error("cannot read {}: {source}", path.display())]
+    Read {
+        /// The file or directory.
+        path: std::path::PathBuf,
+        /// The system's error.
+        source: std::io::Error,
+    },
+    /// Writing to the data folder failed.
+    #[error("failed to persist {what}: {source}")]
+    Disk {
+        /// What could not be written.
+        what: String,
+        /// The system's error.
+        source: std::io::Error,
+    },
+}
+
+/// The local services and checks. Cloning is cheap.
+#[derive(Clone)]
+pub struct Local {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    env: Env,
+    settings: Settings,
+    /// Locked after `sync` and `runners`, and never across a call to the disk once the agent runs.
+    table: Mutex<Table>,
+    sync: Mutex<sync::SyncState>,
+    /// Incremented at each change.
+    version: watch::Sender<u64>,
+    /// The version up to which the anti-entropy task has tried to write the changes.
+    attempted: watch::Sender<u64>,
+    wants_full_sync: AtomicBool,
+    /// `None` without a data directory.
+    persistence: Arc<tokio::sync::Mutex<Option<Persistence>>>,
+    store_error: watch::Sender<Option<String>>,
+    /// The files of definitions that could not be loaded at the start.
+    damaged: Mutex<Vec<PathBuf>>,
+    /// Tells each registration that waits for the disk what is deregistered meanwhile.
+    registrations: Mutex<Vec<mpsc::UnboundedSender<Row>>>,
+    runners: Mutex<BTreeMap<String, run::Runner>>,
+    servers: watch::Sender<Option<Arc<dyn Servers>>>,
+    stop: CancellationToken,
+    tasks: Mutex<Vec<AbortOnDropHandle<()>>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex
+        .lock()
+        .expect("no code panics while it holds this lock")
+}
+
+impl Local {
+    /// Creates an empty registry.
+    pub fn new(env: Env, settings: Settings) -> Self {
+        let table_settings = TableSettings {
+            sidecar_ports: settings.sidecar_ports,
+            output_max: settings.output_max,
+            discard_output: settings.discard_output,
+            update_interval: settings.update_interval,
+            acl_enabled: settings.acl_enabled,
+            expose_ports: settings.expose_ports,
+        };
+        let persistence = settings.data_dir.as_ref();
+        let persistence = persistence
+            .map(|directory| Persistence::new(&env, &consul_files::own_directory(&env, directory)));
+        Self {
+            inner: Arc::new(Inner {
+                table: Mutex::new(Table::new(table_settings, settings.node.clone())),
+                sync: Mutex::default(),
+                version: watch::Sender::new(0),
+                attempted: watch::Sender::new(0),
+                wants_full_sync: AtomicBool::new(false),
+                persistence: Arc::new(persistence.into()),
+                store_error: watch::Sender::new(None),
+                damaged: Mutex::default(),
+                registrations: Mutex::default(),
+                runners: Mutex::default(),
+                servers: watch::Sender::new(None),
+                stop: CancellationToken::new(),
+                tasks: Mutex::default(),
+                env,
+                settings,
+            }),
+        }
+    }
+
+    /// Starts the tasks that sync the catalog, store changes and handle timeouts.
+    pub fn start(&self, servers: Arc<dyn Servers>) {
+        self.inner.servers.send_replace(Some(servers.clone()));
+        let anti_entropy = tokio::spawn(anti_entropy::run(self.clone(), servers));
+        let store = tokio::spawn(store::run(self.clone()));
+        let timers = self
+            .inner
+            .env
+            .threads
+            .spawn_timer(run::run_timers(self.clone()));
+        let mut tasks = lock(&self.inner.tasks);
+        tasks.extend([anti_entropy, store, timers].map(AbortOnDropHandle::new));
+    }
+
+    /// Stops all tasks. Waits for a pending write, so that it does not happen after a leave.
+    pub async fn stop(&self) {
+        self.inner.stop.cancel();
+        lock(&self.inner.runners).clear();
+        let tasks = std::mem::take(&mut *lock(&self.inner.tasks));
+        let ended = futures::future::join_all(tasks);
+        // A task that does not end in time is aborted.
+        let _ = tokio::time::timeout(STOP_TIMEOUT, ended).await;
+        // Breaks the reference cycle: the node holds this object, too.
+        self.inner.servers.send_replace(None);
+    }
+
+    /// Changes the node's metadata.
+    pub fn set_meta(&self, meta: BTreeMap<String, String>) {
+        Arc::make_mut(&mut self.table().node).meta = meta.into();
+        self.changed();
+    }
+
+    /// The node's entry in the catalog.
+    pub fn node(&self) -> Arc<Node> {
+        self.table().node.clone()
+    }
+
+    /// All services by id.
+    pub fn services(&self) -> BTreeMap<String, LocalService> {
+        self.table().services.clone()
+    }
+
+    /// One service.
+    pub fn service(&self, id: &str) -> Option<LocalService> {
+        self.table().services.get(id).cloned()
+    }
+
+    /// The token with which a service is written to the catalog.
+    pub fn token_of_service(&self, id: &str) -> Option<CatalogToken> {
+        Some(self.table().services.get(id)?.token.clone())
+    }
+
+    /// All checks by id.
+    pub fn checks(&self) -> BTreeMap<String, LocalCheck> {
+        self.table().checks.clone()
+    }
+
+    /// One check.
+    pub fn check(&self, id: &str) -> Option<LocalCheck> {
+        self.table().checks.get(id).cloned()
+    }
+
+    /// The checks that determine a service's health: its own and the node's.
+    pub fn checks_for(&self, service: &str) -> Vec<Arc<Check>> {
+        self.table().checks_for(service)
+    }
+
+    /// The checks that a proxy exposes, in the form of `Expose.Paths`.
+    pub fn exposed_checks(&self, proxy_id: &str) -> Vec<agent_xds::ExposedPath> {
+        self.table().exposed_checks(proxy_id)
+    }
+
+    /// Records `Expose.Checks` of a proxy, merged with central configuration. It holds until the proxy is deregistered.
+    pub fn expose_checks(&self, proxy_id: &str, enabled: bool) {
+        let changed = self.table().expose_checks(proxy_id, enabled);
+        if changed {
+            self.changed();
+        }
+    }
+
+    /// Subscribes to changes.
+    pub fn watch(&self) -> watch::Receiver<u64> {
+        self.inner.version.subscribe()
+    }
+
+    /// Waits until the servers are available; `None` when the agent stops.
+    async fn wait_for_servers(&self) -> Option<Arc<dyn Servers>> {
+        let mut servers = self.inner.servers.subscribe();
+        let found = servers.wait_for(Option::is_some).await.ok()?;
+        found.clone()
+    }
+
+    fn table(&self) -> MutexGuard<'_, Table> {
+        lock(&self.inner.table)
+    }
+
+    fn changed(&self) {
+        self.inner.version.send_modify(|version| *version += 1);
+    }
+
+    fn sync(&self) -> MutexGuard<'_, sync::SyncState> {
+        lock(&self.inner.sync)
+    }
+
+    /// Changes definitions in the table, and tells its followers.
+    fn update<T>(&self, change: impl FnOnce(&mut Table, Instant) -> T) -> T {
+        let outcome = change(&mut self.table(), Instant::now());
+        self.changed();
+        self.reconcile_runners(|_| None);
+        outcome
+    }
+}

@@ -1,0 +1,101 @@
+//! HTTP checks.
+
+use std::io;
+
+use bytes::Bytes;
+use http_body_util::BodyExt as _;
+use hyper::header::{ACCEPT, HeaderValue};
+use hyper::{Request, StatusCode, Uri};
+
+use super::connect::with_either_trust;
+use super::{Outcome, Output, TlsSettings, critical};
+use crate::output::truncate;
+use agent_client::fetch::{Fetch, parse_url, userinfo};
+use agent_config::service_definition::Http;
+use agent_env::Env;
+use agent_state::CheckStatus;
+
+/// How much is read of a response's body at least, in bytes. It may be endless, and only the status counts.
+const BODY_MAX: usize = 64 * 1024;
+
+/// 2xx passes, 429 warns, everything else is critical.
+pub(super) async fn run(
+    env: &Env,
+    check: &Http,
+    tls: TlsSettings<'_>,
+    output_max: usize,
+) -> Outcome {
+    let uri = match parse_url(&check.url) {
+        Ok(uri) => uri,
+        Err(error) if check.url.contains('@') => {
+            // The URL is not shown, because nobody knows where its password ends.
+            return critical(format!(
+                "{}: the URL is invalid ({error}): special characters in a user name or password must be percent-encoded",
+                check.method
+            ));
+        }
+        Err(error) => return critical(format!("{} {:?}: {error}", check.method, check.url)),
+    };
+    let url = match userinfo(&uri) {
+        Some(secret) => check.url.replacen(&format!("{secret}@"), "", 1),
+        None => check.url.clone(),
+    };
+    let url = truncate(&url, output_max);
+    let attempt = |tls| get(env, check, tls, uri.clone(), output_max);
+    let (status, body) = match with_either_trust(tls, attempt).await {
+        Ok(answer) => answer,
+        Err(error) => return critical(format!("{} {url:?}: {error}", check.method)),
+    };
+    let reason = status.canonical_reason().unwrap_or_default();
+    let output = format!(
+        "HTTP {} {url}: {} {reason} Output: {}",
+        check.method,
+        status.as_u16(),
+        body.text()
+    );
+    let result = match status {
+        status if status.is_success() => CheckStatus::Passing,
+        StatusCode::TOO_MANY_REQUESTS => CheckStatus::Warning,
+        _ => CheckStatus::Critical,
+    };
+    (result, output)
+}
+
+/// Sends the request and follows redirects. Returns the last response.
+async fn get(
+    env: &Env,
+    check: &Http,
+    tls: TlsSettings<'_>,
+    uri: Uri,
+    output_max: usize,
+) -> io::Result<(StatusCode, Output)> {
+    let mut request = Request::builder().method(check.method.as_str()).uri(uri);
+    for (name, values) in &check.header {
+        for value in values {
+            request = request.header(name, value);
+        }
+    }
+    let request = request.body(Bytes::from(check.body.clone()));
+    let mut request = request.map_err(io::Error::other)?;
+    let accepted = HeaderValue::from_static("text/plain, text/*, */*");
+    request.headers_mut().entry(ACCEPT).or_insert(accepted);
+    let fetch = Fetch {
+        net: &*env.net,
+        tls: &|| tls.load(&[b"http/1.1"]),
+        server_name: tls.server_name(),
+        // A check is about the service, not about a proxy on the way.
+        proxies: None,
+        follows_redirects: !check.disable_redirects,
+        user_agent: "Consul Health Check",
+    };
+    let (head, mut body) = fetch.send(request).await?.into_parts();
+    let mut output = Output::new(output_max);
+    while output.len() < BODY_MAX.max(output_max)
+        && let Some(Ok(frame)) = body.frame().await
+    {
+        if let Some(data) = frame.data_ref() {
+            output.push(data);
+        }
+    }
+    Ok((head.status, output))
+}

@@ -1,0 +1,228 @@
+//! The changes that the API makes to the table.
+//!
+//! A registration is stored first, and fails if the disk does. Every other change may be bad news, so it takes effect
+//! at once, and is stored as soon as the disk allows.
+
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::definitions::Definitions;
+use super::sync::Row;
+use super::table::{LastResult, NoHeartbeat, Table};
+use super::{Error, Local, lock, maintenance};
+use agent_config::service_definition::{Kind, RawDefinition};
+use agent_state::CheckStatus;
+
+/// How long a TTL report waits for the disk. Its sender may have a failure to report next.
+const REPORT_STORE_WAIT: Duration = Duration::from_millis(500);
+
+impl Local {
+    /// Registers a service, and the sidecar that its definition requests.
+    ///
+    /// # Errors
+    /// See [`Error`]; nothing changes then.
+    pub async fn register_service(
+        &self,
+        raw: &RawDefinition,
+        replace_checks: bool,
+    ) -> Result<(), Error> {
+        self.register(|all, table| all.add_service(raw, table), replace_checks)
+            .await
+    }
+
+    /// Registers a check.
+    ///
+    /// # Errors
+    /// See [`Error`]; nothing changes then.
+    pub async fn register_check(&self, raw: &RawDefinition) -> Result<(), Error> {
+        self.register(|all, _| all.add_check(raw), false).await
+    }
+
+    async fn register(
+        &self,
+        add: impl FnOnce(&mut Definitions, &Table) -> Result<String, Error>,
+        replace_checks: bool,
+    ) -> Result<(), Error> {
+        let mut deregistered = self.watch_deregistrations();
+        // Also keeps two registrations from choosing the same port.
+        let mut persistence = self.inner.persistence.clone().lock_owned().await;
+        let mut all = Definitions::default();
+        add(&mut all, &self.table())?;
+        if all.runs_programs() && !self.inner.settings.scripts_from_api {
+            return Err(Error::NoScripts);
+        }
+        all.require_services(|id| self.table().services.contains_key(id))?;
+        let rows = all.services.keys().cloned().map(Row::Service);
+        let rows: Vec<Row> = rows
+            .chain(all.checks.keys().cloned().map(Row::Check))
+            .collect();
+        // One piece of work, so that disk and table agree also if the client hangs up.
+        self.on_disk_thread(move |local| {
+            let current = |id: &str| local.table().checks.get(id).map(LastResult::of);
+            let stored = persistence
+                .as_mut()
+                .map_or(Ok(()), |files| files.store_ahead(&all, current));
+            if stored.is_ok() {
+                local.sync().retry(|row| rows.contains(row));
+                local.update(|table, now| {
+                    table.put(all, replace_checks, now);
+                    // These requests came later, but did not wait for the disk.
+                    while let Ok(row) = deregistered.try_recv() {
+                        if rows.contains(&row) {
+                            drop_row(table, &row, now);
+                        }
+                    }
+                });
+            }
+            local.store_blocking(&mut persistence);
+            let what = rows.first().map(Row::to_string).unwrap_or_default();
+            stored.map_err(|source| Error::Disk { what, source })
+        })
+        .await?;
+        self.wait_for_catalog().await;
+        Ok(())
+    }
+
+    /// If a row is unknown, waits for the earlier registrations that the disk holds up: one of them may add it.
+    pub async fn wait_if_unknown(&self, row: &Row) {
+        let is_known = match row {
+            Row::Service(id) => self.table().services.contains_key(id),
+            Row::Check(id) => self.table().checks.contains_key(id),
+            Row::Node => true,
+        };
+        if !is_known {
+            drop(self.inner.persistence.lock().await);
+        }
+    }
+
+    /// Removes a service with its checks, and its sidecar if it was registered with it.
+    ///
+    /// # Errors
+    /// When the service does not exist.
+    pub async fn deregister_service(&self, id: &str) -> Result<(), Error> {
+        if !self.deregister(&Row::Service(id.to_owned())) {
+            return Err(Error::UnknownService(id.to_owned()));
+        }
+        self.settle().await;
+        Ok(())
+    }
+
+    /// Removes a check.
+    ///
+    /// # Errors
+    /// When it does not exist.
+    pub async fn deregister_check(&self, id: &str) -> Result<(), Error> {
+        if !self.deregister(&Row::Check(id.to_owned())) {
+            return Err(Error::UnknownCheck(id.to_owned()));
+        }
+        self.settle().await;
+        Ok(())
+    }
+
+    /// Sets the status of a TTL check.
+    ///
+    /// # Errors
+    /// When the check does not exist or has no TTL.
+    pub async fn heartbeat(
+        &self,
+        id: &str,
+        status: CheckStatus,
+        output: &str,
+    ) -> Result<(), Error> {
+        let (now, random) = (Instant::now(), self.inner.env.random.next_u64());
+        let has_changed = self.table().heartbeat(id, status, output, now, random);
+        let has_changed = has_changed.map_err(|error| match error {
+            NoHeartbeat::NoCheck => Error::UnknownCheck(id.to_owned()),
+            NoHeartbeat::NoTtl => Error::NoTtl(id.to_owned()),
+        })?;
+        if has_changed {
+            self.changed();
+        }
+        if let Some(check) = self.check(id)
+            && let Kind::Ttl(ttl) = check.definition.kind
+        {
+            // Without a leader or a working disk, a client that waits longer would be late with its next report.
+            if has_changed && !check.defers_output() {
+                let _ = tokio::time::timeout(ttl / 4, self.wait_for_catalog()).await;
+            }
+            let _ = tokio::time::timeout(REPORT_STORE_WAIT.min(ttl / 4), self.store()).await;
+        }
+        Ok(())
+    }
+
+    /// Enables maintenance mode of the node or a service with a reason, or disables it. The check of the node is
+    /// synced with `token`, and that of a service with the token of the service.
+    ///
+    /// # Errors
+    /// When the service does not exist.
+    pub async fn set_maintenance(
+        &self,
+        service: Option<&str>,
+        reason: Option<&str>,
+        token: &str,
+    ) -> Result<(), Error> {
+        let service = service.unwrap_or_default();
+        let id = maintenance::id(service);
+        let has_changed = self.update(|table, now| {
+            if !table.has_owner(service) {
+                return Err(Error::UnknownService(service.to_owned()));
+            }
+            let Some(reason) = reason else {
+                return Ok(table.drop_check(&id, now));
+            };
+            let known = table.checks.get(&id);
+            if known.is_some_and(|known| known.definition.kind == Kind::Maintenance) {
+                return Ok(false);
+            }
+            let owner = table.services.get(service);
+            let mut raw = maintenance::definition(service, reason, owner.map_or(token, |_| ""));
+            if owner.is_some_and(|owner| owner.source.stored().is_none()) {
+                raw.0[maintenance::CALLER_TOKEN] = token.into();
+            }
+            let mut all = Definitions::default();
+            all.add_check(&raw)?;
+            table.put(all, false, now);
+            Ok(true)
+        })?;
+        if has_changed {
+            self.settle().await;
+        }
+        Ok(())
+    }
+
+    /// Removes a row, also from registrations that wait for the disk. Returns whether the table had it.
+    fn deregister(&self, row: &Row) -> bool {
+        self.update(|table, now| {
+            let existed = drop_row(table, row, now);
+            // The caller's permission was checked only for a row that exists.
+            if existed {
+                lock(&self.inner.registrations).retain(|waiting| waiting.send(row.clone()).is_ok());
+            }
+            existed
+        })
+    }
+
+    fn watch_deregistrations(&self) -> mpsc::UnboundedReceiver<Row> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let mut registrations = lock(&self.inner.registrations);
+        registrations.retain(|waiting| !waiting.is_closed());
+        registrations.push(sender);
+        receiver
+    }
+
+    /// Waits until disk and catalog have had their chance to follow the table.
+    async fn settle(&self) {
+        self.store().await;
+        self.wait_for_catalog().await;
+    }
+}
+
+fn drop_row(table: &mut Table, row: &Row, now: Instant) -> bool {
+    match row {
+        Row::Service(id) => table.drop_service(id, now),
+        Row::Check(id) => table.drop_check(id, now),
+        Row::Node => false,
+    }
+}

@@ -1,0 +1,371 @@
+//! Plans the writes to the catalog, and learns from their outcomes. Pure: callers pass the time.
+//!
+//! No row is ever marked as synced. Each round compares the table with what the catalog has confirmed (`changes.rs`),
+//! so a change during a write is simply a difference in the next round. A change that is refused retries alone.
+
+mod changes;
+mod confirmed;
+mod queue;
+mod report;
+mod write;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::table::{CatalogToken, LocalCheck, Table};
+use agent_env::{Backoff, Random};
+use agent_rpc::Error;
+use agent_state::{CheckStatus, Outcome};
+use changes::{Change, Content, changes, is_name_taken};
+use confirmed::Confirmed;
+pub(super) use confirmed::Inventory;
+use queue::Queue;
+pub use report::{Cause, Refusal, Row, SyncReport, Unsynced};
+pub(super) use write::Write;
+
+/// Number of rows at which a command is full. A service is never split from its checks.
+const COMMAND_ROWS: usize = 128;
+
+/// Most commands, and about the most rows, in a round. Bad news waits for the round that is in flight, but each round
+/// plans all pending changes again.
+const ROUND_COMMANDS: usize = 64;
+const ROUND_ROWS: usize = 4096;
+
+/// Pauses of a refused change. The first is short, because a token may be created at any moment.
+const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_millis(2500));
+
+/// Number of refused changes for which the pauses grow by their own length, which bounds the rate of retries.
+const RETRIES_PER_PAUSE: usize = 64;
+
+/// The state of the sync.
+#[derive(Debug, Default)]
+pub(super) struct SyncState {
+    confirmed: Confirmed,
+    queue: Queue,
+    retries: BTreeMap<Key, Retry>,
+    /// Why the last request has reached no leader.
+    pub(super) outage: Option<Refusal>,
+    /// Why the last read was refused or incomplete.
+    pub(super) unread: Option<Refusal>,
+}
+
+/// A change that has failed, alone or in a batch.
+#[derive(Debug)]
+struct Retry {
+    /// The change as it was sent last. A different one starts again at once.
+    change: Change,
+    /// The refusals of this attempt, one for each token that was tried.
+    attempt: Vec<Refusal>,
+    /// Whether this very change was refused with all its tokens.
+    is_refused: bool,
+    /// Why the last whole attempt has failed.
+    refusal: Option<Refusal>,
+    /// `None` for at once.
+    due: Option<Instant>,
+    backoff: Backoff,
+}
+
+/// The next step.
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    /// Commands that may be sent at the same time.
+    pub(super) writes: Vec<Write>,
+    /// Whether they would do harm if somebody else has changed the catalog since the last read.
+    pub(super) needs_read: bool,
+    /// Whether they have bad news.
+    pub(super) is_urgent: bool,
+    /// The version of the table up to which all changes have been tried.
+    pub(super) attempted: u64,
+    /// When the next refused change is due.
+    pub(super) retry_at: Option<Instant>,
+}
+
+/// What the pauses of refused changes depend on.
+pub(super) struct Pacing<'a> {
+    pub(super) now: Instant,
+    /// Grows with the number of nodes.
+    pub(super) factor: u32,
+    pub(super) random: &'a dyn Random,
+}
+
+/// A row, and whether the change removes it.
+type Key = (Row, bool);
+
+fn key(change: &Change) -> Key {
+    (change.row.clone(), change.content == Content::Removal)
+}
+
+impl SyncState {
+    /// Takes in a read of the catalog, or why it was refused.
+    pub(super) fn observe(&mut self, table: &mut Table, inventory: Result<Inventory, Cause>) {
+        match inventory {
+            Ok(inventory) => self.confirmed.observe(table, inventory),
+            Err(cause) => self.confirmed.observe_nothing(table, cause),
+        }
+    }
+
+    /// Whether the catalog is known to show a check as at least as healthy as the table does.
+    pub(super) fn lists(&self, own: &LocalCheck) -> bool {
+        let theirs = self.confirmed.checks.get(&own.row.check_id);
+        self.unread.is_none()
+            && theirs.is_some_and(|theirs| {
+                theirs.row.service_id == own.row.service_id && theirs.row.status <= own.row.status
+            })
+    }
+
+    /// The most urgent changes that are due, as commands. Forgets the failures of changes that are no longer needed.
+    pub(super) fn plan(&mut self, table: &Table, version: u64, now: Instant) -> Plan {
+        let mut due = self.changes(table);
+        let mut before = std::mem::take(&mut self.retries);
+        let mut plan = Plan::default();
+        if !before.is_empty() {
+            self.retries = due
+                .iter()
+                .filter_map(|one| before.remove_entry(&key(one)))
+                .collect();
+            due.retain(|change| {
+                let later = self
+                    .retry_of(change)
+                    .and_then(|retry| retry.due)
+                    .filter(|at| *at > now);
+                plan.retry_at = plan.retry_at.into_iter().chain(later).min();
+                later.is_none()
+            });
+        }
+        plan.attempted = self.queue.choose(&mut due, version);
+        // Changes that have failed before do not take the place of others.
+        due.sort_by_key(|change| self.retry_of(change).is_some_and(|retry| retry.is_refused));
+        let (mut batches, mut rows) = (Vec::<Write>::new(), 0);
+        for change in due {
+            if rows >= ROUND_ROWS || batches.len() + plan.writes.len() >= ROUND_COMMANDS {
+                break;
+            }
+            rows += change.rows();
+            plan.is_urgent |= change.is_bad_news;
+            plan.needs_read |= self.needs_read(table, &change);
+            let tried = self
+                .retry_of(&change)
+                .map_or(0, |retry| retry.attempt.len());
+            let token = change.tokens[tried].clone();
+            let is_alone = !matches!(change.content, Content::Rows { .. })
+                || self.retries.contains_key(&key(&change));
+            let batch = batches.iter_mut().rfind(|batch| {
+                batch.token == token && batch.changes[0].priority == change.priority
+            });
+            match batch.filter(|batch| !is_alone && batch.rows() < COMMAND_ROWS) {
+                Some(batch) => batch.changes.push(change),
+                None => {
+                    let writes = if is_alone {
+                        &mut plan.writes
+                    } else {
+                        &mut batches
+                    };
+                    writes.push(Write {
+                        token,
+                        changes: vec![change],
+                    });
+                }
+            }
+        }
+        plan.writes.append(&mut batches);
+        plan.writes.sort_by_key(|write| write.changes[0].priority);
+        plan
+    }
+
+    /// Takes in the outcomes of a round. Returns whether one of them shows that the catalog must be read again.
+    pub(super) fn record(
+        &mut self,
+        table: &Table,
+        round: Vec<(Write, Result<Outcome, Error>)>,
+        pacing: &Pacing<'_>,
+    ) -> bool {
+        let (mut applied, mut needs_read) = (Vec::new(), false);
+        self.outage = None;
+        for (Write { mut changes, .. }, outcome) in round {
+            let refusal = match &outcome {
+                Ok(Outcome::Error { text, .. }) => Refusal {
+                    cause: Cause::Rejected,
+                    text: text.clone(),
+                },
+                Ok(_) => {
+                    applied.append(&mut changes);
+                    continue;
+                }
+                Err(error) => Refusal::from(error),
+            };
+            if refusal.cause == Cause::Unavailable {
+                (self.outage, needs_read) = (Some(refusal), true);
+                for change in changes
+                    .into_iter()
+                    .filter(|_| outcome == Err(Error::Unknown))
+                {
+                    self.confirmed.doubt(&change.row, &change.content);
+                    self.isolate(change);
+                }
+            } else if changes.len() > 1 {
+                // One of them may be the reason.
+                for change in changes {
+                    self.isolate(change);
+                }
+            } else if let Some(change) = changes.pop() {
+                if let Ok(Outcome::Error {
+                    code: agent_state::Refusal::MissingService,
+                    ..
+                }) = outcome
+                {
+                    needs_read |= self.forget_service_of(&change);
+                } else {
+                    needs_read |= is_name_taken(table, &self.confirmed);
+                    self.refuse(change, refusal, pacing);
+                }
+            }
+        }
+        for change in &applied {
+            write::log_applied(change);
+            self.queue.finish(change);
+            self.retries.remove(&key(change));
+        }
+        self.confirmed
+            .apply(applied.iter().map(|one| (&one.row, &one.content)));
+        needs_read
+    }
+
+    /// Has these rows tried again at once, as if for the first time.
+    pub(super) fn retry(&mut self, is_meant: impl Fn(&Row) -> bool) {
+        for (_, retry) in self
+            .retries
+            .iter_mut()
+            .filter(|((row, _), _)| is_meant(row))
+        {
+            (retry.due, retry.backoff, retry.is_refused) = (None, RETRY, false);
+        }
+    }
+
+    /// What cannot be synced at the moment.
+    pub(super) fn report(&self, table: &Table) -> SyncReport {
+        let unsynced = |change: Change| {
+            let own = self
+                .retries
+                .get(&key(&change))
+                .and_then(|retry| retry.refusal.as_ref());
+            Some(Unsynced {
+                refusal: own.or(self.outage.as_ref())?.clone(),
+                needs_agent_token: change.tokens.contains(&CatalogToken::Agent),
+                is_bad_news: change.is_bad_news,
+                service_name: change.service_name,
+                row: change.row,
+            })
+        };
+        let mut rows: Vec<_> = self
+            .changes(table)
+            .into_iter()
+            .filter_map(unsynced)
+            .collect();
+        rows.sort_by(|one, other| one.row.cmp(&other.row));
+        rows.dedup_by(|one, other| one.row == other.row);
+        SyncReport {
+            rows,
+            unread: self.unread.clone(),
+        }
+    }
+
+    fn changes(&self, table: &Table) -> Vec<Change> {
+        changes(table, &self.confirmed, |change| {
+            let retry = self.retry_of(change).filter(|retry| retry.is_refused)?;
+            retry.refusal.as_ref().map(|refusal| refusal.cause)
+        })
+    }
+
+    /// The failures of exactly this change.
+    fn retry_of(&self, change: &Change) -> Option<&Retry> {
+        if self.retries.is_empty() {
+            return None;
+        }
+        let retry = self.retries.get(&key(change));
+        retry.filter(|retry| retry.change.is_like(change))
+    }
+
+    /// Has a change sent alone from now on.
+    fn isolate(&mut self, change: Change) -> &mut Retry {
+        let new = |refusal| Retry {
+            change: change.clone(),
+            attempt: Vec::new(),
+            is_refused: false,
+            refusal,
+            due: None,
+            backoff: RETRY,
+        };
+        let retry = self
+            .retries
+            .entry(key(&change))
+            .or_insert_with(|| new(None));
+        if !retry.change.is_like(&change) {
+            *retry = new(retry.refusal.take());
+        }
+        retry
+    }
+
+    /// Goes on with the next token of a change, or pauses it after the last one.
+    fn refuse(&mut self, change: Change, refusal: Refusal, pacing: &Pacing<'_>) {
+        let crowd = 1 + (self.retries.len() / RETRIES_PER_PAUSE) as u32;
+        let retry = self.isolate(change);
+        retry.attempt.push(refusal);
+        if retry.attempt.len() < retry.change.tokens.len() {
+            return;
+        }
+        // ACLs are the cause only if they have denied every token.
+        let refusal = retry
+            .attempt
+            .drain(..)
+            .min_by_key(|one| one.cause == Cause::Acl);
+        let known = retry.refusal.as_ref().map(|known| known.cause);
+        if let Some(new) = refusal.as_ref().filter(|new| Some(new.cause) != known) {
+            write::log_refused(&retry.change, new);
+        }
+        let pause = retry.backoff.next_pause(pacing.random) * pacing.factor.max(crowd);
+        (retry.refusal, retry.is_refused, retry.due) = (refusal, true, Some(pacing.now + pause));
+    }
+
+    /// Records that the catalog lacks the service of a check. Returns whether that is a surprise.
+    fn forget_service_of(&mut self, change: &Change) -> bool {
+        let Content::Rows { checks, .. } = &change.content else {
+            return false;
+        };
+        checks.first().is_some_and(|check| {
+            let id = &check.row.service_id;
+            let was_certain = self
+                .confirmed
+                .services
+                .get(id)
+                .is_some_and(|known| known.is_certain);
+            self.confirmed.apply(std::iter::once((
+                &Row::Service(id.clone()),
+                &Content::Removal,
+            )));
+            was_certain
+        })
+    }
+
+    fn needs_read(&self, table: &Table, change: &Change) -> bool {
+        let Content::Rows {
+            service: Some(own), ..
+        } = &change.content
+        else {
+            return false;
+        };
+        match self.confirmed.services.get(&own.row.id) {
+            Some(theirs) if !theirs.is_certain => false,
+            // Others may have set its tags.
+            Some(_) if own.row.enable_tag_override => true,
+            // If the node was deregistered, the write would create it again without its failing checks.
+            _ => {
+                self.unread.is_none()
+                    && table
+                        .checks_of("")
+                        .any(|check| check.row.status != CheckStatus::Passing)
+            }
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! What the catalog is known to have for this node, from reads and from acknowledged writes. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::changes::Content;
+use super::{Cause, Row};
+use crate::table::{CatalogToken, LocalCheck, LocalService, Table, reuse};
+use agent_state::{Check, CheckStatus, Node, NodeInfo, SERF_HEALTH, Service};
+
+/// A response of the catalog about this node.
+#[derive(Debug, Default)]
+pub(crate) struct Inventory {
+    pub(crate) found: Option<NodeInfo>,
+    /// Whether a row that is missing here is missing in the catalog.
+    pub(crate) is_complete: bool,
+}
+
+/// A row of the catalog, without its indexes.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Entry<T> {
+    pub(super) row: Arc<T>,
+    /// The token of its registration, which may also remove it. `None` for a check with the token of its service, and
+    /// for a row that this agent does not know.
+    pub(super) token: Option<CatalogToken>,
+    /// For a service, the tags in the definition that was written. The catalog's tags override only those.
+    pub(super) defined_tags: Option<Arc<[String]>>,
+    /// False if the catalog may have another row, or none: ACLs hide it, or the outcome of a write is unknown.
+    pub(super) is_certain: bool,
+}
+
+impl From<&LocalService> for Entry<Service> {
+    fn from(own: &LocalService) -> Self {
+        Self {
+            row: own.row.clone(),
+            token: Some(own.token.clone()),
+            defined_tags: Some(own.defined_tags.clone()),
+            is_certain: true,
+        }
+    }
+}
+
+impl From<&LocalCheck> for Entry<Check> {
+    fn from(own: &LocalCheck) -> Self {
+        Self {
+            row: own.row.clone(),
+            token: own.token.clone(),
+            defined_tags: None,
+            is_certain: true,
+        }
+    }
+}
+
+impl<T: PartialEq> Entry<T> {
+    /// A row that was read, with the token and tags of `origin`. If it is redacted, `is_original` recognizes its content.
+    fn read(
+        row: T,
+        is_original: Option<impl Fn(&T) -> bool>,
+        own: Option<&Arc<T>>,
+        origin: Option<Self>,
+    ) -> Self {
+        let mut known = own.into_iter().chain(origin.as_ref().map(|one| &one.row));
+        let (row, is_certain) =
+            match is_original.map(|is_original| known.find(|one| is_original(one))) {
+                None => (reuse(own, row), true),
+                Some(Some(original)) => (original.clone(), true),
+                Some(None) => (Arc::new(row), false),
+            };
+        let (token, defined_tags) =
+            origin.map_or((None, None), |one| (one.token, one.defined_tags));
+        Self {
+            row,
+            token,
+            defined_tags,
+            is_certain,
+        }
+    }
+}
+
+/// The rows of this node in the catalog, without those of the leader.
+#[derive(Debug, Default)]
+pub(super) struct Confirmed {
+    /// `None` if it is missing or unknown.
+    pub(super) node: Option<Arc<Node>>,
+    pub(super) services: BTreeMap<String, Entry<Service>>,
+    pub(super) checks: BTreeMap<String, Entry<Check>>,
+}
+
+impl Confirmed {
+    /// Takes in a read of the catalog, and gives the table the values that the catalog decides.
+    pub(super) fn observe(&mut self, table: &mut Table, inventory: Inventory) {
+        let before = std::mem::take(self);
+        if !inventory.is_complete {
+            let services = before.services.values().cloned();
+            (services.chain(table.services.values().map(Entry::from)))
+                .for_each(|one| self.doubt_service(one));
+            let checks = before.checks.values().cloned();
+            (checks.chain(table.checks.values().map(Entry::from)))
+                .for_each(|one| self.doubt_check(one));
+        }
+        let Some(NodeInfo {
+            node,
+            services,
+            checks,
+        }) = inventory.found
+        else {
+            return;
+        };
+        self.node = Some(node);
+        for theirs in services {
+            let id = &theirs.id;
+            let own = table.services.get(id).map(Entry::from);
+            if own.is_none() && theirs.is_of_server() {
+                continue;
+            }
+            let origin = before.services.get(id).cloned().or(own);
+            if let Some(origin) = &origin {
+                table.adopt_catalog_values(&theirs, origin.defined_tags.as_ref());
+            }
+            let row = Service {
+                create_index: 0,
+                modify_index: 0,
+                ..Service::clone(&theirs)
+            };
+            let own = table.services.get(id).map(|own| &own.row);
+            let is_original = theirs
+                .is_redacted()
+                .then_some(|one: &Service| one.redacted() == *theirs);
+            self.services
+                .insert(id.clone(), Entry::read(row, is_original, own, origin));
+        }
+        for theirs in checks {
+            let id = &theirs.check_id;
+            let own = table.checks.get(id);
+            if own.is_none() && id == SERF_HEALTH {
+                continue;
+            }
+            let origin = before.checks.get(id).cloned().or(own.map(Entry::from));
+            let row = Check {
+                node: table.node.node.clone(),
+                create_index: 0,
+                modify_index: 0,
+                ..Check::clone(&theirs)
+            };
+            let is_original = theirs
+                .is_redacted()
+                .then_some(|one: &Check| one.redacted() == *theirs);
+            let entry = Entry::read(row, is_original, own.map(|own| &own.row), origin);
+            self.checks.insert(id.clone(), entry);
+        }
+    }
+
+    /// Takes in a read that was refused. Tags that others may have set are not overwritten only because of that.
+    pub(super) fn observe_nothing(&mut self, table: &mut Table, cause: Cause) {
+        let mut kept = self.services.clone();
+        if cause == Cause::Limit && self.node.is_none() && kept.is_empty() {
+            // The agent has just started, and a later read will pass the limit. Checks are written meanwhile.
+            kept.extend(
+                table
+                    .services
+                    .iter()
+                    .map(|(id, own)| (id.clone(), own.into())),
+            );
+        }
+        kept.retain(|_, service| service.row.enable_tag_override);
+        self.observe(table, Inventory::default());
+        self.services.append(&mut kept);
+    }
+
+    /// Records writes that the catalog has applied.
+    pub(super) fn apply<'a>(&mut self, writes: impl Iterator<Item = (&'a Row, &'a Content)>) {
+        let mut removed = BTreeSet::new();
+        for write in writes {
+            match write {
+                (_, Content::Node(node)) => self.node = Some(node.clone()),
+                (_, Content::Rows { service, checks }) => {
+                    self.services
+                        .extend(service.iter().map(|one| (one.row.id.clone(), one.clone())));
+                    self.checks.extend(
+                        checks
+                            .iter()
+                            .map(|one| (one.row.check_id.clone(), one.clone())),
+                    );
+                }
+                (Row::Service(id), Content::Removal) => {
+                    self.services.remove(id);
+                    removed.insert(id);
+                }
+                (row, Content::Removal) => drop(self.checks.remove(row.id())),
+            }
+        }
+        if !removed.is_empty() {
+            // The catalog removes the checks of a service with it.
+            self.checks
+                .retain(|_, check| !removed.contains(&check.row.service_id));
+        }
+    }
+
+    /// Records a write whose outcome is unknown.
+    pub(super) fn doubt(&mut self, row: &Row, content: &Content) {
+        let (service, checks) = match (row, content) {
+            (_, Content::Node(node)) => {
+                // Only a read or an accepted write shows that another node has given up the name.
+                self.node.take_if(|known| known.id == node.id);
+                return;
+            }
+            (_, Content::Rows { service, checks }) => (service.clone(), checks.clone()),
+            (Row::Service(id), Content::Removal) => (self.services.get(id).cloned(), Vec::new()),
+            (row, Content::Removal) => (None, Vec::from_iter(self.checks.get(row.id()).cloned())),
+        };
+        if let Some(service) = service {
+            self.doubt_service(service);
+        }
+        checks.into_iter().for_each(|one| self.doubt_check(one));
+    }
+
+    fn doubt_service(&mut self, possible: Entry<Service>) {
+        let entry = self.services.entry(possible.row.id.clone());
+        entry.or_insert(possible).is_certain = false;
+    }
+
+    /// A check that is not known counts as passing, so that any failure is news.
+    fn doubt_check(&mut self, possible: Entry<Check>) {
+        let entry = self.checks.entry(possible.row.check_id.clone());
+        let entry = entry.or_insert(possible);
+        entry.is_certain = false;
+        Arc::make_mut(&mut entry.row).status = CheckStatus::Passing;
+    }
+}

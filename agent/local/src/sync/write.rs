@@ -1,0 +1,89 @@
+//! One command for the catalog, and the changes that it carries. Pure.
+
+use super::changes::{Change, Content};
+use super::{Cause, Refusal, Row};
+use crate::table::CatalogToken;
+use agent_state::{Check, Command, Deregister, Node, Register, Service};
+
+/// Changes that are sent together. Only [`Content::Rows`] share a command.
+#[derive(Debug)]
+pub(crate) struct Write {
+    pub(crate) token: CatalogToken,
+    pub(super) changes: Vec<Change>,
+}
+
+impl Write {
+    pub(crate) fn command(&self, node: &Node) -> Command {
+        let mut register = Register {
+            node: node.clone(),
+            skip_node_update: true,
+            services: Vec::new(),
+            checks: Vec::new(),
+        };
+        for change in &self.changes {
+            match &change.content {
+                Content::Node(own) => {
+                    (register.node, register.skip_node_update) = (Node::clone(own), false)
+                }
+                Content::Rows { service, checks } => {
+                    register
+                        .services
+                        .extend(service.iter().map(|one| Service::clone(&one.row)));
+                    register
+                        .checks
+                        .extend(checks.iter().map(|one| Check::clone(&one.row)));
+                }
+                Content::Removal => {
+                    let (node, id) = (register.node.node, change.row.id().to_owned());
+                    return Command::Deregister(match change.row {
+                        Row::Service(_) => Deregister::Service { node, id },
+                        _ => Deregister::Check { node, id },
+                    });
+                }
+            }
+        }
+        Command::Register(Box::new(register))
+    }
+
+    pub(super) fn rows(&self) -> usize {
+        self.changes.iter().map(Change::rows).sum()
+    }
+}
+
+/// Logs a success, in Consul's words.
+pub(super) fn log_applied(change: &Change) {
+    match (&change.row, &change.content) {
+        (Row::Node, _) => tracing::info!(target: "agent", "Synced node info"),
+        (Row::Service(id), Content::Removal) => {
+            tracing::info!(target: "agent", "Deregistered service: service={id}")
+        }
+        (Row::Check(id), Content::Removal) => {
+            tracing::info!(target: "agent", "Deregistered check: check={id}")
+        }
+        (Row::Service(id), _) => tracing::info!(target: "agent", "Synced service: service={id}"),
+        (Row::Check(id), _) => tracing::debug!(target: "agent", "Synced check: check={id}"),
+    }
+}
+
+/// Logs a refusal, one by ACLs in Consul's words.
+pub(super) fn log_refused(change: &Change, Refusal { cause, text }: &Refusal) {
+    let action = if change.content == Content::Removal {
+        "deregistration"
+    } else {
+        "registration"
+    };
+    let outcome = if *cause == Cause::Acl {
+        "blocked by ACLs"
+    } else {
+        "refused, will retry"
+    };
+    match &change.row {
+        Row::Node => tracing::warn!(target: "agent", "Node info update {outcome}: {text}"),
+        Row::Service(id) => {
+            tracing::warn!(target: "agent", "Service {action} {outcome}: service={id}: {text}")
+        }
+        Row::Check(id) => {
+            tracing::warn!(target: "agent", "Check {action} {outcome}: check={id}: {text}")
+        }
+    }
+}

@@ -1,0 +1,354 @@
+//! What the agent was told: its node, services and checks, with their results. Disk and catalog follow it. Pure: callers
+//! pass the time.
+
+mod aliases;
+mod catalog_values;
+mod exposed;
+mod results;
+#[cfg(test)]
+mod tests;
+
+pub(super) use aliases::{is_local_alias, missing, worst};
+pub(super) use results::{LastResult, NoHeartbeat};
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::definitions::{Definitions, Source, warn_about_shared_id};
+use agent_config::service_definition::{CheckDefinition, Kind, ServiceDefinition, sidecar_id};
+use agent_state::{Check, Node, Service};
+use agent_types::Secret;
+use exposed::{ExposeConfig, Exposure};
+
+/// The token for a request to the catalog.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CatalogToken {
+    /// The agent's own token.
+    Agent,
+    /// The token for services and checks from configuration files.
+    Files,
+    /// The agent's default token.
+    Default,
+    /// The token from the service's or check's definition.
+    Explicit(Secret),
+}
+
+/// A service that is registered on this agent.
+#[derive(Debug, Clone)]
+pub struct LocalService {
+    /// The service as it is written to the catalog; indexes are 0.
+    pub row: Arc<Service>,
+    /// The origin of its definition.
+    pub(super) source: Source,
+    /// Whether it is a sidecar that is deregistered with its service.
+    pub(super) sidecar: bool,
+    /// The tags in its definition. Those of `row` may come from the catalog, see `enable_tag_override`.
+    pub(super) defined_tags: Arc<[String]>,
+    pub(super) token: CatalogToken,
+    /// For the proxy of a service instance, whether it exposes that instance's checks.
+    expose: Option<ExposeConfig>,
+}
+
+/// A check that is registered on this agent.
+#[derive(Debug, Clone)]
+pub struct LocalCheck {
+    /// The check as it is written to the catalog; indexes are 0.
+    pub row: Arc<Check>,
+    /// Its definition.
+    pub definition: Arc<CheckDefinition>,
+    /// The origin of its definition.
+    pub(super) source: Source,
+    /// `None` if it uses the token of its service.
+    pub(super) token: Option<CatalogToken>,
+    /// Whether the agent has yet to run the check. Its status is the initial one, or that from before a restart until `expires`.
+    pub(super) awaits_result: bool,
+    exposure: Exposure,
+    /// The exposed port from before a restart, until the check is exposed again.
+    former_port: Option<u16>,
+    /// When a changed output is written at the latest.
+    output_due: Option<Instant>,
+    /// When the TTL expires. For a slow check, when its next result is due at the latest.
+    pub(super) expires: Option<Instant>,
+    /// When the check became critical, without a break since. A status without a result does not count.
+    critical_since: Option<Instant>,
+    successes: u32,
+    failures: u32,
+}
+
+/// Settings of the table.
+#[derive(Debug, Clone)]
+pub(super) struct TableSettings {
+    /// Maximum length of an output, in bytes.
+    pub(super) output_max: usize,
+    /// Whether outputs are discarded.
+    pub(super) discard_output: bool,
+    /// How long a changed output may wait to be written; 0 writes immediately.
+    pub(super) update_interval: Duration,
+    /// Whether writes to the catalog need a token.
+    pub(super) acl_enabled: bool,
+    /// First and last port for sidecars.
+    pub(super) sidecar_ports: Option<(u16, u16)>,
+    /// First and last port for exposed checks.
+    pub(super) expose_ports: Option<(u16, u16)>,
+}
+
+/// All services and checks of this agent.
+#[derive(Debug)]
+pub(super) struct Table {
+    pub(super) settings: TableSettings,
+    pub(super) node: Arc<Node>,
+    pub(super) services: BTreeMap<String, LocalService>,
+    pub(super) checks: BTreeMap<String, LocalCheck>,
+    /// While the agent starts: the ports that the sidecars from files had before, by ID.
+    pub(super) former_ports: BTreeMap<String, u16>,
+    /// The IDs of the checks by service ID, which is empty for the node.
+    check_ids: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Table {
+    pub(super) fn new(settings: TableSettings, node: Node) -> Self {
+        Self {
+            settings,
+            node: Arc::new(node),
+            services: BTreeMap::new(),
+            checks: BTreeMap::new(),
+            former_ports: BTreeMap::new(),
+            check_ids: BTreeMap::new(),
+        }
+    }
+
+    /// Adds or replaces services and checks. Other checks of these services stay, unless `replace_checks` is set.
+    pub(super) fn put(&mut self, definitions: Definitions, replace_checks: bool, now: Instant) {
+        for (id, (definition, source)) in definitions.services {
+            self.insert_service(&definition, source);
+            let others = self.checks_of(&id).map(|check| check.definition.clone());
+            for check in others.filter(|_| replace_checks).collect::<Vec<_>>() {
+                if check.kind != Kind::Maintenance && !definitions.checks.contains_key(&check.id) {
+                    self.remove_check(&check.id);
+                }
+            }
+        }
+        for (definition, source) in definitions.checks.into_values() {
+            self.insert_check(definition, source, now);
+        }
+        self.refresh(now);
+    }
+
+    /// Replaces all definitions from files. A check with an unchanged definition is left alone.
+    pub(super) fn replace_files(&mut self, mut files: Definitions, now: Instant) {
+        let services = self.services.iter();
+        let services = services
+            .filter(|(id, own)| own.source == Source::File && !files.services.contains_key(*id));
+        let services: Vec<String> = services.map(|(id, _)| id.clone()).collect();
+        let checks = self.checks.iter();
+        let checks = checks
+            .filter(|(id, own)| own.source == Source::File && !files.checks.contains_key(*id));
+        let checks: Vec<String> = checks.map(|(id, _)| id.clone()).collect();
+        services.iter().for_each(|id| self.remove_service(id));
+        for id in &checks {
+            self.remove_check(id);
+        }
+        files.checks.retain(|id, (definition, _)| {
+            let own = self.checks.get(id);
+            !own.is_some_and(|own| own.source == Source::File && *own.definition == *definition)
+        });
+        self.put(files, false, now);
+    }
+
+    /// Removes a service with its checks, and the sidecar that was registered with it; false if it does not exist.
+    pub(super) fn drop_service(&mut self, id: &str, now: Instant) -> bool {
+        let ids = self.with_sidecar(id);
+        ids.iter().for_each(|id| self.remove_service(id));
+        self.refresh(now);
+        !ids.is_empty()
+    }
+
+    /// Removes a check; false if it does not exist.
+    pub(super) fn drop_check(&mut self, id: &str, now: Instant) -> bool {
+        let existed = self.remove_check(id).is_some();
+        self.refresh(now);
+        existed
+    }
+
+    /// Ids of the service and of the sidecar that was registered with it, if any. Empty if the service does not exist.
+    fn with_sidecar(&self, id: &str) -> Vec<String> {
+        let sidecar = sidecar_id(id);
+        let is_sidecar = |own: &LocalService| own.sidecar;
+        let mut ids = Vec::new();
+        if self.services.contains_key(id) {
+            ids.push(id.to_owned());
+            if self.services.get(&sidecar).is_some_and(is_sidecar) {
+                ids.push(sidecar);
+            }
+        }
+        ids
+    }
+
+    /// Whether a check can have this service ID: that of a registered service, or the empty one of the node.
+    pub(super) fn has_owner(&self, service: &str) -> bool {
+        service.is_empty() || self.services.contains_key(service)
+    }
+
+    /// The checks of a service, or of the node for the empty ID.
+    pub(super) fn checks_of(&self, service: &str) -> impl Iterator<Item = &LocalCheck> + use<'_> {
+        let ids = self.check_ids.get(service).into_iter().flatten();
+        ids.filter_map(|id| self.checks.get(id))
+    }
+
+    /// The checks that determine a service's health, by ID: its own and the node's.
+    pub(super) fn checks_for(&self, service: &str) -> Vec<Arc<Check>> {
+        let checks = self.checks_of(service).chain(self.checks_of(""));
+        let mut rows: Vec<_> = checks.map(|check| check.row.clone()).collect();
+        rows.sort_by(|one, other| one.check_id.cmp(&other.check_id));
+        rows
+    }
+
+    /// The token of a check: its own, otherwise its service's.
+    pub(super) fn token_of_check(&self, id: &str) -> Option<&CatalogToken> {
+        let own = self.checks.get(id)?;
+        let service = self.services.get(&own.row.service_id);
+        own.token.as_ref().or(service.map(|service| &service.token))
+    }
+
+    fn insert_service(&mut self, definition: &ServiceDefinition, source: Source) {
+        let row = self.with_catalog_values(&definition.service);
+        let old = self.services.get(&row.id);
+        if old.is_none_or(|old| old.row.service != row.service) {
+            warn_about_name(&row.service);
+        }
+        let own = LocalService {
+            expose: ExposeConfig::of(&row, old.and_then(|old| old.expose.as_ref())),
+            row: reuse(old.map(|old| &old.row), row),
+            sidecar: definition.sidecar,
+            defined_tags: definition.service.tags.clone(),
+            token: self.token_for(&definition.token, &source),
+            source,
+        };
+        self.copy_to_checks(&own.row);
+        self.services.insert(own.row.id.clone(), own);
+    }
+
+    /// A replaced check keeps its status and output until the next result: registering a healthy service again must not
+    /// make it critical.
+    fn insert_check(&mut self, definition: CheckDefinition, source: Source, now: Instant) {
+        let (id, service) = (definition.id.clone(), definition.service_id.clone());
+        if !self.has_owner(&service) {
+            tracing::warn!(target: "agent", "dropping a check whose service is no longer registered: check={id} service={service}");
+            return;
+        }
+        let mut row = definition.row(&self.node.node);
+        if let Some(service) = self.services.get(&service) {
+            row.service_name = service.row.service.clone();
+            row.service_tags = service.row.tags.clone();
+        }
+        let old = self.remove_check(&id);
+        let old = old
+            .as_ref()
+            .filter(|_| definition.kind != Kind::Maintenance);
+        if let Some(old) = old {
+            if old.row.service_id != service {
+                warn_about_shared_id(&old.definition);
+            }
+            (row.status, row.output) = (old.row.status, old.row.output.clone());
+            row.exposed_port = old.row.exposed_port;
+        }
+        let (successes, failures) = match old.filter(|old| *old.definition == definition) {
+            Some(same) => (same.successes, same.failures),
+            // The first result counts at once, as in Consul.
+            None => (
+                definition.success_before_passing,
+                definition.failures_before_critical,
+            ),
+        };
+        let has_token = service.is_empty() || !definition.token.0.is_empty();
+        let own = LocalCheck {
+            row: reuse(old.map(|old| &old.row), row),
+            token: has_token.then(|| self.token_for(&definition.token, &source)),
+            source,
+            awaits_result: !matches!(definition.kind, Kind::Ttl(_) | Kind::Maintenance)
+                && old.is_none_or(|old| old.awaits_result),
+            former_port: old.and_then(|old| old.former_port),
+            exposure: old.map(|old| old.exposure.clone()).unwrap_or_default(),
+            output_due: old.and_then(|old| old.output_due),
+            expires: match definition.kind {
+                Kind::Ttl(ttl) => Some(now + ttl),
+                _ => old
+                    .filter(|old| old.definition.kind == definition.kind)
+                    .and_then(|old| old.expires),
+            },
+            definition: reuse(old.map(|old| &old.definition), definition),
+            critical_since: None,
+            successes,
+            failures,
+        };
+        self.check_ids
+            .entry(service)
+            .or_default()
+            .insert(id.clone());
+        self.checks.insert(id, own);
+    }
+
+    fn remove_service(&mut self, id: &str) {
+        self.services.remove(id);
+        for check in self.check_ids.remove(id).unwrap_or_default() {
+            self.checks.remove(&check);
+        }
+    }
+
+    fn remove_check(&mut self, id: &str) -> Option<LocalCheck> {
+        let removed = self.checks.remove(id)?;
+        if let Some(ids) = self.check_ids.get_mut(&removed.row.service_id) {
+            ids.remove(id);
+        }
+        Some(removed)
+    }
+
+    /// Updates what is derived from other rows.
+    fn refresh(&mut self, now: Instant) {
+        self.refresh_aliases(now);
+        self.refresh_exposed_checks();
+    }
+
+    /// Copies a service's name and tags to its checks, which show them in the catalog.
+    fn copy_to_checks(&mut self, service: &Service) {
+        for id in self.check_ids.get(&service.id).into_iter().flatten() {
+            if let Some(check) = self.checks.get_mut(id)
+                && (check.row.service_name != service.service
+                    || check.row.service_tags != service.tags)
+            {
+                let row = Arc::make_mut(&mut check.row);
+                row.service_name.clone_from(&service.service);
+                row.service_tags.clone_from(&service.tags);
+            }
+        }
+    }
+
+    fn token_for(&self, token: &Secret, source: &Source) -> CatalogToken {
+        match source {
+            _ if !self.settings.acl_enabled => CatalogToken::Agent,
+            _ if !token.0.is_empty() => CatalogToken::Explicit(token.clone()),
+            Source::File => CatalogToken::Files,
+            Source::Api(_) | Source::Damaged => CatalogToken::Default,
+        }
+    }
+}
+
+/// `old` if it equals `new`, so that a comparison of pointers shows that nothing has changed.
+pub(super) fn reuse<T: PartialEq>(old: Option<&Arc<T>>, new: T) -> Arc<T> {
+    let same = old.filter(|old| ***old == new).cloned();
+    same.unwrap_or_else(|| Arc::new(new))
+}
+
+/// Warns about a name that DNS cannot find.
+fn warn_about_name(name: &str) {
+    let valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+    if name.len() > 63 || !name.chars().all(valid) {
+        tracing::warn!(
+            target: "agent",
+            "Service name will not be discoverable via DNS. Valid names have up to 63 alpha-numerics, dashes and underscores: service={name}"
+        );
+    }
+}

@@ -1,0 +1,96 @@
+//! Alias checks for this node and its services, whose status follows from other checks.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::{LocalCheck, Table};
+use agent_config::service_definition::{CheckDefinition, Kind};
+use agent_state::{Check, CheckStatus};
+
+impl Table {
+    /// Updates all of them.
+    pub(super) fn refresh_aliases(&mut self, now: Instant) {
+        let results = self.checks.iter().filter_map(|(id, check)| {
+            Some((id.clone(), self.health_of(self.alias_target(check)?)))
+        });
+        for (id, ((status, output), awaits_result)) in results.collect::<Vec<_>>() {
+            let Some(check) = self.checks.get_mut(&id) else {
+                continue;
+            };
+            check.awaits_result = awaits_result;
+            check.track_critical(status, now);
+            if check.row.status != status || check.row.output != output {
+                let row = Arc::make_mut(&mut check.row);
+                (row.status, row.output) = (status, output);
+            }
+        }
+    }
+
+    /// The worst of the checks of a service and the node, and of the services that their own aliases refer to. With it,
+    /// whether only checks without a result are that bad.
+    fn health_of(&self, service: &str) -> ((CheckStatus, String), bool) {
+        let (mut services, mut sources) = (vec![service, ""], Vec::new());
+        let mut next = 0;
+        while let Some(&service) = services.get(next) {
+            next += 1;
+            if !self.has_owner(service) {
+                return (missing(service, &self.node.node), false);
+            }
+            for check in self.checks_of(service) {
+                match self.alias_target(check) {
+                    Some(target) if services.contains(&target) => {}
+                    Some(target) => services.push(target),
+                    None => sources.push(check),
+                }
+            }
+        }
+        sources.sort_by_key(|check| &check.row.check_id);
+        let health = worst(sources.iter().map(|check| &*check.row));
+        let awaits_result = sources
+            .iter()
+            .all(|check| check.awaits_result || check.row.status < health.0);
+        (health, awaits_result)
+    }
+
+    /// The service that a check is a local alias of; empty for the node.
+    fn alias_target<'a>(&self, check: &'a LocalCheck) -> Option<&'a str> {
+        match &check.definition.kind {
+            Kind::Alias { service, .. } if is_local_alias(&check.definition, &self.node.node) => {
+                Some(service)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Whether a check is an alias for something on this node.
+pub(crate) fn is_local_alias(definition: &CheckDefinition, own: &str) -> bool {
+    matches!(&definition.kind, Kind::Alias { node, .. } if node.is_empty() || node.eq_ignore_ascii_case(own))
+}
+
+/// Status and output of an alias for a service that does not exist.
+pub(crate) fn missing(service: &str, node: &str) -> (CheckStatus, String) {
+    let output = format!("Service {service} could not be found on node {node}");
+    (CheckStatus::Critical, output)
+}
+
+/// The worst status among the checks, with its output.
+pub(crate) fn worst<'a>(checks: impl Iterator<Item = &'a Check>) -> (CheckStatus, String) {
+    let mut found: Option<&Check> = None;
+    for check in checks {
+        if found.is_none_or(|worst| check.status > worst.status) {
+            found = Some(check);
+        }
+    }
+    match found {
+        None => (CheckStatus::Passing, "No checks found.".to_owned()),
+        Some(check) if check.status == CheckStatus::Passing => {
+            (CheckStatus::Passing, "All checks passing.".to_owned())
+        }
+        Some(check) => {
+            let output = format!("Aliased check {:?} failing: {}", check.name, check.output);
+            (check.status, output)
+        }
+    }
+}

@@ -1,0 +1,421 @@
+//! Writes that the servers refuse, and reads that ACLs filter.
+
+use super::*;
+use crate::{Cause, Row};
+
+const NODE_WRITE: &str = r#"node "n" { policy = "write" }"#;
+
+impl TestTable {
+    /// The agent's token has only `node:write`. Each other token is the name of the service that it may write.
+    fn with_acls() -> Self {
+        let mut test = Self::new();
+        test.table.settings.acl_enabled = true;
+        test.agent_rules = NODE_WRITE;
+        test.sync();
+        test
+    }
+
+    fn put_passing(&mut self, name: &str) {
+        self.put(json!({"Name": name, "Token": name, "Check": {"CheckID": name, "TTL": "1h", "Status": "passing"}}));
+    }
+
+    fn report(&mut self, id: &str, status: CheckStatus) {
+        self.table.heartbeat(id, status, "", self.now, 0).unwrap();
+    }
+
+    /// A write of somebody else.
+    fn register(&mut self, services: Vec<agent_state::Service>, checks: Vec<Check>) {
+        let (node, skip_node_update) = (Self::own(), true);
+        self.apply(Command::Register(Box::new(agent_state::Register {
+            node,
+            skip_node_update,
+            services,
+            checks,
+        })));
+    }
+
+    fn unsynced(&self) -> Vec<(Row, Cause, bool)> {
+        let rows = self.state.report(&self.table).rows.into_iter();
+        rows.map(|one| (one.row, one.refusal.cause, one.is_bad_news))
+            .collect()
+    }
+
+    fn passing(&self, name: &str) -> usize {
+        let query = Query::ServiceHealth {
+            service: name.into(),
+            tags: Vec::new(),
+            passing: true,
+        };
+        self.store.query(&query).rows()
+    }
+
+    /// Syncs, and checks after each command that the service has no passing instance.
+    fn push_without_serving(&mut self, name: &str) {
+        while let Some(write) = self.next_writes().pop() {
+            self.send(vec![write]);
+            assert_eq!(self.passing(name), 0);
+        }
+    }
+}
+
+#[test]
+fn refused_row_retries_alone() {
+    let mut test = TestTable::new();
+    test.refuse = |command| {
+        format!("{command:?}")
+            .contains("huge")
+            .then_some(Error::RateExceeded)
+    };
+    for name in ["api", "huge", "web"] {
+        test.put_passing(name);
+    }
+    test.sync();
+    assert_eq!(
+        ["api", "huge", "web"].map(|name| test.passing(name)),
+        [1, 0, 1]
+    );
+    assert_eq!(
+        test.unsynced(),
+        [(Row::Service("huge".into()), Cause::Limit, false)]
+    );
+    test.report("web", Critical);
+    assert_eq!((test.push(), test.passing("web")), (1, 0));
+    test.refuse = |_| None;
+    test.now += Duration::from_secs(5);
+    assert_eq!((test.push(), test.unsynced()), (1, vec![]));
+}
+
+#[test]
+fn bad_news_goes_first() {
+    let mut test = TestTable::new();
+    test.put_passing("web");
+    test.sync();
+    test.put_passing("api");
+    test.report("web", Critical);
+    let first = test.next_writes();
+    test.send(first);
+    assert_eq!((test.passing("web"), test.passing("api")), (0, 0));
+}
+
+#[test]
+fn only_good_news_needs_the_token_of_the_registration() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.push();
+    test.deleted.push("web");
+    for (reported, listed) in [
+        (Warning, Warning),
+        (Critical, Critical),
+        (Warning, Critical),
+        (Passing, Critical),
+    ] {
+        test.report("web", reported);
+        test.push();
+        assert_eq!(test.in_catalog("web").unwrap().0, listed);
+        assert_eq!(test.unsynced().is_empty(), reported == listed);
+    }
+    test.table.drop_service("web", test.now);
+    test.push();
+    assert_eq!((test.in_catalog("web"), test.unsynced()), (None, vec![]));
+}
+
+#[test]
+fn failure_without_any_permission_is_reported() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.push();
+    (test.agent_rules, test.deleted) = ("", vec!["web"]);
+    test.report("web", Critical);
+    test.push();
+    assert!(
+        test.unsynced()
+            .contains(&(Row::Check("web".into()), Cause::Acl, true))
+    );
+    test.agent_rules = NODE_WRITE;
+    test.state.retry(|_| true);
+    test.push();
+    assert_eq!(
+        (test.in_catalog("web").unwrap().0, test.unsynced()),
+        (Critical, vec![])
+    );
+}
+
+#[test]
+fn failed_instance_is_removed_where_only_that_is_allowed() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.push();
+    test.refuse =
+        |command| matches!(command, Command::Register(_)).then(|| Error::Denied("no".into()));
+    test.report("web", Critical);
+    test.push();
+    assert_eq!(test.passing("web"), 0);
+    assert_eq!(
+        test.unsynced(),
+        [(Row::Service("web".into()), Cause::Acl, false)]
+    );
+}
+
+#[test]
+fn denied_checks_are_written_with_the_new_token_of_their_service() {
+    let mut test = TestTable::with_acls();
+    let web = |token: &str| json!({"Name": "web", "Token": token, "Check": {"TTL": "1h"}});
+    test.put(web("other"));
+    test.check(json!({"Name": "added later", "ServiceID": "web", "TTL": "1h"}));
+    test.push();
+    assert_eq!(test.rows().len(), 0);
+    test.put(web("web"));
+    assert_eq!((test.push(), test.rows().len()), (1, 2));
+}
+
+#[test]
+fn id_gets_a_new_owner_whose_token_cannot_overwrite_it() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.put(json!({"Name": "api", "Token": "api"}));
+    test.push();
+    test.deleted.push("web");
+    test.put(json!({"Name": "api", "Token": "api", "Check": {"CheckID": "web", "TTL": "1m"}}));
+    test.push();
+    test.put(json!({"ID": "web", "Name": "shop", "Token": "shop", "Check": {"TTL": "1m"}}));
+    test.push();
+    let rows = test.rows();
+    let rows: Vec<_> = rows
+        .iter()
+        .map(|row| (&*row.check_id, &*row.service_name))
+        .collect();
+    assert_eq!(rows, [("service:web", "shop"), ("web", "api")]);
+    assert_eq!(test.unsynced(), []);
+}
+
+#[test]
+fn hidden_service_is_removed_after_a_restart() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.push();
+    test.table.drop_service("web", test.now);
+    test.state = SyncState::default();
+    assert_eq!((test.sync(), test.passing("web")), (1, 0));
+}
+
+#[test]
+fn filtered_read_does_not_cancel_a_deregistration() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.push();
+    test.agent_rules = "";
+    test.table.drop_service("web", test.now);
+    test.sync();
+    assert_eq!(test.passing("web"), 0);
+}
+
+#[test]
+fn critical_instance_never_passes_between_two_writes() {
+    let mut test = TestTable::new();
+    let checks = vec![json!({"TTL": "1h"}); 3];
+    for n in 0..70 {
+        test.put(json!({"Name": "web", "ID": n.to_string(), "Checks": checks}));
+    }
+    test.push_without_serving("web");
+    let replaced = test.definitions(json!({"Name": "web", "ID": "0", "Check": {"TTL": "1h"}}));
+    test.table.put(replaced, true, test.now);
+    test.push_without_serving("web");
+    test.put_passing("api");
+    test.check(json!({"Name": "of the node", "TTL": "1h"}));
+    test.push_without_serving("api");
+    assert_eq!(test.rows().len(), 210);
+}
+
+#[test]
+fn write_of_unknown_outcome_is_undone_without_a_read() {
+    let mut test = TestTable::new();
+    test.sync();
+    test.put_passing("web");
+    let write = test.next_writes().remove(0);
+    test.apply(write.command(&TestTable::own()));
+    test.record(vec![(write, Err(Error::Unknown))]);
+    test.table.drop_service("web", test.now);
+    assert_eq!((test.push(), test.passing("web")), (1, 0));
+}
+
+#[test]
+fn rows_of_another_node_with_this_name_are_left_alone() {
+    let mut test = TestTable::new();
+    test.put_passing("web");
+    test.sync();
+    test.table.drop_service("web", test.now);
+    Arc::make_mut(&mut test.table.node).id = Some(uuid::Uuid::from_u128(2));
+    test.sync();
+    assert_eq!(
+        (test.passing("web"), test.unsynced()),
+        (1, vec![(Row::Node, Cause::Rejected, false)])
+    );
+}
+
+#[test]
+fn stream_of_deregistrations_starves_no_other_change() {
+    let mut test = TestTable::new();
+    (0..6).for_each(|n| test.put_passing(&n.to_string()));
+    test.sync();
+    test.report("0", Critical);
+    test.put_passing("new");
+    let mut attempted = 0;
+    for version in 1..6 {
+        test.table.drop_service(&version.to_string(), test.now);
+        let plan = test.state.plan(&test.table, version, test.now);
+        attempted = plan.attempted;
+        assert!(attempted == 0 || (test.passing("0"), test.passing("new")) == (0, 1));
+        test.send(plan.writes);
+    }
+    assert!(attempted > 0);
+}
+
+#[test]
+fn agent_token_does_not_overwrite_the_check_of_the_leader() {
+    let mut test = TestTable::with_acls();
+    let serf = Check {
+        check_id: agent_state::SERF_HEALTH.into(),
+        status: Passing,
+        ..Check::default()
+    };
+    let id = serf.check_id.clone();
+    test.register(vec![], vec![serf]);
+    test.put_passing("web");
+    test.push();
+    test.check(json!({"Name": id, "ServiceID": "web", "TTL": "1h"}));
+    test.sync();
+    assert_eq!(test.in_catalog(&id).unwrap().0, Passing);
+}
+
+#[test]
+fn rows_that_the_agent_may_not_read_are_compared_all_the_same() {
+    let mut test = TestTable::with_acls();
+    let web = |port: u16, tag: &str| json!({"Name": "web", "Token": "web", "Port": port, "Tags": [tag], "EnableTagOverride": true, "Check": {"TTL": "1h", "Status": "passing"}});
+    test.put(web(1, "own"));
+    test.push();
+    test.register(vec![service(web(1, "theirs")).service], vec![]);
+    test.sync();
+    assert_eq!(*test.table.services["web"].row.tags, ["theirs"]);
+    test.deleted.push("web");
+    test.state = SyncState::default();
+    assert_eq!((test.sync(), test.passing("web")), (0, 1));
+    test.put(web(2, "own"));
+    test.state = SyncState::default();
+    test.sync();
+    assert_eq!(test.passing("web"), 0, "the old port is not served");
+}
+
+#[test]
+fn last_check_stays_until_its_replacement_is_accepted() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.push();
+    test.deleted.push("web");
+    test.check(json!({"Name": "new", "ServiceID": "web", "TTL": "1h", "Status": "passing"}));
+    test.table.drop_check("web", test.now);
+    test.push();
+    assert!(test.in_catalog("web").is_some());
+}
+
+#[test]
+fn good_news_waits_for_a_refused_failure_of_its_instance() {
+    let mut test = TestTable::new();
+    test.put_passing("web");
+    test.report("web", Critical);
+    test.sync();
+    test.refuse = |command| {
+        format!("{command:?}")
+            .contains("second")
+            .then_some(Error::RateExceeded)
+    };
+    test.check(json!({"Name": "second", "ServiceID": "web", "TTL": "1h"}));
+    test.report("web", Passing);
+    test.push_without_serving("web");
+}
+
+#[test]
+fn new_instance_of_a_failing_node_is_preceded_by_a_read() {
+    let mut test = TestTable::new();
+    test.check(json!({"Name": "of the node", "TTL": "1h"}));
+    test.sync();
+    test.put_passing("web");
+    assert!(test.state.plan(&test.table, 0, test.now).needs_read);
+}
+
+#[test]
+fn initial_status_after_a_restart_is_not_sent_with_the_agent_token() {
+    for (result, passing) in [(Passing, 1), (Critical, 0)] {
+        let mut test = TestTable::with_acls();
+        let checks =
+            json!([{"CheckID": "up", "TCP": "h:1", "Interval": "1s"}, {"AliasService": "web"}]);
+        let web = json!({"Name": "web", "Token": "web", "Checks": checks});
+        test.put(web.clone());
+        test.table.report("up", Passing, "", test.now, 0);
+        test.push();
+        test.deleted.push("web");
+        test.table.drop_service("web", test.now);
+        test.put(web);
+        test.state = SyncState::default();
+        test.sync();
+        assert!(test.table.report("up", result, "", test.now, 0));
+        test.push();
+        assert_eq!(test.passing("web"), passing);
+    }
+}
+
+#[test]
+fn refused_read_does_not_reset_overridden_tags() {
+    let mut test = TestTable::new();
+    let web = |tag: &str| json!({"Name": "web", "Tags": [tag], "EnableTagOverride": true});
+    test.put(web("replica"));
+    test.sync();
+    test.register(vec![service(web("primary")).service], vec![]);
+    test.state.observe(&mut test.table, Err(Cause::Acl));
+    test.push();
+    test.state = SyncState::default();
+    test.state.observe(&mut test.table, Err(Cause::Limit));
+    test.push();
+    test.sync();
+    assert_eq!(*test.table.services["web"].row.tags, ["primary"]);
+}
+
+#[test]
+fn healthy_node_check_in_a_file_without_a_token_keeps_no_instance_out() {
+    for (agent_rules, result) in [(NODE_WRITE, Some(Passing)), ("", None)] {
+        let mut test = TestTable::with_acls();
+        test.agent_rules = agent_rules;
+        let disk = RawDefinition::check(json!({"Name": "disk", "TCP": "h:1", "Interval": "1h"}));
+        let files = Definitions::from_files(&[], &[disk.unwrap().0], &test.table);
+        test.table.replace_files(files.unwrap(), test.now);
+        test.put_passing("web");
+        test.push();
+        if let Some(result) = result {
+            test.table.report("disk", result, "", test.now, 0);
+            test.push();
+        }
+        assert_eq!(test.passing("web"), 1);
+    }
+}
+
+#[test]
+fn moved_check_is_removed_only_after_other_failures_are_written() {
+    let mut test = TestTable::with_acls();
+    test.put(json!({"Name": "web", "Token": "web"}));
+    test.check(json!({"Name": "moved", "TTL": "1h"}));
+    test.push();
+    let checks = json!([{"TTL": "1h"}, {"CheckID": "moved", "TTL": "1h"}]);
+    test.put(json!({"Name": "web", "Token": "web", "Tags": ["new"], "Checks": checks}));
+    test.push_without_serving("web");
+    assert_eq!((test.rows().len(), test.unsynced()), (2, vec![]));
+}
+
+#[test]
+fn check_with_a_valid_token_does_not_wait_for_the_new_token_of_its_service() {
+    let mut test = TestTable::with_acls();
+    test.put_passing("web");
+    test.push();
+    test.put(json!({"Name": "web", "Token": "other"}));
+    test.check(json!({"Name": "new", "ServiceID": "web", "Token": "web", "TTL": "1h", "Status": "passing"}));
+    test.push();
+    assert_eq!(test.in_catalog("new").unwrap().0, Passing);
+}

@@ -1,0 +1,620 @@
+//! Local services whose disk outlives a restart of the agent.
+
+mod restarts;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use futures::future::{BoxFuture, FutureExt as _, ready};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::definitions::Source;
+use super::{CatalogToken, Error, Local, MemberPeriod, NODE_MAINTENANCE, Servers, Settings};
+use agent_config::service_definition::RawDefinition;
+use agent_env::{Env, MemoryDisk};
+use agent_rpc::{Error as RpcError, ReadOptions, Reply};
+use agent_state::{Answer, CheckStatus, Command, Node, Outcome, Query, Stamped, Store};
+
+struct TestAgent {
+    env: Env,
+}
+
+impl TestAgent {
+    fn new() -> Self {
+        let disk = Arc::new(MemoryDisk::default());
+        let env = Env {
+            disk,
+            ..Env::real()
+        };
+        Self { env }
+    }
+
+    fn local(&self) -> Local {
+        let settings = Settings {
+            node: Node {
+                node: "n".into(),
+                ..Node::default()
+            },
+            data_dir: Some(PathBuf::from("/data")),
+            output_max: 4096,
+            discard_output: false,
+            update_interval: Duration::ZERO,
+            scripts_from_api: false,
+            scripts_from_files: true,
+            sidecar_ports: Some((21000, 21255)),
+            expose_ports: Some((21500, 21755)),
+            tls: None,
+            acl_enabled: false,
+        };
+        Local::new(self.env.clone(), settings)
+    }
+
+    /// Restarts the agent with these services in configuration files.
+    async fn restart(&self, files: &[Value]) -> Local {
+        let local = self.local();
+        let files: Vec<_> = files.iter().map(service).collect();
+        local.open(&files, &[]).await.expect("valid");
+        local
+    }
+}
+
+fn service(value: &Value) -> RawDefinition {
+    RawDefinition::service_in_file(value.clone()).expect("valid")
+}
+
+fn check(value: Value) -> RawDefinition {
+    RawDefinition::check(value).expect("an object").0
+}
+
+fn ids(local: &Local) -> (Vec<String>, Vec<String>) {
+    let services = local.services().into_keys().collect();
+    (services, local.checks().into_keys().collect())
+}
+
+#[tokio::test]
+async fn registrations_from_the_api_survive_a_restart() {
+    let agent = TestAgent::new();
+    let local = agent.restart(&[]).await;
+    let web = json!({"name": "web", "id": "a/b c", "check": {"ttl": "1h"}});
+    local
+        .register_service(&service(&web), false)
+        .await
+        .expect("valid");
+    local
+        .register_check(&check(json!({"Name": "disk", "TTL": "1h"})))
+        .await
+        .expect("valid");
+    let long = "x".repeat(1000);
+    local
+        .register_check(&check(json!({"Name": long, "TTL": "1h"})))
+        .await
+        .expect("valid");
+    local
+        .heartbeat("service:a/b c", CheckStatus::Passing, "fine")
+        .await
+        .expect("a TTL check");
+    local
+        .set_maintenance(None, Some("repairs"), "")
+        .await
+        .expect("valid");
+    let before = ids(&local);
+    drop(local);
+    let local = agent.restart(&[]).await;
+    assert_eq!(ids(&local), before);
+    let kept = local.check("service:a/b c").expect("kept").row;
+    assert_eq!(
+        (kept.status, kept.output.as_str()),
+        (CheckStatus::Passing, "fine")
+    );
+    assert_eq!(
+        local.check("disk").expect("kept").row.status,
+        CheckStatus::Critical
+    );
+    assert_eq!(
+        local.check(NODE_MAINTENANCE).expect("kept").row.notes,
+        "repairs"
+    );
+    local.deregister_service("a/b c").await.expect("there");
+    local.deregister_check("disk").await.expect("there");
+    local.deregister_check(&long).await.expect("there");
+    local.set_maintenance(None, None, "").await.expect("there");
+    let local = agent.restart(&[]).await;
+    assert_eq!(ids(&local), (vec![], vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn restored_check_expires_in_time_although_the_clock_was_set_back() {
+    struct NoTime;
+    impl agent_env::Clock for NoTime {
+        fn unix_ms(&self) -> u64 {
+            0
+        }
+    }
+    let mut agent = TestAgent::new();
+    let local = agent.restart(&[]).await;
+    let disk = check(json!({"Name": "disk", "TTL": "30s"}));
+    local.register_check(&disk).await.expect("valid");
+    local
+        .heartbeat("disk", CheckStatus::Passing, "")
+        .await
+        .expect("a TTL check");
+    drop(local);
+    agent.env.clock = Arc::new(NoTime);
+    let local = agent.restart(&[]).await;
+    let status = local.check("disk").expect("kept").row.status;
+    assert_eq!(status, CheckStatus::Passing);
+    let end = local.table().next_deadline();
+    assert_eq!(end, Some(Instant::now() + Duration::from_secs(30)));
+}
+
+#[tokio::test]
+async fn files_take_precedence_over_persisted_services() {
+    let agent = TestAgent::new();
+    let local = agent.restart(&[]).await;
+    let web = |port: u16| json!({"name": "web", "port": port});
+    local
+        .register_service(&service(&web(1)), false)
+        .await
+        .expect("valid");
+    let local = agent.restart(&[web(2)]).await;
+    let own = local.service("web").expect("there");
+    assert_eq!((own.row.port, own.source), (2, Source::File));
+    // The persisted service is deleted: without the file, nothing is left.
+    let local = agent.restart(&[]).await;
+    assert_eq!(ids(&local).0, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn reload_applies_completely_or_not_at_all() {
+    let agent = TestAgent::new();
+    let local = agent
+        .restart(&[json!({"name": "web", "check": {"ttl": "1h"}})])
+        .await;
+    local
+        .heartbeat("service:web", CheckStatus::Passing, "")
+        .await
+        .expect("a TTL check");
+    let orphan = check(json!({"Name": "c", "TTL": "1h", "ServiceID": "nope"}));
+    let refused = local.reload(&[], &[orphan]).expect_err("no such service");
+    assert_eq!(refused.to_string(), "ServiceID \"nope\" does not exist");
+    let of_removed = check(json!({"Name": "c", "TTL": "1h", "ServiceID": "web"}));
+    let refused = local.reload(&[], &[of_removed]);
+    refused.expect_err("the service is no longer in the files");
+    assert_eq!(ids(&local).0, ["web"]);
+    let same = service(&json!({"name": "web", "check": {"ttl": "1h"}}));
+    local
+        .reload(&[same, service(&json!({"name": "db"}))], &[])
+        .expect("valid");
+    assert_eq!(ids(&local).0, ["db", "web"]);
+    let kept = local.check("service:web").expect("there").row.status;
+    assert_eq!(kept, CheckStatus::Passing, "unchanged definition");
+}
+
+#[tokio::test]
+async fn check_in_a_file_may_belong_to_a_service_from_the_api() {
+    let agent = TestAgent::new();
+    let local = agent.restart(&[]).await;
+    let web = service(&json!({"name": "web", "id": "w1"}));
+    local.register_service(&web, false).await.expect("valid");
+    let in_file = [check(json!({"Name": "c", "TTL": "1h", "ServiceID": "w1"}))];
+    local.reload(&[], &in_file).expect("the service is there");
+    let local = agent.local();
+    local.open(&[], &in_file).await.expect("persisted");
+    let found = local.check("c").expect("there");
+    assert_eq!(
+        (found.row.service_name.as_str(), found.source),
+        ("web", Source::File)
+    );
+}
+
+#[tokio::test]
+async fn scripts_run_only_from_permitted_sources() {
+    let agent = TestAgent::new();
+    let local = agent.restart(&[]).await;
+    let script = json!({"Name": "c", "Args": ["true"], "Interval": "1h"});
+    let refused = local.register_check(&check(script.clone())).await;
+    assert!(matches!(refused, Err(Error::NoScripts)));
+    assert_eq!(ids(&local).1, Vec::<String>::new());
+    local.reload(&[], &[check(script)]).expect("from a file");
+}
+
+#[tokio::test]
+async fn other_checks_of_a_service_stay_unless_replaced() {
+    let agent = TestAgent::new();
+    let local = agent.restart(&[]).await;
+    let two = json!({"name": "web", "checks": [{"ttl": "1h"}, {"ttl": "1h"}]});
+    let one = json!({"name": "web", "check": {"ttl": "1h", "checkid": "only"}});
+    local
+        .register_service(&service(&two), false)
+        .await
+        .expect("valid");
+    local
+        .set_maintenance(Some("web"), Some(""), "")
+        .await
+        .expect("valid");
+    local
+        .register_service(&service(&one), false)
+        .await
+        .expect("valid");
+    assert_eq!(ids(&local).1.len(), 4);
+    local
+        .register_service(&service(&one), true)
+        .await
+        .expect("valid");
+    assert_eq!(ids(&local).1, ["_service_maintenance:web", "only"]);
+}
+
+#[tokio::test]
+async fn sidecar_is_registered_and_removed_with_its_service_and_keeps_its_port() {
+    let agent = TestAgent::new();
+    let file = json!({"name": "db", "port": 21000, "connect": {"sidecar_service": {}}});
+    let local = agent.restart(std::slice::from_ref(&file)).await;
+    let port = |local: &Local, id: &str| local.service(id).expect("there").row.port;
+    assert_eq!(port(&local, "db-sidecar-proxy"), 21001);
+    let web = json!({"name": "web", "port": 80, "connect": {"sidecar_service": {}}});
+    let web = service(&web);
+    local.register_service(&web, false).await.expect("valid");
+    assert_eq!(port(&local, "web-sidecar-proxy"), 21002);
+    local.register_service(&web, false).await.expect("valid");
+    assert_eq!(
+        port(&local, "web-sidecar-proxy"),
+        21002,
+        "keeps its own port"
+    );
+    let file_services: Vec<_> = [file].iter().map(service).collect();
+    local.reload(&file_services, &[]).expect("valid");
+    assert_eq!(port(&local, "db-sidecar-proxy"), 21001);
+    // The port of the first sidecar is free after its removal from the files; the second one's port is persisted.
+    let other = json!({"name": "cache", "connect": {"sidecar_service": {}}});
+    let local = agent.restart(&[other]).await;
+    assert_eq!(port(&local, "web-sidecar-proxy"), 21002);
+    assert_eq!(
+        ids(&local).0,
+        ["cache", "cache-sidecar-proxy", "web", "web-sidecar-proxy"]
+    );
+    assert_eq!(port(&local, "cache-sidecar-proxy"), 21000);
+    local.deregister_service("web").await.expect("there");
+    local.reload(&[], &[]).expect("valid");
+    assert_eq!(ids(&local), (vec![], vec![]));
+    let local = agent.restart(&[]).await;
+    assert_eq!(ids(&local), (vec![], vec![]));
+}
+
+#[tokio::test]
+async fn checks_of_a_running_sidecar_and_its_service_pass_at_the_start() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = listener.local_addr().expect("bound");
+    let check = json!({"tcp": address.to_string(), "interval": "1000h"});
+    let sidecar = json!({"sidecar_service": {"check": check}});
+    let web = json!({"name": "web", "port": 80, "check": check, "connect": sidecar});
+    let local = TestAgent::new().restart(&[web]).await;
+    let statuses: Vec<_> = local.checks().values().map(|one| one.row.status).collect();
+    assert_eq!(statuses, [CheckStatus::Passing; 2]);
+}
+
+#[tokio::test]
+async fn service_with_a_sidecars_name_is_not_removed_as_a_sidecar() {
+    let agent = TestAgent::new();
+    let local = agent.restart(&[]).await;
+    for name in ["web", "web-sidecar-proxy"] {
+        register(&local, name).await;
+    }
+    local.deregister_service("web").await.expect("there");
+    assert_eq!(ids(&local).0, ["web-sidecar-proxy"]);
+}
+
+#[tokio::test]
+async fn persisted_service_of_an_older_version_gets_its_sidecar() {
+    let agent = TestAgent::new();
+    let text = json!({"Version": 1, "Definition": {
+        "name": "web", "port": 80, "connect": {"SidecarService": {"Port": 20000}},
+    }});
+    let folder = PathBuf::from("/data/services");
+    let disk = &agent.env.disk;
+    disk.create_dir_all(&folder).expect("room");
+    agent_env::write_atomic(&**disk, &folder.join("web"), text.to_string().as_bytes())
+        .expect("room");
+    for _ in 0..2 {
+        let local = agent.restart(&[]).await;
+        let sidecar = local.service("web-sidecar-proxy").expect("there");
+        assert_eq!(
+            (sidecar.row.port, sidecar.source.stored().is_some()),
+            (20000, true)
+        );
+        assert_eq!(local.service("web").expect("there").row.mesh, None);
+    }
+}
+
+#[tokio::test]
+async fn persisted_service_may_be_edited_by_hand() {
+    let agent = TestAgent::new();
+    let folder = PathBuf::from("/data/services");
+    let disk = &agent.env.disk;
+    disk.create_dir_all(&folder).expect("room");
+    // The second file is the backup that an editor made.
+    for (name, port) in [("web", 80), ("web~", 79)] {
+        let text = json!({"Version": 1, "Definition": {"name": "web", "port": port}});
+        let text = format!("\u{feff}{text}\r\n");
+        agent_env::write_atomic(&**disk, &folder.join(name), text.as_bytes()).expect("room");
+    }
+    let local = agent.restart(&[]).await;
+    assert_eq!(local.service("web").expect("there").row.port, 80);
+}
+
+/// Servers that fail all requests with an error, or answer from one store.
+struct TestServers {
+    error: Mutex<Option<RpcError>>,
+    store: Mutex<Store>,
+    /// Number of reads.
+    reads: watch::Sender<u32>,
+    /// The servers that are alive.
+    alive: watch::Sender<BTreeSet<MemberPeriod>>,
+}
+
+impl TestServers {
+    fn new(error: Option<RpcError>) -> Arc<Self> {
+        Arc::new(Self {
+            error: Mutex::new(error),
+            store: Mutex::default(),
+            reads: watch::Sender::new(0),
+            alive: watch::Sender::default(),
+        })
+    }
+
+    fn error(&self) -> Option<RpcError> {
+        self.error.lock().unwrap().clone()
+    }
+
+    /// Services of the node in the catalog.
+    fn services(&self) -> Vec<String> {
+        let node = "n".to_owned();
+        match self
+            .store
+            .lock()
+            .unwrap()
+            .query(&Query::NodeServices { node })
+        {
+            Answer::NodeServices(Some(found)) => {
+                found.services.iter().map(|s| s.id.clone()).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+}
+
+impl Servers for TestServers {
+    fn read(
+        &self,
+        _: &CatalogToken,
+        query: Query,
+        _: ReadOptions,
+    ) -> BoxFuture<'_, Result<Reply, RpcError>> {
+        self.reads.send_modify(|reads| *reads += 1);
+        if let Some(error) = self.error() {
+            return ready(Err(error)).boxed();
+        }
+        let store = self.store.lock().unwrap();
+        let reply = Reply {
+            answer: store.query(&query),
+            index: store.index_of(&query),
+            known_leader: true,
+            last_contact: Duration::ZERO,
+            filtered: false,
+        };
+        ready(Ok(reply)).boxed()
+    }
+
+    fn propose(
+        &self,
+        _: &CatalogToken,
+        command: Command,
+    ) -> BoxFuture<'_, Result<Outcome, RpcError>> {
+        if let Some(error) = self.error() {
+            return ready(Err(error)).boxed();
+        }
+        let mut store = self.store.lock().unwrap();
+        let index = store.last_index() + 1;
+        let unix_ms = 0;
+        ready(Ok(store.apply(index, &Stamped { unix_ms, command }))).boxed()
+    }
+
+    fn are_known(&self) -> bool {
+        true
+    }
+
+    fn nodes(&self) -> usize {
+        3
+    }
+
+    fn alive(&self) -> BTreeSet<MemberPeriod> {
+        self.alive.borrow().clone()
+    }
+
+    fn servers_changed(&self) -> BoxFuture<'_, ()> {
+        let mut alive = self.alive.subscribe();
+        async move { drop(alive.changed().await) }.boxed()
+    }
+}
+
+/// The clock is paused, and advances only while all tasks wait.
+#[tokio::test(start_paused = true)]
+async fn agent_stops_immediately() {
+    let agent = TestAgent::new();
+    let local = agent
+        .restart(&[json!({"name": "web", "check": {"ttl": "1h"}})])
+        .await;
+    local.start(TestServers::new(Some(RpcError::NoLeader)));
+    // Let the tasks start, until all of them wait.
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    let start = Instant::now();
+    local.stop().await;
+    assert_eq!(start.elapsed(), Duration::ZERO);
+}
+
+/// Registers a service with this name through the API.
+async fn register(local: &Local, name: &str) {
+    let definition = service(&json!({"name": name}));
+    let registered = local.register_service(&definition, false).await;
+    registered.expect("valid");
+}
+
+#[tokio::test(start_paused = true)]
+async fn registration_is_in_the_catalog_when_it_returns() {
+    let agent = TestAgent::new();
+    let local = agent.restart(&[]).await;
+    let servers = TestServers::new(None);
+    local.start(servers.clone());
+    register(&local, "web").await;
+    assert_eq!(servers.services(), ["web"]);
+    local.deregister_service("web").await.expect("there");
+    assert_eq!(servers.services(), Vec::<String>::new());
+    // Without a leader, it waits as long as Consul does, and the catalog follows later.
+    *servers.error.lock().unwrap() = Some(RpcError::NoLeader);
+    let start = Instant::now();
+    register(&local, "early").await;
+    assert!(start.elapsed() <= Duration::from_secs(7));
+    // The next registration does not wait for the end of the long pause after the failure.
+    *servers.error.lock().unwrap() = None;
+    let start = Instant::now();
+    register(&local, "late").await;
+    assert_eq!(servers.services(), ["early", "late"]);
+    assert!(start.elapsed() < Duration::from_secs(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn server_without_data_gets_the_services_soon() {
+    let agent = TestAgent::new();
+    let local = agent.restart(&[json!({"name": "web"})]).await;
+    let servers = TestServers::new(None);
+    local.start(servers.clone());
+    local.wait_for_catalog().await;
+    assert_eq!(servers.services(), ["web"]);
+    let mut attempted = local.inner.attempted.subscribe();
+    *servers.store.lock().unwrap() = Store::default();
+    let replacement = BTreeSet::from([MemberPeriod::default()]);
+    servers.alive.send_replace(replacement);
+    let written = async {
+        while servers.services().is_empty() {
+            attempted.changed().await.expect("the agent runs");
+        }
+    };
+    let in_time = tokio::time::timeout(Duration::from_secs(5), written).await;
+    assert!(in_time.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn client_has_time_for_its_next_report_without_a_leader() {
+    let agent = TestAgent::new();
+    let local = agent.restart(&[]).await;
+    let disk = check(json!({"Name": "disk", "TTL": "1s"}));
+    local.register_check(&disk).await.expect("valid");
+    local.start(TestServers::new(Some(RpcError::NoLeader)));
+    for status in [
+        CheckStatus::Passing,
+        CheckStatus::Warning,
+        CheckStatus::Passing,
+    ] {
+        let start = Instant::now();
+        let reported = local.heartbeat("disk", status, "").await;
+        reported.expect("a TTL check");
+        assert!(start.elapsed() < Duration::from_millis(900));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn denied_agent_keeps_trying_at_a_limited_rate() {
+    let agent = TestAgent::new();
+    let local = agent.restart(&[]).await;
+    let servers = TestServers::new(Some(RpcError::Denied("no".into())));
+    local.start(servers.clone());
+    let mut reads = servers.reads.subscribe();
+    let start = Instant::now();
+    let hundred = reads.wait_for(|reads| *reads >= 100);
+    let day = Duration::from_secs(86_400);
+    let in_time = tokio::time::timeout(day, hundred).await;
+    assert!(in_time.is_ok(), "it has stopped trying");
+    assert!(start.elapsed() > Duration::from_secs(1000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn sync_whose_response_is_lost_is_repeated_soon() {
+    let agent = TestAgent::new();
+    let local = agent.restart(&[]).await;
+    let servers = TestServers::new(Some(RpcError::Unknown));
+    local.start(servers.clone());
+    let mut reads = servers.reads.subscribe();
+    let second = reads.wait_for(|reads| *reads >= 2);
+    let in_time = tokio::time::timeout(Duration::from_secs(2), second).await;
+    assert!(in_time.is_ok(), "it waits for longer");
+}
+
+#[tokio::test(start_paused = true)]
+async fn broken_disk_keeps_neither_critical_services_nor_other_checks() {
+    let disk = MemoryDisk::default();
+    let mut agent = TestAgent::new();
+    agent.env.disk = Arc::new(disk.clone());
+    let local = agent.restart(&[]).await;
+    local.start(TestServers::new(None));
+    let web = json!({
+        "name": "web", "port": 80,
+        "check": {"ttl": "10s", "deregister_critical_service_after": "1m"},
+        "connect": {"sidecar_service": {"port": 81, "check": {"ttl": "1h"}}},
+    });
+    let registered = local.register_service(&service(&web), false).await;
+    registered.expect("valid");
+    let other = check(json!({"Name": "other", "TTL": "75s", "Status": "passing"}));
+    local.register_check(&other).await.expect("valid");
+    let start = Instant::now();
+    disk.cut_power_after(0);
+    let mut version = local.watch();
+    let both = async {
+        while local.check("other").expect("there").row.status == CheckStatus::Passing {
+            version.changed().await.expect("the agent runs");
+        }
+    };
+    let in_time = tokio::time::timeout(Duration::from_secs(80), both).await;
+    assert!(in_time.is_ok(), "late after {:?}", start.elapsed());
+    assert_eq!(ids(&local).0, Vec::<String>::new());
+}
+
+#[tokio::test(start_paused = true)]
+async fn denied_service_is_written_when_the_tokens_change() {
+    let agent = TestAgent::new();
+    let local = agent.restart(&[]).await;
+    let servers = TestServers::new(None);
+    local.start(servers.clone());
+    register(&local, "db").await;
+    *servers.error.lock().unwrap() = Some(RpcError::Denied("no".into()));
+    register(&local, "web").await;
+    *servers.error.lock().unwrap() = None;
+    register(&local, "cache").await;
+    assert_eq!(servers.services(), ["cache", "db"]);
+    local.retry_denied();
+    local.wait_for_catalog().await;
+    assert_eq!(servers.services(), ["cache", "db", "web"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn alias_of_another_node_fails_for_a_denial_but_not_for_an_outage() {
+    for (error, wanted) in [
+        (RpcError::NoLeader, CheckStatus::Passing),
+        (RpcError::Denied("no".into()), CheckStatus::Critical),
+    ] {
+        let web = json!({"name": "web", "check": {"alias_node": "other", "status": "passing"}});
+        let local = TestAgent::new().restart(&[web]).await;
+        let servers = TestServers::new(Some(error));
+        local.start(servers.clone());
+        servers
+            .reads
+            .subscribe()
+            .wait_for(|reads| *reads > 20)
+            .await
+            .unwrap();
+        assert_eq!(local.check("service:web").unwrap().row.status, wanted);
+    }
+}

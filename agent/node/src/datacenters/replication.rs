@@ -1,0 +1,408 @@
+//! Replication from the primary datacenter: the leader of each secondary copies config entries and ACLs, and gets the
+//! certificate authority's intermediate certificate.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::{Error, Node, ReadOptions, Server};
+
+mod acl;
+mod authority;
+
+use acl::copy_acl;
+use authority::follow_primary_ca;
+
+use agent_env::{Backoff, Random};
+use agent_state::{Answer, Command, ConfigEntry, ConfigEntryCommand, Outcome, Query};
+
+/// Longest wait for a change in the primary datacenter. Entries are compared again after it.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Pause after a failure, plus a random time of up to the same length.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// Longest pause while rows are refused, without the random time.
+const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// Commands that make the local config entries equal to the primary datacenter's. Deletions come first, so that two
+/// conflicting entries never exist together. Pure.
+fn steps(primary: &[Arc<ConfigEntry>], own: &[Arc<ConfigEntry>]) -> Vec<ConfigEntryCommand> {
+    let key = |entry: &ConfigEntry| (entry.kind.clone(), entry.name.to_lowercase());
+    let wanted: BTreeSet<_> = primary.iter().map(|entry| key(entry)).collect();
+    let known: BTreeMap<_, _> = own.iter().map(|entry| (key(entry), entry)).collect();
+    let deletions = own
+        .iter()
+        .filter(|entry| !wanted.contains(&key(entry)))
+        .map(|entry| ConfigEntryCommand::Delete {
+            kind: entry.kind.clone(),
+            name: entry.name.clone(),
+            cas: None,
+        });
+    let updates = primary
+        .iter()
+        .filter(|entry| {
+            let same =
+                |own: &&&Arc<ConfigEntry>| (&own.name, &own.json) == (&entry.name, &entry.json);
+            known.get(&key(entry)).filter(same).is_none()
+        })
+        .map(|entry| ConfigEntryCommand::Set {
+            entry: Box::new(ConfigEntry::clone(entry)),
+            cas: None,
+        });
+    deletions.chain(updates).collect()
+}
+
+/// Drops the deletions that `read` does not confirm. An entry that is missing from a filtered list may only be hidden.
+async fn confirm_deletions<F: Future<Output = Result<Answer, Error>>>(
+    steps: Vec<ConfigEntryCommand>,
+    mut read: impl FnMut(Query) -> F,
+) -> Result<Vec<ConfigEntryCommand>, Error> {
+    let mut confirmed = Vec::new();
+    for step in steps {
+        if let ConfigEntryCommand::Delete { kind, name, .. } = &step {
+            let (kind, name) = (kind.clone(), name.clone());
+            match read(Query::Entry { kind, name }).await {
+                Ok(Answer::Entries(found)) if found.is_empty() => {}
+                Ok(_) | Err(Error::Denied(_)) => continue,
+                Err(error) => return Err(error),
+            }
+        }
+        confirmed.push(step);
+    }
+    Ok(confirmed)
+}
+
+/// Applies replicated rows in their order. One that is refused does not keep out those behind it: the first refusal is
+/// returned when all have been tried.
+async fn apply_all<F: Future<Output = Result<Outcome, Error>>>(
+    commands: impl Iterator<Item = Command>,
+    mut propose: impl FnMut(Command) -> F,
+) -> Result<(), Error> {
+    let mut refusal = None;
+    for command in commands {
+        match propose(command).await {
+            Ok(Outcome::Error { text, .. }) | Err(Error::Refused(text)) => {
+                refusal.get_or_insert(text);
+            }
+            Err(error @ Error::QuotaExceeded { .. }) => {
+                refusal.get_or_insert(error.to_string());
+            }
+            Ok(_) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    refusal.map_or(Ok(()), |text| Err(Error::Refused(text)))
+}
+
+/// Data that is replicated from the primary datacenter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Replicated {
+    ConfigEntries,
+    Acl,
+    CertificateAuthority,
+}
+
+impl Replicated {
+    fn log_failure(self, datacenter: &str, error: &Error) {
+        match self.copied_data() {
+            None => tracing::warn!(
+                target: "connect",
+                "the CA cannot follow datacenter {datacenter}, will retry, and stays as it is until then: {error}"
+            ),
+            Some(what) => tracing::warn!(
+                target: "consul",
+                "replication of {what} failed, will retry: error={error}"
+            ),
+        }
+    }
+
+    fn log_resumed(self, datacenter: &str) {
+        match self.copied_data() {
+            None => tracing::info!(
+                target: "connect",
+                "the CA follows datacenter {datacenter} again"
+            ),
+            Some(what) => tracing::info!(target: "consul", "replication of {what} resumed"),
+        }
+    }
+
+    /// Name of the data for logs; `None` for the certificate authority, which is not copied.
+    fn copied_data(self) -> Option<&'static str> {
+        match self {
+            Replicated::ConfigEntries => Some("config entries"),
+            Replicated::Acl => Some("ACLs"),
+            Replicated::CertificateAuthority => None,
+        }
+    }
+}
+
+/// Pauses between attempts. They grow while rows are refused: each attempt writes these to the Raft log again, and seldom
+/// with another result.
+struct RetryPauses(Backoff);
+
+impl RetryPauses {
+    fn new() -> Self {
+        Self(Backoff::new(RETRY_PAUSE, REFUSED_PAUSE_MAX))
+    }
+
+    fn after(&mut self, error: &Error, random: &dyn Random) -> Duration {
+        if !matches!(error, Error::Refused(_)) {
+            self.0.reset();
+        }
+        self.0.next_pause(random)
+    }
+}
+
+/// Position of the last successful replication.
+#[derive(Clone, Copy, Default)]
+struct Position {
+    /// Index in the primary datacenter; 0 before the first replication.
+    index: u64,
+    /// Time of the next step even without a change there, in milliseconds since the Unix epoch.
+    until_ms: u64,
+}
+
+/// Replicates one kind of data whenever it changes, while this server is the leader.
+pub(crate) async fn replicate_from_primary(node: Node, what: Replicated) {
+    let Some(server) = &node.inner.server else {
+        return;
+    };
+    let datacenter = &node.inner.config.primary_datacenter;
+    let (mut position, mut last_error) = (Position::default(), String::new());
+    let mut pauses = RetryPauses::new();
+    let mut restores = server.shared.watch_restores();
+    loop {
+        if !server.leads() {
+            position = Position::default();
+            let leads = |status: &agent_raft::Status| status.is_leader().then_some(());
+            server.consensus.wait_until(leads).await;
+        }
+        // The replication token may have changed.
+        let primary = node.with_replication_token().for_datacenter(datacenter);
+        let of_index = |index| Position { index, until_ms: 0 };
+        let step = async {
+            match what {
+                Replicated::ConfigEntries => {
+                    let copied = copy_entries(&node, server, &primary, position.index).await;
+                    copied.map(of_index)
+                }
+                Replicated::Acl => {
+                    let copied = copy_acl(&node, server, &primary, position.index).await;
+                    copied.map(of_index)
+                }
+                Replicated::CertificateAuthority => {
+                    follow_primary_ca(&node, server, &primary, position).await
+                }
+            }
+        };
+        let result = tokio::select! {
+            biased;
+            // The snapshot may have rows that the primary datacenter has deleted, such as tokens.
+            Ok(()) = restores.changed() => None,
+            result = step => Some(result),
+        };
+        let Some(result) = result else {
+            position = Position::default();
+            continue;
+        };
+        match result {
+            Ok(now) => {
+                // A lower index means that the primary is another cluster now, or was restored.
+                position = match now.index < position.index {
+                    true => Position::default(),
+                    false => now,
+                };
+                pauses = RetryPauses::new();
+                if !std::mem::take(&mut last_error).is_empty() {
+                    what.log_resumed(datacenter);
+                }
+            }
+            Err(error) => {
+                let why = error.to_string();
+                if why != last_error {
+                    what.log_failure(datacenter, &error);
+                    last_error = why;
+                }
+                position = Position::default();
+                let pause = pauses.after(&error, &*node.inner.env.random);
+                tokio::time::sleep(pause).await;
+            }
+        }
+    }
+}
+
+/// Waits for a change after `last_index`, replicates it, and returns the new index.
+async fn copy_entries(
+    node: &Node,
+    server: &Server,
+    primary: &Node,
+    last_index: u64,
+) -> Result<u64, Error> {
+    let query = || Query::Entries {
+        kind: String::new(),
+    };
+    // Read from the leader: a server that has just started has no entries yet, and all local ones would be removed.
+    let options = ReadOptions {
+        min_index: last_index,
+        wait: if last_index == 0 {
+            Duration::ZERO
+        } else {
+            WAIT_MAX
+        },
+        ..ReadOptions::default()
+    };
+    let reply = primary.read(query(), options).await?;
+    let Answer::Entries(wanted) = reply.answer else {
+        return Err(Error::Unknown);
+    };
+    if !server.leads() {
+        return Err(Error::NoLeader);
+    }
+    let Answer::Entries(own) = server.shared.load().query(&query()) else {
+        return Err(Error::Unknown);
+    };
+    let mut steps = steps(&wanted, &own);
+    if reply.filtered {
+        tracing::warn!(
+            target: "consul",
+            "the primary datacenter hides config entries or intentions from acl.tokens.replication, so they are not replicated: \
+             give that token operator = \"write\" and service_prefix \"\" {{ policy = \"read\" intentions = \"read\" }}"
+        );
+        let read = |query: Query| async move {
+            let found = primary.read(query, ReadOptions::default()).await;
+            found.map(|reply| reply.answer)
+        };
+        steps = confirm_deletions(steps, read).await?;
+    }
+    let steps = steps.into_iter().map(|step| {
+        if let ConfigEntryCommand::Delete { kind, name, .. } = &step {
+            tracing::info!(target: "consul", "removing a config entry that the primary datacenter does not have: kind={kind} name={name}");
+        }
+        Command::Entry(step)
+    });
+    apply_all(steps, |command| node.propose(command)).await?;
+    Ok(reply.index)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use super::*;
+    use agent_env::SeededRandom;
+    use agent_state::Refusal;
+
+    fn entry(kind: &str, name: &str, json: &str) -> Arc<ConfigEntry> {
+        Arc::new(ConfigEntry {
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+            json: json.to_owned(),
+            ..ConfigEntry::default()
+        })
+    }
+
+    #[test]
+    fn config_entries_become_equal_to_those_of_the_primary_datacenter() {
+        let own = [
+            entry("k", "same", "1"),
+            entry("k", "changed", "1"),
+            entry("k", "gone", "1"),
+        ];
+        let primary = [
+            ConfigEntry {
+                modify_index: 99,
+                ..ConfigEntry::clone(&own[0])
+            }
+            .into(),
+            entry("k", "changed", "2"),
+            entry("k", "new", "3"),
+        ];
+        let done: Vec<_> = steps(&primary, &own)
+            .into_iter()
+            .map(|step| match step {
+                ConfigEntryCommand::Set { entry, cas: None } => {
+                    format!("set {} {}", entry.name, entry.json)
+                }
+                ConfigEntryCommand::Delete {
+                    name, cas: None, ..
+                } => format!("delete {name}"),
+                other => panic!("{other:?}"),
+            })
+            .collect();
+        assert_eq!(done, ["delete gone", "set changed 2", "set new 3"]);
+        assert_eq!(steps(&primary, &primary), []);
+        assert_eq!(steps(&[], &own).len(), 3);
+    }
+
+    #[tokio::test]
+    async fn a_refused_row_does_not_keep_out_those_behind_it() {
+        let commands = || (1..=4).map(|up_to| Command::ReapTombstones { up_to });
+        let mut tried = 0;
+        let result = apply_all(commands(), |command| {
+            tried += 1;
+            ready(match command {
+                Command::ReapTombstones { up_to: 2 } => Err(Error::Refused("not now".to_owned())),
+                Command::ReapTombstones { up_to: 3 } => Ok(Outcome::Error {
+                    code: Refusal::InvalidEntry,
+                    text: "invalid".to_owned(),
+                }),
+                _ => Ok(Outcome::Done),
+            })
+        });
+        assert_eq!(result.await, Err(Error::Refused("not now".to_owned())));
+        assert_eq!(tried, 4);
+
+        // Without a leader, the others would fail as well.
+        tried = 0;
+        let result = apply_all(commands(), |_| {
+            tried += 1;
+            ready(Err(Error::NoLeader))
+        });
+        assert_eq!(result.await, Err(Error::NoLeader));
+        assert_eq!(tried, 1);
+    }
+
+    #[tokio::test]
+    async fn an_entry_that_acls_hide_is_not_deleted() {
+        let own = ["gone", "hidden", "back"].map(|name| entry("k", name, "1"));
+        let visible = [entry("k", "new", "1")];
+        let confirmed = confirm_deletions(steps(&visible, &own), |query| {
+            ready(match query {
+                Query::Entry { name, .. } if name == "gone" => Ok(Answer::Entries(Vec::new())),
+                Query::Entry { name, .. } if name == "back" => {
+                    Ok(Answer::Entries(own[2..].to_vec()))
+                }
+                _ => Err(Error::Denied("Permission denied".into())),
+            })
+        });
+        assert_eq!(confirmed.await, Ok(steps(&visible, &own[..1])));
+    }
+
+    #[test]
+    fn pauses_grow_while_rows_are_refused() {
+        let (mut pauses, random) = (RetryPauses::new(), SeededRandom::new(1));
+        let refused = Error::Refused("invalid".to_owned());
+        for (error, least) in [
+            (&refused, 5),
+            (&refused, 10),
+            (&refused, 20),
+            (&refused, 40),
+            (&refused, 60),
+            (&refused, 60),
+            (&Error::NoLeader, 5),
+            (&Error::NoLeader, 5),
+        ] {
+            let (least, pause) = (Duration::from_secs(least), pauses.after(error, &random));
+            assert!(least <= pause && pause < least * 2, "{error}: {pause:?}");
+        }
+    }
+
+    #[test]
+    fn a_config_entry_is_updated_when_only_the_case_of_its_name_changed() {
+        let steps = steps(&[entry("k", "Web", "1")], &[entry("k", "web", "1")]);
+        assert!(
+            matches!(&steps[..], [ConfigEntryCommand::Set { entry, .. }] if entry.name == "Web")
+        );
+    }
+}

@@ -1,0 +1,220 @@
+//! Replication of policies, roles and tokens from the primary datacenter.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{WAIT_MAX, apply_all};
+use crate::security::access::Caller;
+use crate::{Error, Node, ReadOptions, Reply, Server};
+use agent_acl::replication::{ReplicationStatus, Rows, steps};
+use agent_rpc::{Answer as RpcAnswer, Request};
+use agent_state::{
+    AclAnswer, AclCommand, AclPolicy, AclQuery, AclRole, AclToken, Answer, Command, Feature, Query,
+    TokenFilter,
+};
+
+use std::sync::Arc;
+
+impl Node {
+    /// Status of ACL replication, from the leader.
+    ///
+    /// # Errors
+    /// If the leader does not answer.
+    pub async fn acl_replication_status(&self) -> Result<ReplicationStatus, Error> {
+        let anonymous = self.with_caller(Caller::Token("".into()));
+        match anonymous.call_leader(Request::ReplicationStatus).await? {
+            RpcAnswer::ReplicationStatus(status) => Ok(*status),
+            _ => Err(Error::Unknown),
+        }
+    }
+}
+
+/// Waits for a change after `last_index`, replicates it, and returns the new index.
+pub(super) async fn copy_acl(
+    node: &Node,
+    server: &Server,
+    primary: &Node,
+    last_index: u64,
+) -> Result<u64, Error> {
+    if !node.inner.config.copies_tokens() {
+        // A new leader may not have applied its own tokens yet.
+        server.up_to_date(Instant::now() + WAIT_MAX).await?;
+        if !server.resolves_in_primary() {
+            tokio::time::sleep(WAIT_MAX).await;
+            return Ok(0);
+        }
+    }
+    let copied = replicate_acl(node, server, primary, last_index).await;
+    let now_ms = node.inner.env.clock.unix_ms();
+    server.update_replication_status(|status| match &copied {
+        Ok((_, indexes)) => {
+            (status.policies, status.roles, status.tokens) = *indexes;
+            status.success_ms = Some(now_ms);
+        }
+        Err(error) => {
+            status.error_ms = Some(now_ms);
+            status.error = error.to_string();
+        }
+    });
+    copied.map(|(index, _)| index)
+}
+
+async fn replicate_acl(
+    node: &Node,
+    server: &Server,
+    primary: &Node,
+    last_index: u64,
+) -> Result<(u64, (u64, u64, u64)), Error> {
+    let copies_tokens = node.inner.config.copies_tokens();
+    // Read from the leader: a server that has just started has no tokens yet, and all local ones would be removed.
+    let options = ReadOptions {
+        min_index: last_index,
+        wait: if last_index == 0 {
+            Duration::ZERO
+        } else {
+            WAIT_MAX
+        },
+        ..ReadOptions::default()
+    };
+    let index = primary.read(Query::Acl(AclQuery::Grants), options).await?;
+    let index = index.index;
+    // Tables that were never written have the index 1.
+    if index > 1 && server.shared.load().acl().reset_index() == 0 {
+        // Without any stored row, anybody could bootstrap this datacenter after its promotion.
+        let step = AclCommand::set_token(Box::new(AclToken::anonymous()), 0);
+        apply_all(std::iter::once(Command::Acl(step)), |command| {
+            node.propose(command)
+        })
+        .await?;
+    }
+    let ask = async |query| {
+        primary
+            .read(Query::Acl(query), ReadOptions::default())
+            .await
+    };
+    // Tokens are read first: the roles and policies that they refer to were written before them.
+    let (mut tokens, tokens_index) = match copies_tokens {
+        true => tokens(ask(AclQuery::Tokens(TokenFilter::default())).await?)?,
+        false => (Vec::new(), 0),
+    };
+    if !node.servers_support(Feature::TokenNames.tag()) {
+        let named = tokens.iter_mut().filter(|token| !token.name.is_empty());
+        named.for_each(|token| Arc::make_mut(token).name.clear());
+    }
+    let (roles, roles_index) = roles(ask(AclQuery::Roles(None)).await?)?;
+    let (policies, policies_index) = policies(ask(AclQuery::Policies).await?)?;
+    let wanted = Rows {
+        policies,
+        roles,
+        tokens,
+    };
+    if let Some(why) = wanted.unusable().filter(|_| copies_tokens) {
+        return Err(Error::Refused(why.to_owned()));
+    }
+    if !server.leads() {
+        return Err(Error::NoLeader);
+    }
+    if !(copies_tokens || server.resolves_in_primary()) {
+        // A snapshot with tokens was restored meanwhile.
+        return Ok((0, (0, 0, 0)));
+    }
+    let local = server.local_rows()?;
+    let steps = steps(&wanted, &local, node.inner.env.clock.unix_ms());
+    let steps = steps.into_iter().map(|step| {
+        tracing::debug!(target: "acl", "replication: {step:?}");
+        Command::Acl(step)
+    });
+    apply_all(steps, |command| node.propose(command)).await?;
+    Ok((index, (policies_index, roles_index, tokens_index)))
+}
+
+fn acl(reply: Reply) -> Result<(AclAnswer, u64), Error> {
+    match reply.answer {
+        Answer::Acl(answer) => Ok((answer, reply.index)),
+        _ => Err(Error::Unknown),
+    }
+}
+
+fn policies(reply: Reply) -> Result<(Vec<Arc<AclPolicy>>, u64), Error> {
+    match acl(reply)? {
+        (AclAnswer::Policies(rows), index) => Ok((rows, index)),
+        _ => Err(Error::Unknown),
+    }
+}
+
+fn roles(reply: Reply) -> Result<(Vec<Arc<AclRole>>, u64), Error> {
+    match acl(reply)? {
+        (AclAnswer::Roles(rows, _), index) => Ok((rows, index)),
+        _ => Err(Error::Unknown),
+    }
+}
+
+fn tokens(reply: Reply) -> Result<(Vec<Arc<AclToken>>, u64), Error> {
+    let (answer, index) = acl(reply)?;
+    let (rows, _) = answer.into_tokens().ok_or(Error::Unknown)?;
+    Ok((rows, index))
+}
+
+impl Server {
+    fn resolves_in_primary(&self) -> bool {
+        let authorizer = self.authorizer.as_ref();
+        authorizer.is_some_and(|one| one.resolves_in_primary(self.shared.load().acl()))
+    }
+
+    fn update_replication_status(&self, change: impl FnOnce(&mut ReplicationStatus)) {
+        let mut status = self
+            .acl_replication
+            .lock()
+            .unwrap_or_else(|e| e.into_inner());
+        change(&mut status);
+    }
+
+    /// Answers [`Request::ReplicationStatus`].
+    pub(crate) fn acl_replication_status(&self, node: &Node) -> ReplicationStatus {
+        let config = &node.inner.config;
+        let source = match config.is_secondary() {
+            true => config.primary_datacenter.clone(),
+            false => String::new(),
+        };
+        let status = self
+            .acl_replication
+            .lock()
+            .unwrap_or_else(|e| e.into_inner());
+        let is_without_tokens = self.resolves_in_primary();
+        ReplicationStatus {
+            enabled: config.copies_tokens() || is_without_tokens,
+            source,
+            tokens: match is_without_tokens {
+                true => ReplicationStatus::NO_TOKENS,
+                false => status.tokens,
+            },
+            ..status.clone()
+        }
+    }
+
+    /// The policies, roles and tokens of this datacenter.
+    fn local_rows(&self) -> Result<Rows, Error> {
+        let store = self.shared.load();
+        let ask = |query| match store.query(&Query::Acl(query)) {
+            Answer::Acl(answer) => Ok(answer),
+            _ => Err(Error::Unknown),
+        };
+        match (
+            ask(AclQuery::Policies)?,
+            ask(AclQuery::Roles(None))?,
+            ask(AclQuery::Tokens(TokenFilter::default()))?,
+        ) {
+            (
+                AclAnswer::Policies(policies),
+                AclAnswer::Roles(roles, _),
+                AclAnswer::Tokens(tokens, _),
+            ) => Ok(Rows {
+                policies,
+                roles,
+                tokens,
+            }),
+            _ => Err(Error::Unknown),
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Certificate authority of a secondary datacenter. The leader uses the primary datacenter's roots, and its own signing
+//! key has an intermediate certificate from the leader there. If the primary's servers fail, it retries later.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Position, WAIT_MAX};
+use crate::{Error, Node, ReadOptions, Server};
+use agent_ca::secondary::{self, Step};
+use agent_ca::settings::KeyKind;
+use agent_raft::run_blocking;
+use agent_rpc::{Answer, Request};
+use agent_state::{self, CaCommand, CaRoots, Command, Outcome, Query};
+
+/// Attempts per change, because each one fails if another change of the authority is applied first.
+const ATTEMPTS_MAX: usize = 5;
+
+/// Timeout of one step.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Waits for a change of the primary's roots, or until a renewal is due, and updates the local authority.
+pub(super) async fn follow_primary_ca(
+    node: &Node,
+    server: &Server,
+    primary: &Node,
+    position: Position,
+) -> Result<Position, Error> {
+    let left = position
+        .until_ms
+        .saturating_sub(node.inner.env.clock.unix_ms());
+    // Read from the leader: a server that has just started has no roots yet.
+    let options = ReadOptions {
+        min_index: position.index,
+        wait: Duration::from_millis(left).min(WAIT_MAX),
+        ..ReadOptions::default()
+    };
+    let reply = primary.read(Query::CaRoots, options).await?;
+    let agent_state::Answer::CaRoots(roots) = reply.answer else {
+        return Err(Error::Unknown);
+    };
+    for _ in 0..ATTEMPTS_MAX {
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        server.up_to_date(deadline).await?;
+        let step = match next_step(node, server, &roots).await? {
+            Step::Wait(until_ms) => {
+                let index = reply.index;
+                return Ok(Position { index, until_ms });
+            }
+            Step::Apply(step) => step,
+            Step::RequestIntermediate(kind, why) => {
+                tracing::info!(target: "connect", "requesting an intermediate certificate from the primary datacenter: {why}");
+                obtain_intermediate(node, server, primary, &roots, kind).await?
+            }
+        };
+        let proposed = server.propose_own(Command::Ca(step), node, deadline);
+        if proposed.await? == Outcome::Bool(true) {
+            tracing::info!(target: "connect", "the CA now uses the primary datacenter's roots");
+        }
+    }
+    Err(Error::Busy)
+}
+
+/// Decides the next step, on a blocking thread because it parses keys.
+async fn next_step(node: &Node, server: &Server, roots: &CaRoots) -> Result<Step, Error> {
+    let (store, roots, env) = (server.shared.load(), roots.clone(), node.inner.env.clone());
+    let config = node.inner.config.clone();
+    let next = run_blocking(env.disk.wants_threads(), move || {
+        secondary::next_step(&store, &roots, &config.connect.ca, env.clock.unix_ms())
+    });
+    Ok(next.await.map_err(|_| Error::ShuttingDown)??)
+}
+
+/// Requests an intermediate certificate for a new key, and returns the command that makes it the signing key.
+async fn obtain_intermediate(
+    node: &Node,
+    server: &Server,
+    primary: &Node,
+    roots: &CaRoots,
+    kind: KeyKind,
+) -> Result<CaCommand, Error> {
+    let requested = secondary::request_intermediate(roots, kind)?;
+    let request = Request::SignIntermediate(requested.csr.into());
+    let signed = match primary.call_leader(request).await? {
+        Answer::Signed(signed) => (requested.private_key, *signed),
+        _ => return Err(Error::Unknown),
+    };
+    let (store, now_ms) = (server.shared.load(), node.inner.env.clock.unix_ms());
+    let settings = &node.inner.config.connect.ca;
+    Ok(secondary::install_intermediate(
+        &store, roots, signed, settings, now_ms,
+    )?)
+}

@@ -1,0 +1,244 @@
+//! The WAN pool of the servers of all datacenters: its members, and how servers join it.
+//!
+//! It has its own port, and nothing of it reaches Raft: its members' tags contain no Raft id, and the
+//! leader's duties use the LAN pool only.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures::future::join_all;
+use uuid::Uuid;
+
+use crate::limits::Operation;
+use crate::{Error, Node};
+use agent_config::Config;
+use agent_env::Env;
+use agent_gossip::affiliation::{CLUSTER, MEMBER_OF};
+use agent_gossip::{self, Gossip, JoinError, Member, Status, Tags};
+use agent_leader::peers::server_addr;
+use agent_rpc::{Answer, Datacenter, Request};
+
+mod outage;
+mod routing_table;
+
+pub use outage::UnreachableDatacenter;
+pub use routing_table::node_of_wan_name;
+pub(crate) use routing_table::{RoutingTable, WAN_JOIN_PORT, wan_name};
+
+/// Interval of attempts to join servers to the WAN pool when no member has changed. Consul's value.
+const FLOOD_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Tag of the servers of a secondary datacenter: the name of the primary one.
+pub(crate) const PRIMARY_DATACENTER: &str = "primary_dc";
+
+/// Consul's error messages for agents outside of the WAN pool.
+const NOT_A_SERVER: &str = "Must be a server to join WAN cluster";
+const WAN_DISABLED: &str = "WAN Federation is disabled";
+
+/// A server's part in the WAN pool.
+pub(crate) struct Wan {
+    pub(crate) gossip: Gossip,
+    /// The server to ask first, by datacenter.
+    last: Mutex<BTreeMap<String, SocketAddr>>,
+    /// Where the last round of `retry_join_wan` has found a new primary that it did not join.
+    new_primary: Mutex<Option<SocketAddr>>,
+}
+
+impl Wan {
+    /// Starts gossip in the WAN pool, if the configuration enables it.
+    pub(crate) async fn start(
+        env: &Env,
+        config: &Config,
+        id: Uuid,
+        tags: &Tags,
+    ) -> Result<Option<Self>, agent_gossip::StartError> {
+        let Some(settings) = settings(config, id, tags) else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
+            gossip: agent_gossip::start(env.clone(), settings).await?,
+            last: Mutex::default(),
+            new_primary: Mutex::default(),
+        }))
+    }
+
+    pub(crate) fn routing_table(&self) -> RoutingTable {
+        RoutingTable::of(&self.gossip.members())
+    }
+
+    pub(crate) fn preferred_server(&self, datacenter: &str) -> Option<SocketAddr> {
+        let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        last.get(datacenter).copied()
+    }
+
+    pub(crate) fn prefer_server(&self, datacenter: &str, server: SocketAddr) {
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        last.insert(datacenter.to_owned(), server);
+    }
+
+    /// The datacenters, sorted by distance.
+    fn datacenters(&self, own: &str, id: Uuid) -> Vec<Datacenter> {
+        let from = self.gossip.coordinate();
+        let mut coordinates = BTreeMap::clone(&self.gossip.peer_coordinates());
+        coordinates.insert(id, from);
+        self.routing_table().by_distance(own, &from, &coordinates)
+    }
+}
+
+fn settings(config: &Config, id: Uuid, tags: &Tags) -> Option<agent_gossip::Settings> {
+    let (bind, advertise) = (config.wan_bind()?, config.wan_advertise()?);
+    let times = config.wan.gossip;
+    // Tags that concern Raft stay within the datacenter.
+    let local = ["raft_id", "cluster", "bootstrap", "expect"];
+    let cluster = tags.get(CLUSTER).map(|id| (MEMBER_OF, id));
+    let tags = tags.iter().filter(|(name, _)| !local.contains(name));
+    let name = wan_name(&config.node_name, &config.datacenter);
+    let snapshot = config.data_dir.join("serf/remote.snapshot");
+    Some(agent_gossip::Settings {
+        advertise,
+        tags: tags.chain(cluster).collect(),
+        rejoin_after_leave: config.rejoin_after_leave,
+        probe_interval: times.probe_interval,
+        probe_timeout: times.probe_timeout,
+        suspicion_mult: times.suspicion_mult,
+        gossip_interval: times.gossip_interval,
+        reconnect_timeout: config.wan.reconnect_timeout,
+        allowed_cidrs: config.wan.allowed_cidrs.clone(),
+        coordinates: !config.disable_coordinates,
+        encryption: Some(crate::start::encryption(config, "remote.keyring")),
+        ..agent_gossip::Settings::wan(name, id, bind, snapshot)
+    })
+}
+
+impl Node {
+    fn wan(&self) -> Result<&Wan, &'static str> {
+        match &self.inner.wan {
+            Some(wan) => Ok(wan),
+            None if self.is_server() => Err(WAN_DISABLED),
+            None => Err(NOT_A_SERVER),
+        }
+    }
+
+    /// The members of the WAN pool, sorted by name; none if this agent is not in it.
+    pub fn wan_members(&self) -> Vec<Arc<Member>> {
+        self.wan()
+            .map_or_else(|_| Vec::new(), |wan| wan.gossip.members())
+    }
+
+    /// On a client of a secondary datacenter: the primary one, as its servers announce it.
+    pub fn announced_primary(&self) -> Option<String> {
+        if self.is_server() {
+            return None;
+        }
+        let servers = self.servers();
+        let mut alive = servers.iter().filter(|one| one.status == Status::Alive);
+        alive.find_map(|one| one.tags.get(PRIMARY_DATACENTER).map(str::to_owned))
+    }
+
+    /// Joins the WAN pool through a server at `address`, and returns the number of servers contacted.
+    ///
+    /// # Errors
+    /// As [`Node::join`], and if this agent is not in the WAN pool.
+    pub async fn join_wan(&self, address: &str) -> Result<usize, JoinError> {
+        let port = self.inner.config.ports.serf_wan.unwrap_or_default();
+        match self.wan() {
+            Ok(wan) => wan.gossip.join(address, port).await,
+            Err(why) => Err(JoinError::NoPool(why)),
+        }
+    }
+
+    /// As [`Node::force_leave`], in the WAN pool; `name` is `NODE.DATACENTER`.
+    ///
+    /// # Errors
+    /// If there is no such member, or this agent is not in the WAN pool.
+    pub async fn force_leave_wan(&self, name: &str, prune: bool) -> Result<(), Error> {
+        let wan = self.wan().map_err(|why| Error::Refused(why.to_owned()))?;
+        tracing::info!(target: "consul", "Force leaving node: node={name}");
+        let found = wan.gossip.force_leave(name, prune).await;
+        found.map_err(|_| Error::NoSuchMember(name.to_owned()))
+    }
+
+    /// The known datacenters sorted by distance, with the network coordinates of their servers.
+    ///
+    /// # Errors
+    /// If this agent is a client and reaches no server.
+    pub async fn datacenters(&self) -> Result<Vec<Datacenter>, Error> {
+        self.check_rate_limit(|| Operation::DATACENTERS)?;
+        let config = self.config();
+        if let Some(datacenter) = &self.remote_datacenter {
+            return self.datacenters_known_in(datacenter).await;
+        }
+        match (&self.inner.wan, &self.inner.server) {
+            (Some(wan), _) => Ok(wan.datacenters(&config.datacenter, self.inner.node_id)),
+            (None, Some(_)) => Ok(vec![self.single_datacenter()]),
+            (None, None) => match self.ask_servers(&Request::Datacenters).await? {
+                Answer::Datacenters(found) => Ok(found),
+                _ => Err(Error::Unknown),
+            },
+        }
+    }
+
+    /// This datacenter with its servers' LAN coordinates, for servers without a WAN pool.
+    fn single_datacenter(&self) -> Datacenter {
+        let coordinates = self.stale_coordinates();
+        let coordinate_of = |name: &str| {
+            let row = coordinates
+                .iter()
+                .find(|row| row.node.eq_ignore_ascii_case(name));
+            row.map(|row| row.place).unwrap_or_default()
+        };
+        let members = self.servers();
+        let servers = members
+            .iter()
+            .filter(|member| member.status == Status::Alive && server_addr(member).is_some());
+        Datacenter {
+            name: self.config().datacenter.clone(),
+            places: servers
+                .map(|member| (member.name.clone(), coordinate_of(&member.name)))
+                .collect(),
+        }
+    }
+
+    /// Number of datacenters that this server knows.
+    pub(crate) fn known_datacenters(&self) -> usize {
+        self.inner
+            .wan
+            .as_ref()
+            .map_or(1, |wan| wan.routing_table().len())
+    }
+}
+
+/// Joins the servers of this datacenter to the WAN pool when one appears that is not in it (Consul's flood join).
+pub(crate) async fn flood_join(node: Node) {
+    let Some(wan) = &node.inner.wan else {
+        return;
+    };
+    let (mut lan_changes, mut wan_changes) =
+        (node.inner.gossip.watch_servers(), wan.gossip.watch());
+    let mut tried: Vec<(String, SocketAddr)> = Vec::new();
+    loop {
+        lan_changes.mark_unchanged();
+        wan_changes.mark_unchanged();
+        let lan = node.servers();
+        let missing =
+            routing_table::missing_from_wan(&lan, &wan.gossip.members(), &node.config().datacenter);
+        let fresh = missing.iter().filter(|one| !tried.contains(one));
+        // Together, so that one that does not answer does not delay the others.
+        let attempts = fresh.map(|(name, address)| async move {
+            if let Err(error) = wan.gossip.join(&address.to_string(), address.port()).await {
+                // Debug level: the port may be blocked on purpose.
+                tracing::debug!(target: "consul", "Failed to flood-join server at address: server={name} address={address} error={error}");
+            }
+        });
+        join_all(attempts).await;
+        // Servers that cannot be joined are tried again after the interval, not whenever another member changes.
+        tried = missing;
+        tokio::select! {
+            Ok(()) = lan_changes.changed() => {}
+            Ok(()) = wan_changes.changed() => {}
+            () = tokio::time::sleep(FLOOD_INTERVAL) => tried.clear(),
+        }
+    }
+}

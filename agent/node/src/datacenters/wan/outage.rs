@@ -1,0 +1,172 @@
+//! Datacenters without a living server, and whether a primary that was rebuilt may be joined.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, PoisonError};
+
+use crate::Node;
+use agent_gossip::affiliation::{cluster_of, restored_from};
+use agent_gossip::{KnownServer, Member, Status};
+
+/// A datacenter of which no server is alive in the WAN pool.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnreachableDatacenter {
+    /// Its name.
+    pub name: String,
+    /// Its failed servers, by their names in the WAN pool.
+    pub failed: Vec<String>,
+    /// For the primary: the address of a new cluster in its place, which has restored no snapshot of it.
+    pub replacement: Option<SocketAddr>,
+}
+
+impl Node {
+    /// The datacenters whose servers have all failed, and the primary even if none of its servers is known.
+    pub(crate) fn unreachable_datacenters(&self) -> Vec<UnreachableDatacenter> {
+        let Some(wan) = &self.inner.wan else {
+            return Vec::new();
+        };
+        let replacement = *wan
+            .new_primary
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let config = self.config();
+        let primary = &config.primary_datacenter;
+        let mut found = unreachable(&wan.gossip.members(), primary, replacement);
+        // This server is not alive itself while it leaves.
+        found.retain(|datacenter| datacenter.name != config.datacenter);
+        found
+    }
+
+    /// Whether this server of a secondary datacenter has met a server of the primary, also before a restart.
+    pub(crate) async fn remembers_primary(&self) -> bool {
+        let config = self.config();
+        let Some(wan) = self.inner.wan.as_ref().filter(|_| config.is_secondary()) else {
+            return false;
+        };
+        let known = wan.gossip.known_servers().await;
+        known
+            .iter()
+            .any(|one| one.datacenter == config.primary_datacenter)
+    }
+
+    /// Removes the servers of a new primary without the data of the former from `found`. Replication would delete the
+    /// ACLs and config entries of this datacenter, and a restore is probably still to come.
+    pub(crate) async fn hold_back_new_primary(&self, found: &mut Vec<(SocketAddr, Member)>) {
+        let config = self.config();
+        let Some(wan) = self.inner.wan.as_ref().filter(|_| config.is_secondary()) else {
+            return;
+        };
+        let (primary, known) = (&config.primary_datacenter, wan.gossip.known_servers().await);
+        let mut held = None;
+        found.retain(|(address, server)| {
+            let is_new = is_new_primary(server, primary, &known);
+            held = held.or(is_new.then_some(*address));
+            !is_new
+        });
+        *wan.new_primary
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = held;
+        let unreachable = self.unreachable_datacenters();
+        if let Some(address) = unreachable.iter().find_map(|one| one.replacement) {
+            tracing::warn!(
+                target: "agent",
+                "(WAN) not joining {address}: it is a new primary datacenter {primary}, which has restored no snapshot of the former. \
+                 Restore one there, or run `agent join -wan {address}` to replace the replicated ACLs and config entries by its own"
+            );
+        }
+    }
+}
+
+fn unreachable(
+    members: &[Arc<Member>],
+    primary: &str,
+    replacement: Option<SocketAddr>,
+) -> Vec<UnreachableDatacenter> {
+    let mut datacenters = BTreeMap::from([(primary, Vec::new())]);
+    for member in members.iter().filter(|m| m.status != Status::Left) {
+        if let Some(name) = member.tags.get("dc") {
+            datacenters.entry(name).or_default().push(member);
+        }
+    }
+    datacenters.retain(|_, servers| servers.iter().all(|m| m.status == Status::Failed));
+    let found = datacenters.into_iter();
+    found
+        .map(|(name, servers)| UnreachableDatacenter {
+            name: name.to_owned(),
+            failed: servers.iter().map(|server| server.name.clone()).collect(),
+            replacement: replacement.filter(|_| name == primary),
+        })
+        .collect()
+}
+
+/// Whether `server` is in the primary datacenter, and its cluster does not continue the one that is remembered there.
+fn is_new_primary(server: &Member, primary: &str, known: &[KnownServer]) -> bool {
+    let former = known.iter().filter(|one| one.datacenter == primary);
+    // With its source, because a restore may be repeated.
+    let former: Vec<_> = former
+        .flat_map(|one| [one.cluster, one.restored_from])
+        .flatten()
+        .collect();
+    let own = [cluster_of(&server.tags), restored_from(&server.tags)];
+    server.tags.get("dc") == Some(primary)
+        && !former.is_empty()
+        && !own.iter().flatten().any(|one| former.contains(one))
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use agent_gossip::affiliation::{MEMBER_OF, RESTORED_FROM};
+
+    fn server(datacenter: &str, status: Status, clusters: &[(&str, u128)]) -> Member {
+        let tags = clusters.iter();
+        let tags = tags.map(|(name, id)| (*name, Uuid::from_u128(*id).to_string()));
+        Member {
+            name: format!("s.{datacenter}"),
+            id: Uuid::nil(),
+            addr: ([127, 0, 0, 1], 8302).into(),
+            generation: 1,
+            status,
+            tags: tags.chain([("dc", datacenter.to_owned())]).collect(),
+        }
+    }
+
+    #[test]
+    fn the_primary_is_unreachable_without_a_living_server_and_others_when_all_have_failed() {
+        let members = [
+            ("dc2", Status::Alive),
+            ("dc2", Status::Failed),
+            ("dc3", Status::Failed),
+            ("dc3", Status::Left),
+            ("dc4", Status::Left),
+        ];
+        let members = members.map(|(name, status)| Arc::new(server(name, status, &[])));
+        let names = |primary| {
+            let found = unreachable(&members, primary, None).into_iter();
+            found.map(|one| one.name).collect::<Vec<_>>()
+        };
+        assert_eq!(names("dc1"), ["dc1", "dc3"]);
+        assert_eq!(names("dc2"), ["dc3"]);
+    }
+
+    #[test]
+    fn a_primary_is_new_unless_it_is_the_remembered_cluster_or_has_restored_its_data() {
+        let former = server("dc1", Status::Failed, &[(MEMBER_OF, 2), (RESTORED_FROM, 1)]);
+        let known = [KnownServer::of(&former, 0)];
+        for (datacenter, clusters, is_new) in [
+            ("dc1", &[(MEMBER_OF, 2)][..], false),
+            ("dc1", &[(MEMBER_OF, 3), (RESTORED_FROM, 2)], false),
+            ("dc1", &[(MEMBER_OF, 3), (RESTORED_FROM, 1)], false),
+            ("dc1", &[(MEMBER_OF, 3), (RESTORED_FROM, 9)], true),
+            ("dc1", &[(MEMBER_OF, 3)], true),
+            ("dc1", &[], true),
+            ("dc3", &[(MEMBER_OF, 3)], false),
+        ] {
+            let found = server(datacenter, Status::Alive, clusters);
+            assert_eq!(is_new_primary(&found, "dc1", &known), is_new, "{found:?}");
+            assert!(!is_new_primary(&found, "dc1", &[]), "{found:?}");
+        }
+    }
+}

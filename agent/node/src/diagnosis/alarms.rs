@@ -1,0 +1,117 @@
+//! Alarms as problems.
+
+use std::net::SocketAddr;
+
+use super::leave;
+use crate::{Cause, ClusterObservations};
+use agent_gossip::affiliation::Outsider;
+use agent_types::alarm::{Alarm, AlarmKind};
+use agent_types::diagnosis::{Kind, Problem, Severity, Step};
+
+pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = Problem> {
+    observed.alarms.iter().map(|(alarm, cause)| {
+        let kind = match alarm.kind {
+            AlarmKind::DivergedHistory => Kind::DivergedHistory,
+            AlarmKind::StateMismatch => Kind::StateMismatch,
+            AlarmKind::DuplicateIdentity => Kind::DuplicateIdentity,
+            AlarmKind::ForeignCluster => Kind::ForeignCluster,
+        };
+        let severity = match alarm.kind.is_critical() {
+            true => Severity::Critical,
+            false => Severity::Warning,
+        };
+        let steps = match cause {
+            // Without a leader on either side, this server may have the only good history.
+            Cause::DataOf(_)
+                if observed.health.is_none() && !observed.statuses.iter().any(|s| s.has_leader) =>
+            {
+                vec![Step::manual(&alarm.remedy)]
+            }
+            Cause::DataOf(node) => replace_data(alarm, node),
+            // The operator's cluster is meant to exist, however small it is.
+            Cause::Join(address, _) if observed.owner.is_some() => vec![Step::manual(format!(
+                "Correct the join address of {} ({}), or stop it.",
+                alarm.node,
+                address.ip()
+            ))],
+            Cause::Join(address, outsider) => refused_join(observed, *address, outsider.as_ref()),
+            Cause::Unknown => vec![Step::manual(&alarm.remedy)],
+        };
+        Problem::new(kind, severity, &alarm.what, steps)
+    })
+}
+
+fn set_aside(text: &str, node: &str) -> Step {
+    let text = format!("{text} On {node}, stop the server and move its Raft data aside:");
+    Step::agent(text, "operator raft set-aside", &[&format!("-node={node}")]).on(node)
+}
+
+fn replace_data(alarm: &Alarm, node: &str) -> Vec<Step> {
+    let decision = match alarm.kind {
+        AlarmKind::DivergedHistory => format!(
+            "Decide which history to keep. These steps give up that of {node}, with the writes that only it has."
+        ),
+        _ => "The majority has the right state.".to_owned(),
+    };
+    vec![
+        set_aside(&decision, node),
+        Step::manual(format!(
+            "Start the agent on {node} again, with `retry_join` and without `bootstrap`. It gets the state from the leader, and the alarm ends within two minutes."
+        )),
+    ]
+}
+
+fn refused_join(
+    observed: &ClusterObservations,
+    address: SocketAddr,
+    outsider: Option<&Outsider>,
+) -> Vec<Step> {
+    let mut steps = vec![Step::manual(
+        "If both clusters are meant to exist, correct the join address, and skip the other steps.",
+    )];
+    match outsider {
+        Some(Outsider::Orphan { node, has_acls: true }) => steps.extend([
+            Step::manual(format!(
+                "No server of the cluster of {node} is alive. To move {node} to the other cluster, stop its agent, and remove `serf/local.snapshot` from its data directory."
+            )),
+            Step::manual(format!("Start the agent on {node} again, with ACL tokens of that cluster.")),
+        ]),
+        Some(Outsider::Orphan { node, has_acls: false }) => steps.extend([
+            leave(format!("No server of the cluster of {node} is alive. To move {node} to the other cluster, run on {node}:"), node),
+            Step::manual(format!("Start the agent on {node} again.")),
+        ]),
+        Some(Outsider::Stray { node, is_only_server: true, has_acls }) => steps.extend([
+            Step::manual(format!(
+                "{node} has probably formed a cluster of its own by mistake. Remove `bootstrap` from its flags and configuration."
+            )),
+            // Its cluster has other tokens, or none.
+            match *has_acls || observed.has_acls {
+                true => Step::manual(format!(
+                    "Writes that only it has are given up. On {node}, stop the agent, and run `agent operator raft set-aside -data-dir=DIR` with its data directory."
+                )),
+                false => set_aside("Writes that only it has are given up.", node),
+            },
+            Step::manual(format!("Start the agent on {node} again.")),
+        ]),
+        Some(Outsider::Stray { node, .. }) => steps.push(give_up(&format!(
+            "The cluster of {node} is probably the stray one."
+        ))),
+        None => steps.push(give_up("Decide which cluster to give up.")),
+    }
+    // An agent that has given up its cluster has no server that knows a token.
+    let join = match observed.has_acls {
+        true => format!(
+            "Join the two. If {} has given up its cluster, it accepts no token: restart it with `retry_join = [\"{address}\"]`. Otherwise:",
+            observed.node
+        ),
+        false => "Join the two:".to_owned(),
+    };
+    steps.push(Step::agent(join, "join", &[&address.to_string()]));
+    steps
+}
+
+fn give_up(choice: &str) -> Step {
+    Step::manual(format!(
+        "{choice} Stop its agents. Run `agent operator raft set-aside -data-dir=DIR` on its servers, and remove `serf/local.snapshot` from the data directories of its clients. Then start them all again without `bootstrap` and `bootstrap_expect`."
+    ))
+}

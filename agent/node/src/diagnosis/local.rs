@@ -1,0 +1,38 @@
+//! Problems of the agent that is asked: a stalled disk, and parts that are stuck.
+
+use crate::ClusterObservations;
+use agent_leader::peers::server_addr;
+use agent_types::diagnosis::{Kind, Problem, Severity, Step};
+
+pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = Problem> {
+    let node = &observed.node;
+    let stall = observed.disk_stall.as_ref().map(|call| {
+        let (severity, effect) = match is_server(observed) {
+            true => (Severity::Critical, "it cannot store writes or votes"),
+            false => (Severity::Warning, "changes of its services and checks wait"),
+        };
+        let what = format!("The disk of {node} is stalled, so {effect}: {call}.");
+        let remedy = format!(
+            "On {node}, check the disk or the storage system behind it, and the kernel's log. The agent continues by itself when the disk responds; a restart does not help."
+        );
+        Problem::new(Kind::DiskStalled, severity, what, vec![Step::manual(remedy)])
+    });
+    let stuck = observed.stuck.as_ref().map(|what| {
+        let remedy = format!(
+            "Restart the agent on {node}, unless its liveness probe or systemd does. Then report this bug with its log."
+        );
+        let what = format!("The agent on {node} is stuck: {what}.");
+        Problem::new(Kind::Stuck, Severity::Critical, what, vec![Step::manual(remedy)])
+    });
+    stall.into_iter().chain(stuck)
+}
+
+/// Whether this agent cannot be expected to know a leader.
+pub(super) fn explains_missing_leader(observed: &ClusterObservations) -> bool {
+    observed.stuck.is_some() || (observed.disk_stall.is_some() && is_server(observed))
+}
+
+fn is_server(observed: &ClusterObservations) -> bool {
+    let mut members = observed.members.iter();
+    members.any(|member| member.name == observed.node && server_addr(member).is_some())
+}

@@ -1,0 +1,71 @@
+//! What the observations say about the servers, with or without a leader.
+
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use crate::{ClusterObservations, RaftServer};
+use agent_gossip::{Member, Status};
+use agent_leader::autopilot::ServerHealth;
+use agent_rpc::ServerStatus;
+use agent_types::duration;
+
+/// The servers of the Raft configuration, from the leader, or from what is known without one.
+pub fn servers(observed: &ClusterObservations) -> Vec<ServerHealth> {
+    match &observed.health {
+        Some(health) => health.servers.clone(),
+        None => {
+            let servers = observed.configuration.iter();
+            servers.map(|server| unled(server, observed)).collect()
+        }
+    }
+}
+
+/// What is known of a server without a leader.
+fn unled(server: &RaftServer, observed: &ClusterObservations) -> ServerHealth {
+    let member = member(observed, server.id);
+    let build = member.and_then(|member| member.tags.get("build"));
+    let version = build.and_then(|build| build.split(':').next());
+    let status = status(observed, server.id);
+    ServerHealth {
+        id: server.id,
+        name: server.node.clone(),
+        address: server.address,
+        member_status: member.map_or_else(|| "none".to_owned(), |m| m.status.to_string()),
+        version: version.unwrap_or_default().to_owned(),
+        leader: false,
+        last_contact: None,
+        last_term: status.map_or(0, |status| status.last_term),
+        last_index: status.map_or(0, |status| status.last_index),
+        // A server that has lost its Raft data cannot vote.
+        healthy: member.is_some_and(|member| member.status == Status::Alive)
+            && status.is_none_or(|status| status.last_index > 0),
+        voter: server.voter,
+        stable_since_ms: 0,
+    }
+}
+
+/// The gossip member with a node id.
+pub fn member(observed: &ClusterObservations, id: Uuid) -> Option<&Member> {
+    let found = observed.members.iter().find(|member| member.id == id);
+    found.map(|member| &**member)
+}
+
+/// What the server with a node id says about itself, if there is no leader.
+pub(super) fn status(observed: &ClusterObservations, id: Uuid) -> Option<&ServerStatus> {
+    observed.statuses.iter().find(|status| status.id == id)
+}
+
+/// Time since a server last answered the leader, in whole milliseconds: more digits say nothing.
+pub fn last_contact(server: &ServerHealth) -> Option<String> {
+    let age = Duration::from_millis(server.last_contact?.as_millis() as u64);
+    Some(duration::print(age))
+}
+
+/// Number of voters that must work together.
+pub fn quorum(voters: usize) -> usize {
+    match voters {
+        0 => 0,
+        voters => voters / 2 + 1,
+    }
+}

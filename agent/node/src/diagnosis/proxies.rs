@@ -1,0 +1,194 @@
+//! Proxies that are cut off, reject their configuration, or lack a permission.
+
+use super::list;
+use agent_rpc::{ProxyState, ProxyStatus};
+use agent_state::ANONYMOUS_ACCESSOR;
+use agent_state::entries::gateways::{API, TERMINATING};
+use agent_state::topology::CONNECT_PROXY;
+use agent_types::diagnosis::{Kind, Problem, Severity, Step};
+
+/// They are warnings, because the cluster itself works. The remedy of each is that of its first proxy. `agent` is the
+/// name of this agent.
+pub(super) fn problems(proxies: &[ProxyStatus], agent: &str) -> impl Iterator<Item = Problem> {
+    let of = |is_meant: fn(&ProxyStatus) -> bool| -> Vec<&ProxyStatus> {
+        proxies.iter().filter(|one| is_meant(one)).collect()
+    };
+    let is_cut_off = |one: &ProxyStatus| match one.state {
+        // One that has just started is behind, too, but without a reason.
+        ProxyState::Behind => !one.reason.is_empty() && !one.lacks_permission(),
+        _ => one.has_lost_stream(),
+    };
+    let found = [
+        cut_off(&of(is_cut_off), agent),
+        rejecting(&of(|one| one.state == ProxyState::Rejecting)),
+        unauthorized(&of(ProxyStatus::lacks_permission)),
+    ];
+    found.into_iter().flatten()
+}
+
+fn cut_off(proxies: &[&ProxyStatus], agent: &str) -> Option<Problem> {
+    let first = proxies.first()?;
+    let ProxyStatus { id, node, .. } = first;
+    let verbs = ["may miss changes, such as new intentions"; 2];
+    let steps = match first.state {
+        ProxyState::Behind if first.agent == agent => vec![
+            Step::manual(
+                "Repair the cause that is named here, and the other problems of this agent. The proxy then catches up by itself.",
+            ),
+            Step::agent(
+                "Servers before 0.5.0 apply the limit of a token or address to its proxies, too. List the limits, and lift such a one with `-remove`:",
+                "operator limit",
+                &[],
+            ),
+        ],
+        ProxyState::Behind => vec![Step::manual(format!(
+            "Run `agent status` on {}, which serves it, and repair what that reports. The proxy then catches up by itself.",
+            first.agent
+        ))],
+        _ => vec![Step::manual(format!(
+            "Start the Envoy of {id} on {node}. If it runs, its log says why it cannot reach the agent's gRPC port. After a change of that port's address or CA, restart it with the new one. If it is gone for good, deregister it."
+        ))],
+    };
+    Some(problem(
+        Kind::ProxiesCutOff,
+        proxies,
+        verbs,
+        &first.reason,
+        steps,
+    ))
+}
+
+fn rejecting(proxies: &[&ProxyStatus]) -> Option<Problem> {
+    let rejection = proxies.first()?.last_rejection.as_ref()?;
+    let detail = format!(
+        "Envoy has rejected {}: {}",
+        rejection.resource, rejection.message
+    );
+    let remedy = Step::manual(
+        "Correct what Envoy names, in the registration or in the config entry. If a port is in use, choose another one, or free it: the listener is sent again within 30 s.",
+    );
+    let verbs = [
+        "rejects a part of its configuration",
+        "reject a part of their configuration",
+    ];
+    Some(problem(
+        Kind::ProxiesRejecting,
+        proxies,
+        verbs,
+        &detail,
+        vec![remedy],
+    ))
+}
+
+fn unauthorized(proxies: &[&ProxyStatus]) -> Option<Problem> {
+    let first = proxies.first()?;
+    let service = &first.service;
+    let accessor = first.accessor_id.filter(|id| *id != ANONYMOUS_ACCESSOR);
+    let detail = first.missing_permissions.first().unwrap_or(&first.reason);
+    let steps = match (first.state, accessor) {
+        (ProxyState::Refused, _) | (_, None) => vec![
+            create_token(first),
+            Step::manual(
+                "Restart its Envoy with that token, in `-token-file` of `agent connect envoy`.",
+            ),
+        ],
+        (_, Some(accessor)) if first.kind == CONNECT_PROXY => vec![Step::agent(
+            "Grant that permission. In this datacenter, a service identity has all that a sidecar needs:",
+            "acl token update",
+            &[
+                &format!("-accessor-id={accessor}"),
+                &format!("-append-service-identity={service}"),
+            ],
+        )],
+        (_, Some(accessor)) => vec![Step::agent(
+            "Add that permission to a policy of the gateway's token. This lists them:",
+            "acl token read",
+            &[&format!("-accessor-id={accessor}")],
+        )],
+    };
+    let verbs = ["lacks a permission", "lack a permission"];
+    Some(problem(
+        Kind::ProxiesUnauthorized,
+        proxies,
+        verbs,
+        detail,
+        steps,
+    ))
+}
+
+/// Creates a token with all that this kind of proxy needs. With less, it would lose its listeners at the restart.
+fn create_token(proxy: &ProxyStatus) -> Step {
+    let ProxyStatus { id, service, .. } = proxy;
+    let text = format!("If {id} has no token with service:write on {service}, create one");
+    let create = |flags: &[&str]| Step::agent(format!("{text}:"), "acl token create", flags);
+    match proxy.kind.as_str() {
+        API => create(&[
+            "-templated-policy=builtin/api-gateway",
+            &format!("-var=name:{service}"),
+        ]),
+        TERMINATING => Step::agent(
+            format!(
+                "{text} with a `-service-identity` for {service} and for each service that this lists:"
+            ),
+            "config read",
+            &[&format!("-kind={TERMINATING}"), &format!("-name={service}")],
+        ),
+        _ => create(&[&format!("-service-identity={service}")]),
+    }
+}
+
+/// `verbs` are singular and plural. `detail` is about the first proxy, and may be empty.
+fn problem(
+    kind: Kind,
+    proxies: &[&ProxyStatus],
+    [one, several]: [&str; 2],
+    detail: &str,
+    mut steps: Vec<Step>,
+) -> Problem {
+    let names = proxies
+        .iter()
+        .map(|one| format!("{} on {}", one.id, one.node));
+    let names: Vec<String> = names.collect();
+    let detail = detail.trim_end_matches('.');
+    let what = match (&names[..], detail) {
+        ([only], "") => format!("Proxy {only} {one}."),
+        ([only], _) => format!("Proxy {only} {one}: {detail}."),
+        (_, "") => format!("{} proxies {several}: {}.", names.len(), list(&names)),
+        _ => format!(
+            "{} proxies {several}: {}. The first: {detail}.",
+            names.len(),
+            list(&names)
+        ),
+    };
+    if proxies.len() > 1 {
+        steps.push(Step::agent(
+            "List the others, each with its cause:",
+            "connect proxy-status",
+            &[],
+        ));
+    }
+    Problem::new(kind, Severity::Warning, what, steps)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_new_token_fits_the_kind_of_proxy() {
+        for (kind, wanted) in [
+            (CONNECT_PROXY, "-service-identity=edge"),
+            (API, "builtin/api-gateway"),
+            (TERMINATING, "for each service"),
+        ] {
+            let proxy = ProxyStatus {
+                kind: kind.to_owned(),
+                service: "edge".to_owned(),
+                state: ProxyState::Refused,
+                ..ProxyStatus::default()
+            };
+            let problem = format!("{:?}", unauthorized(&[&proxy]));
+            assert!(problem.contains(wanted), "{problem}");
+        }
+    }
+}

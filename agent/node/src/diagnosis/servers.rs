@@ -1,0 +1,242 @@
+//! Problems of the servers of a cluster that has a leader.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::observed::{last_contact, member, quorum};
+use super::{force_leave, leave, list};
+use crate::ClusterObservations;
+use agent_gossip::Status;
+use agent_leader::autopilot::{ClusterHealth, ServerHealth};
+use agent_types::diagnosis::{Kind, Problem, Severity, Step};
+
+/// Age up to which a response to the leader shows that a server runs: less than gossip takes to declare it failed.
+const RESPONSE_AGE_MAX: Duration = Duration::from_secs(1);
+
+pub(super) fn problems(
+    observed: &ClusterObservations,
+    health: &ClusterHealth,
+    servers: &[ServerHealth],
+) -> Vec<Problem> {
+    let last_index = servers.iter().map(|server| server.last_index).max();
+    let unhealthy = servers.iter().filter(|server| !server.healthy);
+    let mut found: Vec<Problem> = unhealthy
+        .filter_map(|server| unhealthy_server(observed, server, last_index.unwrap_or_default()))
+        .collect();
+    if servers.len() > 1 {
+        let cluster = Cluster { observed, servers };
+        found.extend((health.failure_tolerance == 0).then(|| cluster.no_tolerance()));
+        found.extend(cluster.bootstrap_flags());
+        found.extend(cluster.even_voters());
+        found.extend(cluster.mixed_releases());
+    }
+    found
+}
+
+/// The setting with which an agent joins the healthy servers other than `except`.
+pub(super) fn retry_join(
+    observed: &ClusterObservations,
+    servers: &[ServerHealth],
+    except: &str,
+) -> String {
+    let others = servers.iter().filter(|s| s.healthy && s.name != except);
+    let members = others.filter_map(|server| member(observed, server.id));
+    let addresses: Vec<_> = members.map(|one| format!("\"{}\"", one.addr)).collect();
+    format!("`retry_join = [{}]`", addresses.join(", "))
+}
+
+fn warning(kind: Kind, what: String, steps: Vec<Step>) -> Problem {
+    Problem::new(kind, Severity::Warning, what, steps)
+}
+
+/// Whether a server responds to the leader although gossip has declared it failed.
+fn lacks_only_gossip(server: &ServerHealth) -> bool {
+    let age = server.last_contact;
+    server.member_status == Status::Failed.to_string()
+        && age.is_some_and(|age| age <= RESPONSE_AGE_MAX)
+}
+
+fn unhealthy_server(
+    observed: &ClusterObservations,
+    server: &ServerHealth,
+    last_index: u64,
+) -> Option<Problem> {
+    let ServerHealth { name, address, .. } = server;
+    let start = Step::manual(format!(
+        "Start the agent on {name} ({}) again, or repair the network to it.",
+        address.ip()
+    ));
+    // The leader may notice a failure first, and `force-leave` has no effect before this agent has noticed it too.
+    let is_alive_here = member(observed, server.id).is_some_and(|one| one.status == Status::Alive);
+    let status = match server.member_status.as_str() {
+        "failed" if is_alive_here => "alive",
+        status => status,
+    };
+    Some(match status {
+        "leaving" => return None,
+        "alive" => {
+            let contact = match last_contact(server) {
+                Some(age) => format!("it last answered the leader {age} ago"),
+                None => "it has not answered the leader yet".to_owned(),
+            };
+            let behind = last_index.saturating_sub(server.last_index);
+            let text = format!(
+                "A server that has just started catches up by itself. Otherwise, see on {name} what it reports:"
+            );
+            warning(
+                Kind::ServerUnhealthy,
+                format!(
+                    "Server {name} is not healthy: {contact}, and is {behind} log entries behind."
+                ),
+                vec![Step::agent(text, "status", &[]).on(name)],
+            )
+        }
+        "failed" if lacks_only_gossip(server) => warning(
+            Kind::ServerDown,
+            format!("Server {name} responds to the leader, but gossip does not reach it."),
+            vec![
+                Step::manual(format!(
+                    "Allow TCP and UDP to the gossip port of {name} (8301 by default), in both directions."
+                )),
+                Step::manual(format!(
+                    "If its log says `No installed keys could decrypt the message`, it has missed a key rotation. Stop {name}, delete `serf/local.keyring` and `serf/remote.keyring` in its data directory, and start it with the current key in `encrypt`."
+                )),
+            ],
+        ),
+        "failed" => warning(
+            Kind::ServerDown,
+            format!("Server {name} has failed: it is not running, or is unreachable."),
+            vec![start, force_leave(name)],
+        ),
+        _ => {
+            let text = format!("If {name} is permanently gone, remove it instead:");
+            let peer = format!("-id={}", server.id);
+            warning(
+                Kind::ServerDown,
+                format!("Server {name} is in the Raft configuration, but not in the gossip pool."),
+                vec![
+                    start,
+                    Step::agent(text, "operator raft remove-peer", &[&peer]),
+                ],
+            )
+        }
+    })
+}
+
+struct Cluster<'a> {
+    observed: &'a ClusterObservations,
+    servers: &'a [ServerHealth],
+}
+
+impl Cluster<'_> {
+    fn voters(&self) -> usize {
+        self.servers.iter().filter(|server| server.voter).count()
+    }
+
+    /// The first step of a remedy that stops a server, if that is not safe now.
+    fn repair_first(&self) -> Option<Step> {
+        let unhealthy = self.servers.iter().filter(|server| !server.healthy);
+        let names: Vec<&str> = unhealthy.map(|server| server.name.as_str()).collect();
+        let text = format!("Repair the unhealthy servers first: {}.", list(&names));
+        (!names.is_empty()).then(|| Step::manual(text))
+    }
+
+    fn add_server(&self) -> Step {
+        Step::manual(format!(
+            "Start one more server, configured like the others but without `bootstrap`, with an empty data directory and {}.",
+            retry_join(self.observed, self.servers, "")
+        ))
+    }
+
+    fn no_tolerance(&self) -> Problem {
+        let steps = vec![self.repair_first().unwrap_or_else(|| self.add_server())];
+        let voters = self.voters();
+        let works =
+            |server: &&ServerHealth| server.voter && (server.healthy || lacks_only_gossip(server));
+        let (working, quorum) = (self.servers.iter().filter(works).count(), quorum(voters));
+        let (severity, what) = if working < quorum {
+            let what = format!(
+                "Writes fail or are slow: {working} of {voters} voters healthy, {quorum} needed."
+            );
+            (Severity::Critical, what)
+        } else {
+            let what = "The failure tolerance is 0: if one more voter fails, the cluster loses its quorum.";
+            (Severity::Warning, what.to_owned())
+        };
+        Problem::new(Kind::NoFailureTolerance, severity, what, steps)
+    }
+
+    fn even_voters(&self) -> Option<Problem> {
+        let voters = self.voters();
+        // Two voters tolerate no failure anyway, and a server that is not healthy may be about to go.
+        if voters <= 2 || voters % 2 == 1 || self.repair_first().is_some() {
+            return None;
+        }
+        let name = &self.servers.iter().rfind(|s| s.voter && !s.leader)?.name;
+        let text = format!("Or remove one, for example {name}. Run on {name}:");
+        Some(warning(
+            Kind::EvenVoters,
+            format!(
+                "{voters} voters tolerate no more failures than {}.",
+                voters - 1
+            ),
+            vec![self.add_server(), leave(text, name)],
+        ))
+    }
+
+    /// Servers that still run with `-bootstrap` although there are others.
+    fn bootstrap_flags(&self) -> impl Iterator<Item = Problem> {
+        let has_flag = |server: &&ServerHealth| {
+            member(self.observed, server.id).is_some_and(|member| {
+                member.status == Status::Alive && member.tags.contains_key("bootstrap")
+            })
+        };
+        self.servers.iter().filter(has_flag).map(|server| {
+            let (name, count) = (&server.name, self.servers.len());
+            let steps = match self.repair_first() {
+                Some(step) => vec![step],
+                None => vec![
+                    leave(format!("On {name}, stop the server gracefully:"), name),
+                    Step::manual(format!(
+                        "Start the agent on {name} again, without `bootstrap` and with {}.",
+                        retry_join(self.observed, self.servers, name)
+                    )),
+                ],
+            };
+            let what = format!(
+                "Server {name} runs with `-bootstrap`, although the cluster has {count} servers."
+            );
+            warning(Kind::BootstrapFlag, what, steps)
+        })
+    }
+
+    fn mixed_releases(&self) -> Option<Problem> {
+        let mut releases: BTreeMap<Vec<u64>, (&str, Vec<&str>)> = BTreeMap::new();
+        for server in self.servers {
+            let Some(member) = member(self.observed, server.id) else {
+                continue;
+            };
+            let release = member.tags.get(agent_types::version::RELEASE_TAG);
+            let parts = release.into_iter().flat_map(|text| text.split(['.', '-']));
+            let order = parts.map_while(|part| part.parse().ok()).collect();
+            let release = release.unwrap_or("0.2.0 or older");
+            let (_, names) = releases.entry(order).or_insert((release, Vec::new()));
+            names.push(&server.name);
+        }
+        let groups = releases.values();
+        let groups = groups.map(|(release, names)| format!("{release} on {}", list(names)));
+        let groups = groups.collect::<Vec<_>>().join("; ");
+        let (_, (newest, _)) = releases.pop_last()?;
+        let older: Vec<&str> = releases
+            .into_values()
+            .flat_map(|(_, names)| names)
+            .collect();
+        let upgrade = Step::manual(format!(
+            "Install {newest} on {}, and restart one server at a time. Wait until it is healthy before the next.",
+            list(&older)
+        ));
+        let what = format!("The servers run different releases: {groups}.");
+        let steps = self.repair_first().into_iter().chain([upgrade]).collect();
+        (!older.is_empty()).then(|| warning(Kind::MixedReleases, what, steps))
+    }
+}

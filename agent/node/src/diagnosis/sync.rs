@@ -1,0 +1,138 @@
+//! Services and checks of the agent that is asked, which the catalog or the data directory does not follow.
+
+use super::list;
+use crate::ClusterObservations;
+use agent_local::{Cause, Refusal, Unsynced};
+use agent_types::diagnosis::{Kind, Problem, Severity, Step};
+
+/// One problem for each cause.
+pub(super) fn not_synced(observed: &ClusterObservations) -> impl Iterator<Item = Problem> {
+    Cause::ALL
+        .into_iter()
+        .filter_map(|cause| problem(observed, cause))
+}
+
+pub(super) fn not_stored(observed: &ClusterObservations) -> Option<Problem> {
+    let (node, error) = (&observed.node, observed.store_error.as_ref()?);
+    let what = format!(
+        "The agent on {node} cannot store changes of its services and checks: {error}. It refuses registrations, and a restart may undo recent changes."
+    );
+    let remedy = format!(
+        "On {node}, free space in the data directory, or make it writable. The agent then stores the changes by itself: do not restart it before."
+    );
+    Some(Problem::new(
+        Kind::NotStored,
+        Severity::Warning,
+        what,
+        vec![Step::manual(remedy)],
+    ))
+}
+
+pub(super) fn not_loaded(observed: &ClusterObservations) -> Option<Problem> {
+    let files: Vec<_> = observed
+        .damaged_files
+        .iter()
+        .map(|path| path.to_string_lossy())
+        .collect();
+    let (node, names) = (&observed.node, list(&files));
+    let what = format!(
+        "The agent on {node} could not load {names}, so these services are missing, and these checks do not run."
+    );
+    let remedy = format!(
+        "On {node}, repair these files, or delete them and register their services and checks again. The agent's log says what is wrong with each. Then restart the agent."
+    );
+    (!files.is_empty()).then(|| {
+        Problem::new(
+            Kind::NotStored,
+            Severity::Warning,
+            what,
+            vec![Step::manual(remedy)],
+        )
+    })
+}
+
+fn problem(observed: &ClusterObservations, cause: Cause) -> Option<Problem> {
+    let (node, report) = (&observed.node, &observed.sync);
+    let mut rows: Vec<&Unsynced> = report
+        .rows
+        .iter()
+        .filter(|one| one.refusal.cause == cause)
+        .collect();
+    rows.sort_by_key(|one| !one.is_bad_news);
+    let unread = report.unread.as_ref().filter(|one| one.cause == cause);
+    let reason = |refusal: &Refusal| refusal.text.trim_end_matches('.').to_owned();
+    let (mut what, mut severity) = (Vec::new(), Severity::Warning);
+    if let Some(first) = rows.first() {
+        let names: Vec<String> = rows.iter().map(|one| one.row.to_string()).collect();
+        let (names, reason) = (list(&names), reason(&first.refusal));
+        what.push(format!(
+            "The agent on {node} cannot sync {names} to the catalog: {reason}."
+        ));
+        if first.is_bad_news {
+            what.push("Instances that have failed or are gone may still get traffic. Changes that would put them into service wait, too.".to_owned());
+            severity = Severity::Critical;
+        }
+    }
+    what.extend(unread.map(|refusal| format!(
+        "The agent on {node} cannot read its services and checks from the catalog, so it cannot remove stale ones: {}.",
+        reason(refusal)
+    )));
+    let steps = match cause {
+        _ if what.is_empty() => return None,
+        Cause::Acl => token_steps(observed, &rows, unread),
+        Cause::Quota => vec![Step::agent(
+            "Delete what fills the state, or raise its quota. The agent retries by itself. This shows what fills it:",
+            "operator usage state",
+            &[],
+        )],
+        Cause::Limit => vec![
+            Step::agent(
+                "Find the program that uses up the rate, and stop it. The agent retries by itself:",
+                "top",
+                &["-sort=writes", "-once"],
+            ),
+            Step::agent(
+                "Or raise the limit: `limits.rpc_rate` of this agent, `limits.request_limits` of the servers, or one that this lists:",
+                "operator limit",
+                &[],
+            ),
+        ],
+        Cause::Unavailable => vec![Step::manual(
+            "The agent retries by itself. If this lasts, run `agent status` on the leader, and check the network to its server port.",
+        )],
+        Cause::Rejected => vec![Step::manual(
+            "Correct what the message names, in the registration or in the agent's configuration. The agent retries by itself.",
+        )],
+    };
+    Some(Problem::new(
+        Kind::NotSynced,
+        severity,
+        what.join(" "),
+        steps,
+    ))
+}
+
+fn token_steps(
+    observed: &ClusterObservations,
+    rows: &[&Unsynced],
+    unread: Option<&Refusal>,
+) -> Vec<Step> {
+    let (node, datacenter) = (&observed.node, &observed.datacenter);
+    let mut steps = Vec::new();
+    if unread.is_some() || rows.iter().any(|one| one.needs_agent_token) {
+        steps.push(Step::agent(
+            format!("Create a token for the agent, with node:write on {node}:"),
+            "acl token create",
+            &[&format!("-node-identity={node}:{datacenter}")],
+        ));
+        steps.push(Step::manual(format!(
+            "On {node}, run `agent acl set-agent-token agent SECRET` with its secret. Also put it into `acl.tokens.agent`, unless `acl.enable_token_persistence` is on."
+        )));
+    }
+    if rows.iter().any(|one| !one.needs_agent_token) {
+        steps.push(Step::manual(
+            "Register each of these services and checks again with a valid token that has service:write on the service, or node:write for a check of the node. A check that came inside a service is registered with it. For a definition in a file, set its `token` or `acl.tokens.config_file_service_registration`, and run `agent reload`.",
+        ));
+    }
+    steps
+}

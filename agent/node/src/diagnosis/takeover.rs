@@ -1,0 +1,47 @@
+//! A takeover from Consul that is not complete.
+
+use std::collections::BTreeSet;
+
+use super::list;
+use crate::ClusterObservations;
+use agent_data_dir::takeover::{CANCEL, awaited};
+use agent_types::diagnosis::{Kind, Problem, Severity, Step};
+
+/// The problem of a former follower that has no data yet.
+pub(super) fn waits_for_data(observed: &ClusterObservations) -> Option<Problem> {
+    let (node, leader) = (&observed.node, observed.awaited_leader.as_ref()?);
+    let steps = vec![
+        Step::manual(format!(
+            "Replace Consul on the other followers. Then run `agent takeover save` on {leader}, and replace Consul there."
+        )),
+        Step::manual(format!("If that fails: {CANCEL}")),
+    ];
+    let what = format!("Server {node} waits for the data of Consul's leader {leader}.");
+    Some(Problem::new(
+        Kind::Takeover,
+        Severity::Critical,
+        what,
+        steps,
+    ))
+}
+
+/// The problem of all nodes whose agents have not joined.
+pub(super) fn missing_agents(observed: &ClusterObservations) -> Option<Problem> {
+    let deadline = observed
+        .awaited
+        .iter()
+        .find_map(|node| awaited::deadline(node))?;
+    let joined: BTreeSet<_> = observed.members.iter().map(|member| &member.name).collect();
+    let names = observed.awaited.iter().map(|node| &node.node);
+    let names: Vec<_> = names.filter(|name| !joined.contains(name)).collect();
+    let what = format!(
+        "Nodes of Consul have no agent in this cluster yet: {}. Their instances keep their last health until {deadline}, and are then removed with their sessions.",
+        list(&names)
+    );
+    let steps = vec![Step::agent(
+        "Replace Consul on these hosts:",
+        "catalog nodes",
+        &["-node-meta=consul-awaited=true"],
+    )];
+    (!names.is_empty()).then(|| Problem::new(Kind::Takeover, Severity::Warning, what, steps))
+}

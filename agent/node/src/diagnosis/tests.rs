@@ -1,0 +1,395 @@
+use std::sync::Arc;
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::*;
+use crate::{Cause, Obstacle, ObstacleKind};
+use agent_gossip::{Member, Status, Tags};
+use agent_leader::autopilot::ClusterHealth;
+use agent_rpc::ServerStatus;
+use agent_state::CaRoot;
+use agent_tls::expiry::CertificateFile;
+use agent_types::alarm::{Alarm, AlarmKind};
+use agent_types::diagnosis::Severity;
+
+const OWN: Uuid = Uuid::from_u128(500);
+const DAY: i64 = 86_400;
+/// Today.
+const NOW: i64 = 1000 * DAY;
+
+fn alarm_of(kind: AlarmKind) -> (Alarm, Cause) {
+    let alarm = Alarm {
+        kind,
+        node: "s9".to_owned(),
+        what: "It was found.".to_owned(),
+        remedy: "Do this.".to_owned(),
+    };
+    (alarm, Cause::Unknown)
+}
+
+/// A cluster that tests damage.
+struct Cluster {
+    observed: ClusterObservations,
+    servers: Vec<ServerHealth>,
+}
+
+fn member_of(n: u8, tags: &[(&str, &str)]) -> Member {
+    let all = [("role", "consul"), ("port", "8300"), ("build", "1.19.0:")];
+    Member {
+        name: format!("s{n}"),
+        id: Uuid::from_u128(n.into()),
+        addr: ([127, 0, 0, n], 8301).into(),
+        generation: 1,
+        status: Status::Alive,
+        tags: all.into_iter().chain(tags.iter().copied()).collect(),
+    }
+}
+
+fn server(n: u8) -> ServerHealth {
+    ServerHealth {
+        id: Uuid::from_u128(n.into()),
+        name: format!("s{n}"),
+        address: ([127, 0, 0, n], 8300).into(),
+        member_status: "alive".to_owned(),
+        version: "1.19.0".to_owned(),
+        leader: n == 1,
+        last_contact: Some(Duration::from_micros(2500)),
+        last_term: 2,
+        last_index: 900,
+        healthy: true,
+        voter: true,
+        stable_since_ms: 5,
+    }
+}
+
+impl Cluster {
+    /// Healthy servers `s1` to `sN`, all of them voters.
+    fn of(count: u8) -> Self {
+        let cluster = OWN.to_string();
+        let members = (1..=count).map(|n| Arc::new(member_of(n, &[("cluster", &cluster)])));
+        Self {
+            observed: ClusterObservations {
+                node: "s1".to_owned(),
+                cluster_id: Some(OWN),
+                health: Some(ClusterHealth {
+                    servers: Vec::new(),
+                    healthy: true,
+                    failure_tolerance: usize::from(count - 1) / 2,
+                }),
+                members: members.collect(),
+                ..ClusterObservations::default()
+            },
+            servers: (1..=count).map(server).collect(),
+        }
+    }
+
+    fn member(&mut self, n: usize) -> &mut Member {
+        Arc::make_mut(&mut self.observed.members[n - 1])
+    }
+
+    /// The server does not answer, and gossip has this to say about it.
+    fn lose(&mut self, n: usize, status: Status) {
+        self.member(n).status = status;
+        self.servers[n - 1].member_status = status.to_string();
+        self.servers[n - 1].last_contact = Some(Duration::from_secs(9));
+        self.servers[n - 1].healthy = false;
+    }
+
+    fn without_leader(&mut self) {
+        self.observed.health = None;
+    }
+
+    /// Servers 1 to 3 of seven remain, and their logs end at these terms and indexes.
+    fn with_survivors(ends: [(u64, u64); 3]) -> Self {
+        let mut cluster = Self::of(7);
+        cluster.without_leader();
+        for n in 4..=7 {
+            cluster.lose(n, Status::Failed);
+            cluster.servers[n - 1].last_index = 0;
+        }
+        for (server, (last_term, last_index)) in cluster.servers.iter_mut().zip(ends) {
+            (server.last_term, server.last_index) = (last_term, last_index);
+            cluster.observed.statuses.push(ServerStatus {
+                id: server.id,
+                last_term,
+                last_index,
+                ..ServerStatus::default()
+            });
+        }
+        cluster
+    }
+
+    fn survivor(&self) -> Option<String> {
+        survivor(&self.observed, &self.servers).map(|survivor| survivor.name)
+    }
+
+    fn problems(&self) -> Vec<Problem> {
+        problems(&self.observed, &self.servers, NOW as u64 * 1000)
+    }
+}
+
+#[test]
+fn server_without_data_refers_to_those_that_have_some() {
+    let mut cluster = Cluster::with_survivors([(0, 0), (2, 900), (0, 0)]);
+    cluster.servers.clear();
+    let what = &cluster.problems()[0].what;
+    assert!(what.ends_with("Servers with Raft data: s2."), "{what}");
+}
+
+#[test]
+fn healthy_clusters_have_no_problems() {
+    for count in [1, 3, 5] {
+        assert_eq!(Cluster::of(count).problems(), [], "{count} servers");
+    }
+}
+
+/// The change to a healthy cluster of three, the severity, and parts of the problem and of its remedy.
+type Row = (fn(&mut Cluster), Severity, &'static str, &'static str);
+
+#[test]
+fn each_problem_has_a_remedy() {
+    use Severity::{Critical, Warning};
+    #[rustfmt::skip]
+    let rows: [Row; 24] = [
+        (|c| c.without_leader(), Critical, "an election is under way, with 3 of 3 voters alive.", "Wait a few seconds"),
+        (|c| { c.without_leader(); c.lose(2, Status::Failed); c.lose(3, Status::Left); }, Critical, "No cluster leader: 1 of 3 voters alive, 2 needed.", "`agent join 127.0.0.3:8301`"),
+        (|c| { c.without_leader(); c.servers.clear(); c.observed.members.clear(); }, Critical, "this agent knows no server", "`agent join`"),
+        (|c| c.observed.shortage = Some(Shortage::DiskSpace.caused(&"4096 bytes left")), Critical, "s1 is full, so it accepts no writes and cannot lead: 4096 bytes left.", "free up disk space"),
+        (|c| c.observed.alarms.push(alarm_of(AlarmKind::DivergedHistory)), Critical, "It was found.", "Do this."),
+        (|c| c.observed.alarms.push(alarm_of(AlarmKind::ForeignCluster)), Warning, "It was found.", "Do this."),
+        (|c| { c.without_leader(); c.observed.obstacle = Some(Obstacle { what: "s4 is blocked.".to_owned(), remedy: "Open it.", kind: ObstacleKind::Local }); }, Critical, "on s1. s4 is blocked.", "Open it."),
+        (|c| c.lose(2, Status::Failed), Warning, "Server s2 has failed", "`agent force-leave s2`"),
+        (|c| { c.lose(2, Status::Failed); c.servers[1].last_contact = Some(Duration::ZERO); }, Warning, "gossip does not reach it", "`serf/remote.keyring`"),
+        (|c| { c.lose(2, Status::Failed); c.member(2).status = Status::Alive; }, Warning, "Server s2 is not healthy", "`agent status`"),
+        (|c| c.lose(2, Status::Left), Warning, "Server s2 is in the Raft configuration, but not in the gossip pool.", "remove-peer -id=00000000-0000-0000-0000-000000000002`"),
+        (|c| { c.servers[2].healthy = false; c.servers[2].last_index = 500; }, Warning, "Server s3 is not healthy: it last answered the leader 2ms ago, and is 400 log entries behind.", "`agent status`"),
+        (|c| { c.member(1).tags.insert("bootstrap", "1"); c.lose(2, Status::Failed); }, Warning, "runs with `-bootstrap`", "Repair the unhealthy servers first: s2."),
+        (|c| if let Some(health) = &mut c.observed.health { health.failure_tolerance = 0 }, Warning, "The failure tolerance is 0", "Start one more server"),
+        (|c| { c.lose(2, Status::Failed); c.servers[2].healthy = false; if let Some(health) = &mut c.observed.health { health.failure_tolerance = 0 } }, Critical, "Writes fail or are slow: 1 of 3 voters healthy, 2 needed.", "first: s2, s3."),
+        (|c| *c = Cluster::of(4), Warning, "4 voters tolerate no more failures than 3.", "on s4: `agent leave -node=s4`"),
+        (|c| c.member(1).tags.insert("bootstrap", "1"), Warning, "Server s1 runs with `-bootstrap`, although the cluster has 3 servers.", r#"`retry_join = ["127.0.0.2:8301", "127.0.0.3:8301"]`"#),
+        (|c| { c.member(2).tags.insert("release", "0.10.0"); c.member(3).tags.insert("release", "0.9.1"); }, Warning, "0.2.0 or older on s1; 0.9.1 on s3; 0.10.0 on s2.", "Install 0.10.0 on s1, s3,"),
+        (|c| c.observed.certificates = certificate(NOW + 29 * DAY), Warning, "The TLS certificate /etc/a.pem of s1 expires at 1972-10-26T00:00:00Z.", "`agent reload`"),
+        (|c| c.observed.certificates = certificate(NOW - DAY), Critical, "The TLS certificate /etc/a.pem of s1 expired at 1972-09-26T00:00:00Z.", "`agent reload`"),
+        (|c| c.observed.certificates = certificate(NOW - DAY), Critical, "expired at", "send SIGHUP"),
+        (|c| { c.lose(3, Status::Failed); c.servers.pop(); }, Warning, "Member s3 has failed.", "On s3, run `agent operator raft set-aside -data-dir=DIR` first"),
+        (|c| c.observed.roots = roots(NOW + DAY), Warning, "The root certificate of the service mesh expires at", "`agent connect ca rotate`"),
+        (|c| { c.observed.owner = Some("ns/demo".to_owned()); c.lose(2, Status::Failed); }, Warning, "Server s2 has failed", "`kubectl consulcluster status demo --namespace ns`"),
+    ];
+    for (damage, severity, what, remedy) in rows {
+        let mut cluster = Cluster::of(3);
+        damage(&mut cluster);
+        let found = cluster.problems();
+        let is_wanted = |problem: &&Problem| problem.what.contains(what);
+        let problem = found.iter().find(is_wanted);
+        let problem = problem.unwrap_or_else(|| panic!("no {what:?} in {found:?}"));
+        assert_eq!(problem.severity, severity, "{problem:?}");
+        assert!(problem.remedy.contains(remedy), "{problem:?}");
+        assert!(
+            found.is_sorted_by_key(|problem| problem.severity),
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
+fn a_stalled_disk_or_a_stuck_agent_is_the_only_explanation_of_a_missing_leader() {
+    let stall = agent_env::PendingCall {
+        operation: "sync",
+        directory: std::path::Path::new("/data/raft").into(),
+        age: std::time::Duration::from_secs(7),
+    };
+    let stuck = "no progress in Raft".to_owned();
+    for (disk_stall, stuck, what) in [
+        (
+            Some(stall),
+            None,
+            "sync in /data/raft has not returned for 7 s",
+        ),
+        (None, Some(stuck), "s1 is stuck: no progress in Raft."),
+    ] {
+        let mut cluster = Cluster::with_survivors([(2, 900); 3]);
+        (cluster.observed.disk_stall, cluster.observed.stuck) = (disk_stall, stuck);
+        let [problem] = &cluster.problems()[..] else {
+            panic!("{:?}", cluster.problems());
+        };
+        assert!(problem.what.contains(what), "{problem:?}");
+        assert_eq!(problem.severity, Severity::Critical);
+    }
+}
+
+#[test]
+fn a_recovery_continues_with_the_highest_term_then_index_then_first_name() {
+    for (ends, wanted) in [
+        ([(2, 900), (3, 10), (2, 950)], "s2"),
+        ([(2, 900), (2, 10), (2, 950)], "s3"),
+        ([(0, 0), (2, 900), (2, 900)], "s2"),
+    ] {
+        let cluster = Cluster::with_survivors(ends);
+        assert_eq!(cluster.survivor().as_deref(), Some(wanted));
+        let [problem] = &cluster.problems()[..] else {
+            panic!("{:?}", cluster.problems());
+        };
+        let commands = problem.steps.iter().filter(|step| !step.command.is_empty());
+        let commands: Vec<_> = commands.map(|step| (&*step.node, &*step.command)).collect();
+        assert_eq!(commands, [(wanted, "agent operator raft recover")]);
+    }
+}
+
+#[test]
+fn a_quorum_that_lacks_committed_entries_can_be_recovered() {
+    let mut cluster = Cluster::with_survivors([(2, 900); 3]);
+    cluster.servers.truncate(5);
+    assert_eq!(cluster.survivor(), None);
+    let (what, remedy, kind) = ("It is behind.".to_owned(), "", ObstacleKind::Stuck);
+    cluster.observed.obstacle = Some(Obstacle { what, remedy, kind });
+    assert_eq!(cluster.survivor().as_deref(), Some("s1"));
+    assert!(cluster.problems()[0].what.ends_with("It is behind."));
+}
+
+#[test]
+fn a_server_that_this_one_does_not_know_as_a_peer_is_compared_too() {
+    let mut cluster = Cluster::with_survivors([(2, 900), (2, 900), (3, 950)]);
+    cluster.servers.remove(2);
+    assert_eq!(cluster.survivor().as_deref(), Some("s3"));
+    cluster.observed.statuses.pop();
+    assert_eq!(cluster.survivor(), None);
+}
+
+#[test]
+fn a_server_gives_up_its_history_only_for_one_with_a_leader() {
+    let mut cluster = Cluster::with_survivors([(2, 900); 3]);
+    let (alarm, _) = alarm_of(AlarmKind::DivergedHistory);
+    cluster
+        .observed
+        .alarms
+        .push((alarm, Cause::DataOf("s1".to_owned())));
+    assert_eq!(cluster.problems()[0].remedy, "Do this.");
+    cluster.observed.statuses[1].has_leader = true;
+    assert!(cluster.problems()[0].remedy.contains("set-aside -node=s1"));
+}
+
+#[test]
+fn no_recovery_is_offered_that_could_lose_more_or_make_a_second_cluster() {
+    let changes: [fn(&mut Cluster); 6] = [
+        |c| c.observed.owner = Some("ns/demo".to_owned()),
+        // A server is alive, and its log is unknown.
+        |c| c.observed.statuses.truncate(2),
+        |c| c.observed.statuses[2].has_leader = true,
+        // Gossip is wrong about a server.
+        |c| {
+            let id = c.servers[3].id;
+            c.observed.statuses.push(ServerStatus {
+                id,
+                ..c.observed.statuses[0]
+            });
+        },
+        |c| c.observed.alarms.push(alarm_of(AlarmKind::DivergedHistory)),
+        |c| {
+            let (what, remedy) = ("Blocked.".to_owned(), "Open it.");
+            c.observed.obstacle = Some(Obstacle {
+                what,
+                remedy,
+                kind: ObstacleKind::Local,
+            });
+        },
+    ];
+    for (at, change) in changes.into_iter().enumerate() {
+        let mut cluster = Cluster::with_survivors([(2, 900); 3]);
+        change(&mut cluster);
+        assert_eq!(cluster.survivor(), None, "change {at}");
+        let found = format!("{:?}", cluster.problems());
+        assert!(!found.contains("raft recover"), "change {at}: {found}");
+    }
+}
+
+fn certificate(ends: i64) -> Vec<CertificateFile> {
+    let validity = Validity { begins: 0, ends };
+    let path = "/etc/a.pem".into();
+    vec![CertificateFile {
+        path,
+        validity,
+        is_ca: false,
+    }]
+}
+
+fn roots(ends: i64) -> Vec<Arc<CaRoot>> {
+    vec![Arc::new(CaRoot {
+        not_after_ms: ends as u64 * 1000,
+        active: true,
+        ..CaRoot::default()
+    })]
+}
+
+#[test]
+fn what_is_meant_to_be_is_no_problem() {
+    let none: [fn(&mut Cluster); 5] = [
+        // A server restarts or leaves.
+        |c| c.lose(2, Status::Leaving),
+        // The first server of a new cluster.
+        |c| {
+            *c = Cluster::of(1);
+            c.member(1).tags.insert("bootstrap", "1");
+        },
+        |c| c.observed.certificates = certificate(NOW + 31 * DAY),
+        // A client of another release.
+        |c| {
+            let mut client = member_of(9, &[]);
+            client.tags = Tags::from([("role", "node"), ("build", "1.18.0:")]);
+            c.observed.members.push(Arc::new(client));
+        },
+        // A server that is not in a cluster yet waits to be joined.
+        |c| c.observed.members.push(Arc::new(member_of(9, &[]))),
+    ];
+    for (at, change) in none.into_iter().enumerate() {
+        let mut cluster = Cluster::of(3);
+        change(&mut cluster);
+        assert_eq!(cluster.problems(), [], "change {at}");
+    }
+}
+
+#[test]
+fn many_failed_members_are_one_problem() {
+    let mut cluster = Cluster::of(3);
+    for n in 10..20 {
+        cluster.observed.members.push(Arc::new(Member {
+            status: Status::Failed,
+            ..member_of(n, &[])
+        }));
+    }
+    let found = cluster.problems();
+    assert_eq!(found.len(), 1);
+    let wanted = "10 members have failed: s10, s11, s12, s13, s14 and 5 more.";
+    assert_eq!(found[0].what, wanted);
+}
+
+#[test]
+fn an_expired_intermediate_certificate_is_a_problem() {
+    let expired = || {
+        let mut params = rcgen::CertificateParams::default();
+        params.not_before = rcgen::date_time_ymd(1970, 1, 1);
+        params.not_after = rcgen::date_time_ymd(1970, 1, 2);
+        let key = rcgen::KeyPair::generate().unwrap();
+        params.self_signed(&key).unwrap().pem()
+    };
+    let mut cluster = Cluster::of(3);
+    cluster.observed.roots = roots(NOW + 365 * DAY);
+    let root = Arc::make_mut(&mut cluster.observed.roots[0]);
+    (root.root_cert, root.intermediate_certs) = (expired(), vec![expired()]);
+    let found = cluster.problems();
+    assert!(
+        found[0].what.starts_with("The intermediate certificate"),
+        "{found:?}"
+    );
+}
+
+#[test]
+fn a_first_root_outside_its_validity_is_a_problem() {
+    for (begins, count) in [(NOW - 3 * DAY, 1), (NOW - DAY, 0), (NOW + DAY, 1)] {
+        let mut cluster = Cluster::of(3);
+        let ends = begins + 2 * DAY;
+        cluster.observed.pending_root = Some(Validity { begins, ends });
+        assert_eq!(cluster.problems().len(), count, "{begins}");
+    }
+}

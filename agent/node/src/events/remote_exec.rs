@@ -1,0 +1,307 @@
+//! Remote execution (`exec`), if the configuration allows it. Whoever may write keys and fire events can then run any
+//! command as the agent's user. Off by default, as in Consul.
+
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::Deserialize;
+use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::process::{Child, Command};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
+use uuid::Uuid;
+
+use crate::{Error, Node, ReadOptions};
+use agent_env::process_group::{ProcessGroup, separate};
+use agent_gossip::UserEvent;
+use agent_state::{Answer, Command as StateCommand, KvCommand, KvOp, KvWrite, Outcome, Query};
+use agent_types::remote_exec::{ACK, EXIT, JOB, OUTPUT, Spec};
+
+/// Most bytes of output in one entry. Consul's value.
+const OUTPUT_ENTRY_BYTES: usize = 4 << 10;
+/// Time for which output is buffered before it is written. Consul's value.
+const OUTPUT_INTERVAL: Duration = Duration::from_millis(500);
+/// Most concurrent jobs. More are refused, so that a flood of events does not start a flood of processes.
+pub(crate) const JOBS_MAX: usize = 8;
+/// Exit code of a command that could not be started or was killed by a signal. Consul's value.
+const EXIT_FAILED: i32 = 255;
+
+/// Payload of the event.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct EventPayload {
+    prefix: String,
+    session: Uuid,
+}
+
+/// Why a job failed.
+#[derive(Debug, thiserror::Error)]
+enum JobError {
+    #[error("the event's payload is invalid: {0}")]
+    Payload(serde_json::Error),
+    #[error("there is no locked job at {0}")]
+    NoJob(String),
+    #[error("the job is invalid: {0}")]
+    Job(serde_json::Error),
+    #[error("the session of the job is gone: {0} was not written")]
+    NoSession(String),
+    #[error(transparent)]
+    Node(#[from] Error),
+    #[error("the script cannot be written: {0}")]
+    Script(std::io::Error),
+}
+
+/// Runs the job of an event, and logs its failure.
+pub(crate) async fn run_remote_exec(node: Node, event: Arc<UserEvent>) {
+    let id = event.id;
+    tracing::info!(target: "agent", "received remote exec event: id={id}");
+    if let Err(error) = run_job(&node, &event).await {
+        tracing::error!(target: "agent", "remote exec failed: id={id} error={error}");
+    }
+}
+
+async fn run_job(node: &Node, event: &UserEvent) -> Result<(), JobError> {
+    let payload: EventPayload =
+        serde_json::from_slice(&event.payload).map_err(JobError::Payload)?;
+    let folder = format!("{}/{}", payload.prefix, payload.session);
+    let spec = read_job(node, &payload, &folder).await?;
+    let job = JobRun {
+        node,
+        session: payload.session,
+        folder: format!("{folder}/{}", node.inner.config.node_name),
+    };
+    job.write(ACK, Bytes::new()).await?;
+    let script = match spec.script.is_empty() {
+        true => None,
+        false => Some(write_script(&spec.script).map_err(JobError::Script)?),
+    };
+    let code = job.run(&spec, script.as_ref()).await?;
+    tracing::debug!(target: "agent", "remote exec finished: id={} exit_code={code}", event.id);
+    job.write(EXIT, Bytes::from(code.to_string())).await
+}
+
+/// Reads the job. Its key must be locked by the job's session, which proves that the sender may write it.
+async fn read_job(node: &Node, payload: &EventPayload, folder: &str) -> Result<Spec, JobError> {
+    let key = format!("{folder}/{JOB}");
+    let query = Query::KvGet { key: key.clone() };
+    let reply = node.read(query, ReadOptions::default()).await?;
+    match reply.answer {
+        Answer::Kv(Some(entry)) if entry.meta().session == Some(payload.session) => {
+            serde_json::from_slice(entry.value()).map_err(JobError::Job)
+        }
+        _ => Err(JobError::NoJob(key)),
+    }
+}
+
+/// A script in a temporary file that only this user can access; dropping it deletes the file.
+struct Script(std::path::PathBuf);
+
+impl Drop for Script {
+    fn drop(&mut self) {
+        // If this fails, the system's cleanup of temporary files deletes it.
+        let _ = std::fs::remove_file(&self.0);
+    }
+}
+
+fn write_script(text: &[u8]) -> std::io::Result<Script> {
+    use std::io::Write as _;
+    use std::os::unix::fs::OpenOptionsExt as _;
+    let path = std::env::temp_dir().join(format!("rexec-{}", Uuid::from_u128(rand::random())));
+    let mut file = std::fs::OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o700)
+        .open(&path)?;
+    let script = Script(path);
+    file.write_all(text)?;
+    Ok(script)
+}
+
+/// A job that runs on this node.
+struct JobRun<'a> {
+    node: &'a Node,
+    session: Uuid,
+    folder: String,
+}
+
+impl JobRun<'_> {
+    async fn write(&self, name: &str, value: Bytes) -> Result<(), JobError> {
+        let key = format!("{}/{name}", self.folder);
+        let op = KvOp::Lock {
+            write: KvWrite { value, flags: 0 },
+            session: self.session,
+        };
+        let key_shown = key.clone();
+        match self
+            .node
+            .propose(StateCommand::Kv(KvCommand { key, op }))
+            .await?
+        {
+            Outcome::Bool(true) => Ok(()),
+            _ => Err(JobError::NoSession(key_shown)),
+        }
+    }
+
+    /// Runs the command, writes its output, and returns its exit code.
+    async fn run(&self, spec: &Spec, script: Option<&Script>) -> Result<i32, JobError> {
+        let mut number = 0;
+        let mut child = match start(spec, script) {
+            Ok(child) => child,
+            Err(error) => {
+                let text = format!("failed to start the command: {error}");
+                self.write_output(&mut number, text.into_bytes()).await?;
+                return Ok(EXIT_FAILED);
+            }
+        };
+        // If the session ends first, nobody reads the output any more, and everything is killed.
+        let group = ProcessGroup::led_by(child.id());
+        let (send, mut chunks) = mpsc::channel(16);
+        tokio::spawn(read(child.stdout.take(), send.clone()));
+        tokio::spawn(read(child.stderr.take(), send));
+        // Half of the caller's timeout, so that one lost write does not look like the end of the job.
+        let heartbeat = (spec.wait / 2).max(OUTPUT_INTERVAL);
+        let mut buffered = Vec::new();
+        let mut due = Instant::now() + heartbeat;
+        loop {
+            tokio::select! {
+                chunk = chunks.recv() => match chunk {
+                    None => break,
+                    Some(chunk) => {
+                        if buffered.is_empty() {
+                            due = Instant::now() + OUTPUT_INTERVAL;
+                        }
+                        buffered.extend(chunk);
+                    }
+                },
+                () = sleep_until(due) => {
+                    // An empty entry shows the caller that the command is still running.
+                    self.write_output(&mut number, std::mem::take(&mut buffered)).await?;
+                    due = Instant::now() + heartbeat;
+                }
+            }
+            while buffered.len() >= OUTPUT_ENTRY_BYTES {
+                let rest = buffered.split_off(OUTPUT_ENTRY_BYTES);
+                self.write_output(&mut number, std::mem::replace(&mut buffered, rest))
+                    .await?;
+                due = Instant::now() + heartbeat;
+            }
+        }
+        if !buffered.is_empty() {
+            self.write_output(&mut number, buffered).await?;
+        }
+        let status = child.wait().await;
+        group.release();
+        Ok(status
+            .ok()
+            .and_then(|status| status.code())
+            .unwrap_or(EXIT_FAILED))
+    }
+
+    async fn write_output(&self, number: &mut u32, text: Vec<u8>) -> Result<(), JobError> {
+        let name = format!("{OUTPUT}/{number:05x}");
+        *number += 1;
+        self.write(&name, text.into()).await
+    }
+}
+
+fn start(spec: &Spec, script: Option<&Script>) -> std::io::Result<Child> {
+    let mut command = match (script, &spec.args[..]) {
+        (Some(Script(path)), _) => Command::new(path),
+        (None, [program, args @ ..]) => {
+            let mut command = Command::new(program);
+            command.args(args);
+            command
+        }
+        (None, []) => {
+            let mut command = Command::new("/bin/sh");
+            command.arg("-c").arg(&spec.command);
+            command
+        }
+    };
+    separate(&mut command)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+}
+
+/// Sends output to the channel until the stream or the receiver is closed.
+async fn read(from: Option<impl AsyncRead + Unpin>, to: mpsc::Sender<Vec<u8>>) {
+    let Some(mut from) = from else { return };
+    let mut buffer = vec![0; OUTPUT_ENTRY_BYTES];
+    while let Ok(length) = from.read(&mut buffer).await {
+        if length == 0 || to.send(buffer[..length].to_vec()).await.is_err() {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn jobs_have_consuls_json_format() {
+        let text = r#"{"Command":"uptime","Args":null,"Script":null,"Wait":1000000000}"#;
+        let spec: Spec = serde_json::from_str(text).unwrap();
+        assert_eq!(spec.command, "uptime");
+        assert_eq!(spec.wait, Duration::from_secs(1));
+        let text = r#"{"Script":"IyEvYmluL3No","Args":["a"]}"#;
+        let spec: Spec = serde_json::from_str(text).unwrap();
+        assert_eq!(
+            (spec.script, spec.args),
+            (b"#!/bin/sh".to_vec(), vec!["a".into()])
+        );
+        let spec = Spec {
+            command: "x".into(),
+            wait: Duration::from_secs(2),
+            ..Spec::default()
+        };
+        assert_eq!(
+            serde_json::to_string(&spec).unwrap(),
+            r#"{"Command":"x","Args":[],"Script":null,"Wait":2000000000}"#
+        );
+    }
+
+    #[tokio::test]
+    async fn commands_and_scripts_return_output_and_exit_code() {
+        let spec = Spec {
+            command: "echo out; echo err >&2; exit 3".into(),
+            ..Spec::default()
+        };
+        let output = start(&spec, None)
+            .unwrap()
+            .wait_with_output()
+            .await
+            .unwrap();
+        assert_eq!(output.status.code(), Some(3));
+        assert_eq!(
+            (&output.stdout[..], &output.stderr[..]),
+            (&b"out\n"[..], &b"err\n"[..])
+        );
+        let script = write_script(b"#!/bin/sh\necho script\n").unwrap();
+        let path = script.0.clone();
+        let output = start(&Spec::default(), Some(&script)).unwrap();
+        let output = output.wait_with_output().await.unwrap();
+        assert_eq!(&output.stdout[..], b"script\n");
+        drop(script);
+        assert!(!path.exists());
+    }
+
+    #[tokio::test]
+    async fn everything_that_a_command_started_ends_with_its_job() {
+        let spec = Spec {
+            command: "sleep 1000 & echo; wait".into(),
+            ..Spec::default()
+        };
+        let mut child = start(&spec, None).unwrap();
+        let mut output = child.stdout.take().unwrap();
+        output.read_u8().await.unwrap();
+        drop(ProcessGroup::led_by(child.id()));
+        // The output ends when the last process that has it open has ended.
+        assert_eq!(output.read(&mut [0]).await.unwrap(), 0);
+    }
+}

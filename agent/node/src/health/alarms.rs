@@ -1,0 +1,213 @@
+//! The alarms of this agent: copies, other clusters, and servers with another history or state.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use crate::membership::formation::peer_of;
+use crate::{Node, Server};
+use agent_config::Bootstrap;
+use agent_gossip::Conflict;
+use agent_gossip::affiliation::{CLUSTER, Outsider};
+use agent_raft::{Divergence, RaftId};
+use agent_types::alarm::{Alarm, AlarmKind};
+
+/// End of the node name in an alarm about the copy of a server.
+const COPY: &str = " (copy)";
+
+/// End of the node name in an alarm about Raft data that no peer and no member has.
+const NO_MEMBER: &str = " (no member)";
+
+/// Time between two searches for new alarms.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Interval at which the log repeats an alarm.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// What the remedy for an alarm has to change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Cause {
+    /// The Raft data of this server differs from that of the cluster.
+    DataOf(String),
+    /// A join with the agent at this gossip address was refused.
+    Join(SocketAddr, Option<Outsider>),
+    /// Only a person can tell.
+    Unknown,
+}
+
+impl Node {
+    /// The current alarms with their causes.
+    pub(crate) fn alarms_with_causes(&self) -> Vec<(Alarm, Cause)> {
+        let conflicts = self.inner.gossip.conflicts();
+        let cause = |alarm: &Alarm| match (alarm.kind, &self.inner.server) {
+            (AlarmKind::ForeignCluster, _) => {
+                let found = conflicts.iter().find(|found| found.alarm == *alarm)?;
+                Some(Cause::Join(found.addr, found.outsider.clone()))
+            }
+            (AlarmKind::StateMismatch, Some(server)) => {
+                let differs = server.state_check.differs(&alarm.node);
+                differs.then(|| Cause::DataOf(alarm.node.clone()))
+            }
+            (AlarmKind::DivergedHistory, Some(server)) if !alarm.node.ends_with(COPY) => {
+                Some(Cause::DataOf(match server.consensus.has_active_leader() {
+                    true if alarm.node.ends_with(NO_MEMBER) => return None,
+                    true => alarm.node.clone(),
+                    false => self.config().node_name.clone(),
+                }))
+            }
+            _ => None,
+        };
+        let alarms = self.alarms().into_iter();
+        alarms
+            .map(|alarm| {
+                let cause = cause(&alarm).unwrap_or(Cause::Unknown);
+                (alarm, cause)
+            })
+            .collect()
+    }
+
+    /// The current alarms, the most severe first, and one of a kind for each node.
+    pub fn alarms(&self) -> Vec<Alarm> {
+        let conflicts = self.conflicts().into_iter();
+        let mut alarms: Vec<Alarm> = conflicts.map(|conflict| conflict.alarm).collect();
+        if let Some(server) = &self.inner.server {
+            let divergences = server.consensus.divergences().into_iter();
+            alarms.extend(divergences.map(|found| self.divergence_alarm(server, found)));
+            alarms.extend(server.state_check.alarms());
+        }
+        alarms.sort();
+        alarms.dedup_by(|a, b| (a.kind, &a.node) == (b.kind, &b.node));
+        alarms
+    }
+
+    /// Why other members have refused this node as a copy, if they have.
+    pub(crate) fn refusal_as_copy(&self) -> Option<Alarm> {
+        let own = self.local_member();
+        let mut conflicts = self.inner.gossip.conflicts().into_iter();
+        let refusal = conflicts.find(|found| (found.id, found.addr) == (own.id, own.addr));
+        Some(refusal?.alarm)
+    }
+
+    fn conflicts(&self) -> Vec<Conflict> {
+        let mut conflicts = self.inner.gossip.conflicts();
+        if let Some(wan) = &self.inner.wan {
+            // A server is in both pools, under two names.
+            let mut remote = wan.gossip.conflicts();
+            remote.retain(|found| conflicts.iter().all(|known| known.id != found.id));
+            conflicts.append(&mut remote);
+        }
+        conflicts
+    }
+
+    fn divergence_alarm(&self, server: &Server, found: Divergence) -> Alarm {
+        let Divergence { id, is_copy, fork } = found;
+        let mut known = server.consensus.status().peers;
+        known.extend(self.servers().iter().filter_map(|member| peer_of(member)));
+        let known = known.remove(&id).map(|peer| peer.name);
+        let is_former = known.is_none() && !is_copy;
+        let name = known.unwrap_or_else(|| {
+            let store = server.shared.load();
+            let entry = store.history().iter().rfind(|entry| entry.raft_id == id);
+            entry.map_or_else(|| id.to_string(), |entry| entry.node.clone())
+        });
+        let (node, who) = match is_copy {
+            // A healthy server may have that name by now.
+            false if is_former => (
+                format!("{name}{NO_MEMBER}"),
+                format!("Server {name}, with data that no member runs with now,"),
+            ),
+            true => (
+                format!("{name}{COPY}"),
+                format!("A second process with the identity of server {name}"),
+            ),
+            false => (name.clone(), format!("Server {name}")),
+        };
+        let leader = match server.consensus.has_active_leader() {
+            true => "has a leader",
+            false => "has no leader",
+        };
+        Alarm {
+            kind: AlarmKind::DivergedHistory,
+            node,
+            what: format!(
+                "{who} has a Raft history that diverges from that of {}, which {leader}: {fork}. They exchange no entries, and each may have writes that the other lacks.",
+                self.config().node_name
+            ),
+            remedy: match is_former && server.consensus.has_active_leader() {
+                true => format!("If {name} was stopped, or its data was set aside, this alarm ends within two minutes. Otherwise stop it, and run `agent operator raft set-aside -data-dir=DIR` there before it starts again."),
+                false => "A data directory was copied, put back from an earlier time, or left out of a recovery. Decide which history to keep, and stop the servers of the other. To add one of them again, run `agent operator raft set-aside -data-dir=DIR` on it and start it; `agent clone` on a copy of its data directory lets you read what it had.".to_owned(),
+            },
+        }
+    }
+}
+
+/// Logs the alarms, and compares the history with that of copies.
+pub(crate) async fn watch_alarms(node: Node) {
+    let mut logged: BTreeMap<String, Instant> = BTreeMap::new();
+    loop {
+        let alarms = node.alarms();
+        logged.retain(|key, at| {
+            at.elapsed() < REPEAT_INTERVAL && alarms.iter().any(|a| a.info_key() == *key)
+        });
+        for alarm in alarms {
+            logged.entry(alarm.info_key()).or_insert_with(|| {
+                log_alarm(&node, &alarm);
+                Instant::now()
+            });
+        }
+        greet_copies(&node).await;
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn greet_copies(node: &Node) {
+    let Some(server) = &node.inner.server else {
+        return;
+    };
+    let conflicts = node.inner.gossip.conflicts();
+    let copies = conflicts
+        .iter()
+        .filter(|found| found.alarm.kind == AlarmKind::DuplicateIdentity);
+    let copies = copies.filter_map(|copy| {
+        let id: RaftId = copy.tags.get("raft_id")?.parse().ok()?;
+        let port: u16 = copy.tags.get("port")?.parse().ok()?;
+        Some(
+            server
+                .consensus
+                .greet_copy(id, (copy.addr.ip(), port).into()),
+        )
+    });
+    join_all(copies).await;
+}
+
+fn log_alarm(node: &Node, alarm: &Alarm) {
+    match alarm.kind {
+        AlarmKind::DuplicateIdentity => tracing::warn!(target: "consul", "{alarm}"),
+        AlarmKind::ForeignCluster => log_foreign(node, alarm),
+        // Whoever compares the states logs the result.
+        AlarmKind::StateMismatch => {}
+        AlarmKind::DivergedHistory => tracing::error!(target: "consul", "{alarm}"),
+    }
+}
+
+/// Logs an agent of another cluster. For a server, the lines begin with the words that people and tools search for.
+fn log_foreign(node: &Node, alarm: &Alarm) {
+    let mut conflicts = node.inner.gossip.conflicts().into_iter();
+    let found = conflicts.find(|found| found.alarm == *alarm && found.tags.contains_key(CLUSTER));
+    let Some(found) = found.filter(|_| node.is_server()) else {
+        return tracing::error!(target: "consul", "{alarm}");
+    };
+    let (config, name) = (node.config(), &alarm.node);
+    if found.tags.contains_key("bootstrap") && config.bootstrap == Bootstrap::Alone {
+        tracing::error!(
+            target: "consul",
+            "Two nodes are in bootstrap mode. Only one node should be in bootstrap mode, not adding Raft peer.: \
+             node_to_add={name} other={}", config.node_name
+        );
+    }
+    let address = found.addr;
+    tracing::error!(target: "consul", "Member {name} ({address}) belongs to another cluster, not adding Raft peer. {alarm}");
+}

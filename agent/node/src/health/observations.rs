@@ -1,0 +1,253 @@
+//! What this agent knows about the cluster, for its diagnosis.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+use uuid::Uuid;
+
+use crate::{
+    Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions, UnreachableDatacenter,
+};
+use agent_ca::user_provided_validity;
+use agent_client::tls::pem::Validity;
+use agent_data_dir::takeover::{self, plan::Plan};
+use agent_env::PendingCall;
+use agent_gossip::Member;
+use agent_leader::all_servers_support;
+use agent_leader::autopilot::ClusterHealth;
+use agent_local::SyncReport;
+use agent_rpc::{ProxyStatus, ServerStatus, StateUsage};
+use agent_state::{Answer, CaRoot, Feature, HistoryEntry, Query};
+use agent_tls::expiry::CertificateFile;
+use agent_types::alarm::Alarm;
+use agent_types::diagnosis::CatalogHealth;
+
+/// Timeout of each question to other servers. The overview asks again after as long.
+pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What an agent knows about the cluster. What nobody tells is empty.
+#[derive(Debug, Clone, Default)]
+pub struct ClusterObservations {
+    /// Name of this agent; empty if it describes another datacenter.
+    pub node: String,
+    /// Datacenter of this agent; empty if it describes another one.
+    pub datacenter: String,
+    /// `NAMESPACE/NAME` of the ConsulCluster that this agent is a pod of.
+    pub owner: Option<String>,
+    /// The primary datacenter, if this agent is in another one.
+    pub primary: Option<String>,
+    /// Whether this agent has ACLs enabled.
+    pub has_acls: bool,
+    /// Without a leader, what each server that answers says about itself.
+    pub statuses: Vec<ServerStatus>,
+    /// The health of the catalog, from any server.
+    pub catalog: Option<CatalogHealth>,
+    /// The proxies and gateways, from any server.
+    pub proxies: Vec<ProxyStatus>,
+    /// The size of the state, from the leader.
+    pub state_usage: Option<StateUsage>,
+    /// Id of the cluster.
+    pub cluster_id: Option<Uuid>,
+    /// Health of the servers; `None` without a leader.
+    pub health: Option<ClusterHealth>,
+    /// The Raft configuration as this server knows it, or as a client hears from any server.
+    pub configuration: Vec<RaftServer>,
+    /// The gossip members of the datacenter.
+    pub members: Vec<Arc<Member>>,
+    /// The nodes that were taken over from Consul, and that their agents have not updated since.
+    pub awaited: Vec<Arc<agent_state::Node>>,
+    /// Name of Consul's leader, while this server waits for its data.
+    pub awaited_leader: Option<String>,
+    /// The history of the servers, oldest entry first.
+    pub history: Vec<Arc<HistoryEntry>>,
+    /// The root certificates of the service mesh, newest first.
+    pub roots: Vec<Arc<CaRoot>>,
+    /// Validity of the root certificate in this agent's configuration, while the mesh has no CA.
+    pub pending_root: Option<Validity>,
+    /// The files with the certificates that this agent presents.
+    pub certificates: Vec<CertificateFile>,
+    /// Validity period of this agent's certificate from `auto_encrypt`.
+    pub automatic_certificate: Option<Validity>,
+    /// Why this server's log cannot grow, if it cannot.
+    pub shortage: Option<agent_env::ShortageError>,
+    /// The call that this agent's disk does not complete, if it is stalled.
+    pub disk_stall: Option<PendingCall>,
+    /// What this agent's watchdog has found stuck.
+    pub stuck: Option<String>,
+    /// What keeps the catalog from following this agent's services and checks.
+    pub sync: SyncReport,
+    /// Why the data directory lacks changes of them, if it does.
+    pub store_error: Option<String>,
+    /// The files of services and checks that this agent could not load.
+    pub damaged_files: Vec<std::path::PathBuf>,
+    /// This agent's alarms.
+    pub alarms: Vec<(Alarm, Cause)>,
+    /// The datacenters in which this server knows no living server.
+    pub unreachable: Vec<UnreachableDatacenter>,
+    /// Why this server has no leader, if it knows.
+    pub obstacle: Option<Obstacle>,
+}
+
+impl Node {
+    /// Collects what this agent knows about the cluster. Does not wait for a leader.
+    ///
+    /// # Errors
+    /// If the caller may not read it, or no server of another datacenter can be reached.
+    pub async fn observe_cluster(&self) -> Result<ClusterObservations, Error> {
+        // The overview is needed most when a limit is exceeded.
+        let node = self.clone().unlimited();
+        let members = node.members_of_datacenter();
+        let history = async {
+            // An older server does not know this question.
+            match all_servers_support(&members, Feature::History.tag()) {
+                true => node.look_up(Query::History).await,
+                false => None,
+            }
+        };
+        let (health, configuration, cluster_id, history, roots, status, proxies) = tokio::join!(
+            node.current_health(),
+            node.known_configuration(),
+            node.look_up(Query::ClusterId),
+            history,
+            node.look_up(Query::CaRoots),
+            node.any_server_status(&members),
+            timeout(ASK_TIMEOUT, node.proxy_status()),
+        );
+        let lacks_ca = matches!(&roots, Some(Answer::CaRoots(found)) if found.roots.is_empty());
+        let mut observations = ClusterObservations {
+            cluster_id: match cluster_id {
+                Some(Answer::ClusterId(id)) => id,
+                _ => None,
+            },
+            health: health?,
+            catalog: status.and_then(|status| status.catalog),
+            proxies: match proxies {
+                Ok(Ok(list)) => list.proxies,
+                _ => Vec::new(),
+            },
+            configuration,
+            members,
+            history: match history {
+                Some(Answer::History(entries)) => entries,
+                _ => Vec::new(),
+            },
+            roots: match roots {
+                Some(Answer::CaRoots(found)) => found.roots,
+                _ => Vec::new(),
+            },
+            ..ClusterObservations::default()
+        };
+        if observations.health.is_some() {
+            let usage = timeout(ASK_TIMEOUT, node.state_usage(false)).await;
+            observations.state_usage = usage.ok().and_then(Result::ok);
+            if let Some(Answer::Nodes(nodes)) = node.look_up(takeover::awaited::query()).await {
+                observations.awaited = nodes.to_vec();
+            }
+        }
+        if node.remote_datacenter.is_none() {
+            if observations.health.is_none() {
+                observations.statuses = node.server_statuses(&observations.members).await;
+                observations.awaited_leader = node.pending_takeover().map(|plan| plan.leader.name);
+            }
+            observations.node.clone_from(&node.config().node_name);
+            let config = node.config();
+            observations.primary = config
+                .is_secondary()
+                .then(|| config.primary_datacenter.clone());
+            if lacks_ca && config.connect.enabled {
+                observations.pending_root = user_provided_validity(&config.connect.ca.settings);
+            }
+            observations.datacenter.clone_from(&config.datacenter);
+            observations.sync = node.visible_sync_report().await;
+            observations.store_error = node.local().store_error();
+            observations.damaged_files = node.local().damaged_files();
+            observations.has_acls = config.acl.enabled;
+            observations.owner = crate::pod::of_process();
+            observations.disk_stall = node.env().disk.activity().stall();
+            observations.stuck = node.not_live();
+            observations.alarms = node.alarms_with_causes();
+            observations.unreachable = node.unreachable_datacenters();
+            observations.obstacle = node.leadership_obstacle();
+            let tls = node.tls();
+            observations.certificates = tls.certificate_files();
+            observations.automatic_certificate = tls.automatic_certificate();
+            if let Some(server) = &node.inner.server {
+                let space = server.consensus.disk_space();
+                observations.shortage = space.borrow().lacking().cloned();
+            }
+        }
+        Ok(observations)
+    }
+
+    /// The plan of a takeover from Consul, while this server waits for the data.
+    pub(crate) fn pending_takeover(&self) -> Option<Plan> {
+        let (consensus, directory) = (
+            &self.inner.server.as_ref()?.consensus,
+            &self.config().data_dir,
+        );
+        let cluster = consensus.identity().cluster()?;
+        if consensus.status().last_index > 0
+            || !self.env().disk.exists(&directory.join(takeover::FORMER))
+        {
+            return None;
+        }
+        Plan::read(directory)
+            .ok()?
+            .filter(|plan| plan.cluster() == cluster)
+    }
+
+    /// Whether all living servers of this handle's datacenter announce a feature by its gossip tag.
+    pub fn servers_support(&self, tag: &str) -> bool {
+        match self.remote_datacenter {
+            None => all_servers_support(&self.servers(), tag),
+            Some(_) => all_servers_support(&self.members_of_datacenter(), tag),
+        }
+    }
+
+    /// The gossip members of this handle's datacenter. Of another one, only servers are known.
+    fn members_of_datacenter(&self) -> Vec<Arc<Member>> {
+        let Some(datacenter) = &self.remote_datacenter else {
+            return self.members();
+        };
+        let mut members = self.wan_members();
+        members.retain(|member| member.tags.get("dc") == Some(&**datacenter));
+        members
+    }
+
+    /// Health of the servers, if there is a leader now. [`Node::health`] would wait for one.
+    async fn current_health(&self) -> Result<Option<ClusterHealth>, Error> {
+        let health = async {
+            match self.leader_address().await? {
+                Some(_) => self.health().await.map(Some),
+                None => Ok(None),
+            }
+        };
+        match timeout(ASK_TIMEOUT, health).await {
+            Err(_) | Ok(Err(Error::NoLeader | Error::NoServers | Error::Unknown)) => Ok(None),
+            Ok(found) => found,
+        }
+    }
+
+    /// The Raft configuration, which needs no leader.
+    async fn known_configuration(&self) -> Vec<RaftServer> {
+        match timeout(ASK_TIMEOUT, self.raft_configuration(true)).await {
+            Ok(Ok((servers, _))) => servers,
+            _ => Vec::new(),
+        }
+    }
+
+    /// The answer to a query from this server's own state, however old that is, or from any server.
+    async fn look_up(&self, query: Query) -> Option<Answer> {
+        if let (Some(server), None) = (&self.inner.server, &self.remote_datacenter) {
+            let found = server.found(&self.caller, &query, Duration::ZERO);
+            return Some(found.ok()?.reply(&query).await.answer);
+        }
+        let options = ReadOptions {
+            consistency: Consistency::Stale,
+            ..ReadOptions::default()
+        };
+        let reply = timeout(ASK_TIMEOUT, self.read(query, options)).await;
+        Some(reply.ok()?.ok()?.answer)
+    }
+}

@@ -1,0 +1,81 @@
+//! Readiness of this agent, for load balancers and Kubernetes readiness probes.
+
+use crate::{Node, Phase, Server};
+use agent_leader::peers::server_addr;
+use agent_raft::Stage;
+use agent_types::readiness::{LEAVING, NO_LEADER, NOT_A_VOTER, NOT_APPLIED};
+
+/// Most committed entries that a ready server has not applied yet: more than a busy server ever queues, and applied
+/// within milliseconds.
+const PENDING_MAX: u64 = 1024;
+
+/// The reason why this agent is not ready; `None` if it is.
+pub(crate) fn not_ready(node: &Node) -> Option<String> {
+    match &*node.inner.phase.borrow() {
+        Phase::Running => {}
+        Phase::Leaving | Phase::Left => return Some(LEAVING.to_owned()),
+        Phase::Failed(why) => return Some(why.clone()),
+    }
+    match &node.inner.server {
+        Some(server) => server_not_ready(server).map(|why| match node.leadership_obstacle() {
+            Some(obstacle) => format!("{why}. {}", obstacle.what),
+            None => why,
+        }),
+        None => {
+            let servers = node.servers().iter().any(|m| server_addr(m).is_some());
+            if !servers {
+                return Some("no server is known".to_owned());
+            }
+            let waits = node.tls().waits_for_certificate();
+            waits.then(|| match node.inner.certificate_error.load_full() {
+                Some(why) => format!("no certificate yet: {why}"),
+                None => "no certificate yet".to_owned(),
+            })
+        }
+    }
+}
+
+fn server_not_ready(server: &Server) -> Option<String> {
+    if let Some(why) = server.consensus.disk_space().borrow().lacking() {
+        return Some(format!("{}: {}", why.shortage, why.detail));
+    }
+    let status = server.consensus.status();
+    // First, because it is the cause of what follows.
+    if let Some(stall) = status.stall.filter(|stall| stall.stage == Stage::Sync) {
+        return Some(stall.stage.to_string());
+    }
+    if !status.steady_voters.contains(&status.id) {
+        return Some(NOT_A_VOTER.to_owned());
+    }
+    if status.leader.is_none() {
+        return Some(NO_LEADER.to_owned());
+    }
+    if server.consensus.leader_has_lost_quorum() {
+        return Some("the leader has no contact with a quorum".to_owned());
+    }
+    if !server.consensus.has_active_leader() {
+        let lost = if status.is_leader() {
+            "a quorum"
+        } else {
+            "the leader"
+        };
+        return Some(format!("no contact with {lost}"));
+    }
+    if let Some(stall) = status.stall {
+        return Some(stall.stage.to_string());
+    }
+    if server.consensus.state_age().is_none() {
+        return Some(format!("the leader's entries are {NOT_APPLIED}"));
+    }
+    let committed = status.cluster_commit_index.max(status.commit_index);
+    behind(
+        committed.max(server.consensus.known_commit_index()),
+        status.applied_index,
+    )
+}
+
+/// Why a server lags too far behind the committed index. Entries that it has not received yet count too.
+fn behind(committed: u64, applied: u64) -> Option<String> {
+    let pending = committed.saturating_sub(applied);
+    (pending > PENDING_MAX).then(|| format!("{pending} committed entries are {NOT_APPLIED}"))
+}

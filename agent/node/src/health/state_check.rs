@@ -1,0 +1,314 @@
+//! Compares the state of all servers at one log index, periodically and on request.
+//!
+//! The leader asks every server for a hash. While nothing is written, all of them are at the same index. Otherwise it
+//! proposes a `Noop`, at which every server keeps a checkpoint of its state for a few seconds. Hashes are computed on
+//! the blocking pool, while writes go on.
+//!
+//! Every server keeps a copy of the findings, so that an alarm outlasts a change of leader and a restart.
+
+mod follow;
+mod hash;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+
+pub(crate) use self::follow::check_states;
+use self::verdict::{Hashes, LastCheck};
+use crate::{Error, Node, Server};
+use agent_raft::{PeerNode, RaftId, Status, run_blocking};
+use agent_rpc::{
+    Answer, Findings, HashAnswer, Request, ServerState, StateReport, StateRequest, Verdict,
+};
+use agent_state::{Command, Query, Store};
+use agent_types::alarm::Alarm;
+
+/// Time without a new entry after which a comparison is tried without writing one.
+const QUIET_TIME: Duration = Duration::from_millis(50);
+
+/// Longest time that a server waits until it has applied the index in a request.
+const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Longest silence of a server that is still asked.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+
+/// Timeout of a request for findings.
+const FINDINGS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Part of the time of a request that is left for passing on the findings and for the answer.
+const ANSWER_TIME: Duration = Duration::from_secs(3);
+
+/// What a server knows about differences between the states of servers.
+#[derive(Default)]
+pub(crate) struct StateCheck {
+    findings: Mutex<Findings>,
+    /// Signals that the leader has new findings.
+    news: Notify,
+    /// Number of comparisons that this process has begun. Locked during one.
+    comparisons: tokio::sync::Mutex<u64>,
+    /// Time that the last hash took. Locked while one is computed, so that hashes take one thread at most.
+    hash_time: Arc<tokio::sync::Mutex<Duration>>,
+}
+
+impl StateCheck {
+    /// An alarm for each server whose state differs.
+    pub(crate) fn alarms(&self) -> Vec<Alarm> {
+        self.findings()
+            .values()
+            .filter_map(verdict::alarm)
+            .collect()
+    }
+
+    /// Whether a majority of the servers has another state than this node.
+    pub(crate) fn differs(&self, node: &str) -> bool {
+        let findings = self.findings();
+        let mut of_node = findings.values().filter(|finding| finding.node == node);
+        of_node.any(|finding| matches!(finding.verdict, agent_rpc::Verdict::Differs(_)))
+    }
+
+    /// Adds findings, drops those on servers that are gone, and logs the alarms that begin or end.
+    fn update(&self, news: Findings, status: &Status) {
+        let mut findings = self.findings();
+        let before = findings.clone();
+        verdict::merge(&mut findings, news, |id| status.peers.contains_key(id));
+        for (id, finding) in findings.iter() {
+            let is_new = before.get(id).map(|old| &old.verdict) != Some(&finding.verdict);
+            if let Some(alarm) = verdict::alarm(finding).filter(|_| is_new) {
+                tracing::error!(target: "consul", "state mismatch: {alarm}");
+            }
+        }
+        for (id, old) in before
+            .iter()
+            .filter(|(_, old)| old.verdict != Verdict::Agrees)
+        {
+            let how = match findings.get(id) {
+                None => "was removed",
+                Some(finding) if finding.verdict == Verdict::Agrees => "agrees with the majority",
+                Some(_) => continue,
+            };
+            tracing::info!(target: "consul", "state mismatch resolved: server {} {how}", old.node);
+        }
+    }
+
+    fn findings(&self) -> MutexGuard<'_, Findings> {
+        // Every finding is valid by itself.
+        self.findings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Node {
+    /// Has the leader compare the state of all servers now.
+    pub async fn verify_state(&self) -> Result<StateReport, Error> {
+        match self.call_leader(Request::VerifyState).await? {
+            Answer::StateReport(report) => Ok(report),
+            _ => Err(Error::Unknown),
+        }
+    }
+}
+
+impl Server {
+    /// Answers a request of another server.
+    pub(crate) async fn answer_state_request(
+        &self,
+        to: RaftId,
+        request: StateRequest,
+        node: &Node,
+    ) -> Result<Answer, Error> {
+        if to != self.consensus.identity().raft_id() {
+            return Err(Error::Unreachable);
+        }
+        match request {
+            StateRequest::Hash(index) => return self.hash_at(index, node).await,
+            StateRequest::Finished => self.state_check.news.notify_one(),
+            StateRequest::Findings => {}
+        }
+        Ok(Answer::StateFindings(self.state_check.findings().clone()))
+    }
+
+    /// Compares the state of all servers as the leader, and passes on the findings.
+    pub(crate) async fn compare_states(
+        &self,
+        node: &Node,
+        deadline: Instant,
+    ) -> Result<StateReport, Error> {
+        let check = &self.state_check;
+        let deadline = deadline - ANSWER_TIME;
+        let turn = tokio::time::timeout_at(deadline, check.comparisons.lock()).await;
+        let mut comparisons = turn.map_err(|_| Error::Busy)?;
+        *comparisons += 1;
+        self.up_to_date(deadline).await?;
+        let status = self.consensus.status();
+        if !status.is_leader() {
+            return Err(Error::NoLeader);
+        }
+        let (index, hashes) = self.collect_hashes(&status, node, deadline).await?;
+        let report = report(index, &status.peers, &hashes);
+        let news = verdict::conclusive(&report, (status.term, *comparisons), &check.findings());
+        check.update(news, &self.consensus.status());
+
+        let others = reachable(&status).filter(|id| *id != status.id);
+        let tell = |id| self.exchange_findings(id, StateRequest::Finished, node);
+        join_all(others.map(tell)).await;
+        Ok(report)
+    }
+
+    /// The hashes of all servers at one index, and that index.
+    async fn collect_hashes(
+        &self,
+        status: &Status,
+        node: &Node,
+        deadline: Instant,
+    ) -> Result<(u64, Hashes), Error> {
+        let index = self.shared.load().last_index();
+        sleep(QUIET_TIME).await;
+        if self.shared.load().last_index() == index {
+            let (hashes, is_outdated) = self.hashes_at(index, status, node, deadline).await;
+            if !is_outdated {
+                return Ok((index, hashes));
+            }
+        }
+        self.propose_own(Command::Noop, node, deadline).await?;
+        // Missing only if this server has stood still since, for longer than a checkpoint is kept.
+        let index = self.shared.checkpoint_index().ok_or(Error::Busy)?;
+        let (hashes, _) = self.hashes_at(index, status, node, deadline).await;
+        Ok((index, hashes))
+    }
+
+    /// Asks all servers at once. Also returns whether one of them was beyond that index.
+    async fn hashes_at(
+        &self,
+        index: u64,
+        status: &Status,
+        node: &Node,
+        deadline: Instant,
+    ) -> (Hashes, bool) {
+        let ask = |id: RaftId| async move {
+            let left = deadline.saturating_duration_since(Instant::now());
+            let answer = if id == status.id {
+                let own = timeout(left, self.hash_at(index, node)).await;
+                own.unwrap_or(Err(Error::Unknown))
+            } else if reachable(status).any(|other| other == id) {
+                self.ask_peer(id, StateRequest::Hash(index), node, left)
+                    .await
+            } else {
+                Err(Error::Unreachable)
+            };
+            (id, answer)
+        };
+        let mut is_outdated = false;
+        let mut hashes = Hashes::new();
+        for (id, answer) in join_all(status.peers.keys().copied().map(ask)).await {
+            let why = match answer {
+                Ok(Answer::StateHash(HashAnswer::Hash(hash))) => {
+                    hashes.insert(id, Ok(hash));
+                    continue;
+                }
+                Ok(Answer::StateHash(HashAnswer::Ahead)) => {
+                    is_outdated = true;
+                    "it no longer has the state at this index".to_owned()
+                }
+                Ok(Answer::StateHash(HashAnswer::Behind)) => "it has not caught up".to_owned(),
+                Err(Error::Unreachable) => "the leader cannot reach it".to_owned(),
+                Ok(_) | Err(Error::Unknown) => "it returned no hash in time".to_owned(),
+                Err(Error::Refused(_)) => {
+                    "it rejected the request, as releases before 0.3.0 do".to_owned()
+                }
+                Err(error) => error.to_string(),
+            };
+            hashes.insert(id, Err(why));
+        }
+        (hashes, is_outdated)
+    }
+
+    /// Hashes this server's state at an index.
+    async fn hash_at(&self, index: u64, node: &Node) -> Result<Answer, Error> {
+        let applied = self
+            .shared
+            .changed_uncounted(&Query::Noop, index.saturating_sub(1));
+        let _ = timeout(CATCH_UP_TIME_MAX, applied).await;
+        let answer = match self.shared.at(index) {
+            Some(store) => self.hash(store, node).await?,
+            None if self.shared.load().last_index() > index => HashAnswer::Ahead,
+            None => HashAnswer::Behind,
+        };
+        Ok(Answer::StateHash(answer))
+    }
+
+    async fn hash(&self, store: Arc<Store>, node: &Node) -> Result<HashAnswer, Error> {
+        // The thread holds the lock, because it goes on when the request is given up.
+        let mut hash_time = self.state_check.hash_time.clone().lock_owned().await;
+        let hashed = run_blocking(node.env().disk.wants_threads(), move || {
+            let started = Instant::now();
+            let hash = hash::of(&store);
+            *hash_time = started.elapsed();
+            HashAnswer::Hash(hash)
+        });
+        hashed.await.map_err(|_| Error::ShuttingDown)
+    }
+
+    /// Sends a request that is answered with findings, and adds them. Returns whether it was answered.
+    async fn exchange_findings(&self, id: RaftId, request: StateRequest, node: &Node) -> bool {
+        match self.ask_peer(id, request, node, FINDINGS_TIMEOUT).await {
+            Ok(Answer::StateFindings(news)) => {
+                self.state_check.update(news, &self.consensus.status());
+                true
+            }
+            // An older release.
+            Err(Error::Refused(_)) => true,
+            Ok(_) | Err(_) => false,
+        }
+    }
+
+    async fn ask_peer(
+        &self,
+        id: RaftId,
+        request: StateRequest,
+        node: &Node,
+        timeout: Duration,
+    ) -> Result<Answer, Error> {
+        let address = self.consensus.address(id, &self.consensus.status());
+        let address = address.ok_or(Error::Unreachable)?;
+        let request = Request::StateCheck { to: id, request };
+        match request.send(&node.inner.rpc_pool, address, timeout).await {
+            Ok(response) => response.0,
+            Err(error) if error.never_sent() => Err(Error::Unreachable),
+            Err(_) => Err(Error::Unknown),
+        }
+    }
+}
+
+/// The leader, and the servers that it has heard from lately.
+fn reachable(status: &Status) -> impl Iterator<Item = RaftId> {
+    let is_recent = |id: &RaftId| {
+        status
+            .contacts
+            .get(id)
+            .is_some_and(|age| *age <= SILENCE_MAX)
+    };
+    let ids = status.peers.keys().copied();
+    ids.filter(move |id| *id == status.id || is_recent(id))
+}
+
+fn report(index: u64, peers: &BTreeMap<RaftId, PeerNode>, hashes: &Hashes) -> StateReport {
+    let server = |(id, peer): (&RaftId, &PeerNode)| {
+        let own = hashes.get(id)?;
+        Some(ServerState {
+            raft_id: *id,
+            id: peer.node_id,
+            node: peer.name.clone(),
+            address: peer.addr,
+            hash: own.as_ref().map(hash::summary).unwrap_or_default(),
+            verdict: verdict::judge(own, hashes),
+        })
+    };
+    let mut servers: Vec<_> = peers.iter().filter_map(server).collect();
+    servers.sort_by(|a, b| a.node.cmp(&b.node));
+    StateReport { index, servers }
+}

@@ -1,0 +1,118 @@
+//! The background work of the state check, on every server.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::verdict::Holders;
+use super::{LastCheck, reachable};
+use crate::{Node, Server};
+use agent_raft::{Status, run_blocking};
+use agent_rpc::{Findings, StateRequest, Verdict};
+
+/// Interval at which the leader sees whether a comparison is due.
+const TICK: Duration = Duration::from_secs(10);
+
+/// Longest time of a periodic comparison: enough to hash many gigabytes.
+const COMPARISON_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// Interval at which a follower fetches the leader's findings, in case it was not told of new ones.
+const FETCH_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Time for which a checkpoint is kept. It holds on to the memory of rows that have changed since.
+const CHECKPOINT_TIME: Duration = Duration::from_secs(15);
+
+/// Compares states periodically while this server leads, and follows the findings of other leaders.
+pub(crate) async fn check_states(node: Node) {
+    if let Some(server) = &node.inner.server {
+        tokio::join!(
+            server.compare_periodically(&node),
+            server.follow_findings(&node),
+            server.release_checkpoints(&node),
+        );
+    }
+}
+
+impl Server {
+    async fn compare_periodically(&self, node: &Node) {
+        let mut last: Option<(LastCheck, Instant)> = None;
+        loop {
+            sleep(TICK).await;
+            let status = self.consensus.status();
+            let is_needed = status.peers.len() > 1 || !self.state_check.alarms().is_empty();
+            if !self.leads() || !is_needed {
+                continue;
+            }
+            let (holders, index) = (holders(&status, node), self.shared.load().last_index());
+            if let Some((last, at)) = &last
+                && !last.is_outdated(&holders, index, at.elapsed())
+            {
+                continue;
+            }
+            let deadline = Instant::now() + COMPARISON_TIME_MAX;
+            let index = match self.compare_states(node, deadline).await {
+                Ok(report) => {
+                    tracing::debug!(target: "consul", "compared the states of the servers: {report:?}");
+                    let mut verdicts = report.servers.iter().map(|server| &server.verdict);
+                    let has_gap = verdicts.any(|one| matches!(one, Verdict::NotCompared(_)));
+                    (!has_gap).then_some(report.index)
+                }
+                Err(error) => {
+                    tracing::debug!(target: "consul", "cannot compare the states of the servers: {error}");
+                    None
+                }
+            };
+            let hash_time = *self.state_check.hash_time.lock().await;
+            let check = LastCheck {
+                holders,
+                index,
+                hash_time,
+            };
+            last = Some((check, Instant::now()));
+        }
+    }
+
+    async fn follow_findings(&self, node: &Node) {
+        let mut changes = self.consensus.watch();
+        loop {
+            let status = self.consensus.status();
+            self.state_check.update(Findings::new(), &status);
+            let is_current = match status.leader.filter(|leader| *leader != status.id) {
+                Some(leader) => {
+                    self.exchange_findings(leader, StateRequest::Findings, node)
+                        .await
+                }
+                None => true,
+            };
+            tokio::select! {
+                biased;
+                is_running = changes.roles_changed() => if !is_running { return },
+                () = self.state_check.news.notified() => {}
+                () = sleep(if is_current { FETCH_INTERVAL } else { TICK }) => {}
+            }
+        }
+    }
+
+    async fn release_checkpoints(&self, node: &Node) {
+        loop {
+            let index = self.shared.wait_for_checkpoint().await;
+            sleep(CHECKPOINT_TIME).await;
+            let released = self.shared.release_checkpoint(index);
+            // Freeing rows that have been replaced meanwhile can take long.
+            let _ = run_blocking(node.env().disk.wants_threads(), move || drop(released)).await;
+        }
+    }
+}
+
+fn holders(status: &Status, node: &Node) -> Holders {
+    let members = node.servers_and_peers(status);
+    let with_generation = |id| {
+        let node_id = status.peers.get(&id).map(|peer| peer.node_id);
+        let member = members.iter().find(|member| Some(member.id) == node_id);
+        (id, member.map_or(0, |member| member.generation))
+    };
+    (
+        status.term,
+        reachable(status).map(with_generation).collect(),
+    )
+}

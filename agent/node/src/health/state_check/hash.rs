@@ -1,0 +1,57 @@
+//! The hash of a state.
+
+use std::collections::BTreeMap;
+
+use ring::digest::{Context, SHA256};
+
+use agent_rpc::StateHash;
+use agent_state::{ACL_TABLE, CANONICAL_VERSION, Store};
+
+/// Hashes each table of a state. Slow for large states.
+///
+/// Any agent can ask for the result. So the hash of the ACL table, with the secrets of its tokens, is part of all
+/// others: without a token, nobody can test a guess of a value.
+pub(super) fn of(store: &Store) -> StateHash {
+    let mut tables = BTreeMap::new();
+    store.canonical_rows(|table, row| {
+        let context = tables.entry(table).or_insert_with(|| Context::new(&SHA256));
+        context.update(row);
+    });
+    let key = tables.get(ACL_TABLE).cloned().map(Context::finish);
+    let keyed = |(table, mut context): (&str, Context)| {
+        context.update(key.as_ref().map_or(&[], AsRef::as_ref));
+        let mut hash = [0; 16];
+        hash.copy_from_slice(&context.finish().as_ref()[..16]);
+        (table.to_owned(), hash)
+    };
+    StateHash {
+        release: env!("CARGO_PKG_VERSION").to_owned(),
+        version: CANONICAL_VERSION,
+        tables: tables.into_iter().map(keyed).collect(),
+    }
+}
+
+/// One short hash of all tables, for people.
+pub(super) fn summary(hash: &StateHash) -> String {
+    let mut context = Context::new(&SHA256);
+    hash.tables.values().for_each(|table| context.update(table));
+    let digest = context.finish();
+    let bytes = digest.as_ref()[..8].iter();
+    bytes.map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// The names of the tables in which any of the states differ. If the ACLs do, nothing is known about the others.
+pub(super) fn differing_tables(states: &[&StateHash]) -> Vec<String> {
+    let differs = |table: &str| {
+        let mut pairs = states.windows(2);
+        pairs.any(|pair| pair[0].tables.get(table) != pair[1].tables.get(table))
+    };
+    if differs(ACL_TABLE) {
+        return vec![ACL_TABLE.to_owned()];
+    }
+    let all = states.iter().flat_map(|state| state.tables.keys());
+    let mut tables: Vec<String> = all.filter(|table| differs(table)).cloned().collect();
+    tables.sort();
+    tables.dedup();
+    tables
+}

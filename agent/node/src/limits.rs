@@ -1,0 +1,22 @@
+//! Limits of requests: how many at once, how many a second, and how much they may store.
+//! Those of connections are in `agent_env::connection_limit`.
+
+mod bucket;
+mod names;
+mod operations;
+pub(super) mod quota;
+mod rate_limit_entries;
+pub(super) mod rates;
+mod reply_memory;
+pub(super) mod request_limit;
+mod reserve;
+mod source_rates;
+mod state_task;
+
+use bucket::Bucket;
+use names::operation_name;
+pub(super) use operations::Operation;
+use operations::ServerRate;
+pub(super) use rate_limit_entries::follow_rate_limit_entries;
+pub(crate) use reply_memory::{ReplyMemory, ReplyShare};
+pub(super) use state_task::watch_state_size;

@@ -1,0 +1,294 @@
+//! The quota of the state. The leader measures the state and refuses writes before they reach the log, so the state
+//! machine knows nothing of it, and all servers agree.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::Operation;
+use super::reserve::{PendingWrite, Reserve};
+use crate::security::access::Caller;
+use crate::{Error, Gauge, Node, Server};
+use agent_acl::{Access, Resource};
+use agent_config::Quota;
+use agent_rpc::{Answer, Request, StateUsage};
+use agent_state::entries::rate_limit;
+use agent_state::{Stamped, Store};
+
+/// Memory that a server needs without any state: the log's cache, connections and requests.
+const RESERVED_BYTES: u64 = 64 << 20;
+
+/// A restore holds the old state, the snapshot twice, and the new state. The allocator returns what the one before has
+/// freed only after a while: measured, a series of restores takes 5 to 6 times the quota.
+const COPIES: u64 = 6;
+
+/// The quota of a server with hardly any memory.
+const QUOTA_BYTES_MIN: u64 = 8 << 20;
+
+/// The time over which growth is shown.
+const GROWTH_TIME: Duration = Duration::from_secs(600);
+
+/// How long the largest parts are reused. Finding them visits all keys.
+const LARGEST_AGE_MAX: Duration = Duration::from_secs(2);
+
+/// How much more memory than its command a row of the catalog may take.
+const EXPANSION: u64 = 10;
+
+/// The ID of a new cluster, from a random one. Its UUID version, 8, says that the quota applies without a setting. Earlier
+/// releases formed clusters with version 4, and accept this one.
+pub(crate) fn new_cluster_id(random: Uuid) -> Uuid {
+    uuid::Builder::from_custom_bytes(random.into_bytes()).into_uuid()
+}
+
+/// The quota in bytes, and whether it is enforced. `memory` is that of the smallest server.
+fn choose(
+    setting: Option<Quota>,
+    cluster: Option<Uuid>,
+    memory: Option<u64>,
+) -> (Option<u64>, bool) {
+    let share = |memory: u64| (memory.saturating_sub(RESERVED_BYTES) / COPIES).max(QUOTA_BYTES_MIN);
+    match setting {
+        Some(Quota::Bytes(bytes)) => (Some(bytes), true),
+        Some(Quota::Auto) => (memory.map(share), true),
+        Some(Quota::Warn) => (memory.map(share), false),
+        None => (
+            memory.map(share),
+            cluster.is_some_and(|id| id.get_version_num() == 8),
+        ),
+    }
+}
+
+/// What a leader knows about the size of the state.
+#[derive(Default)]
+pub(crate) struct StateQuota {
+    /// The size of the counted tables at which the quota is enforced; 0 if it is not.
+    counted_bytes_max: AtomicU64,
+    /// How many bytes of commands for the other tables may pass until those are measured again.
+    unmeasured_bytes_left: AtomicU64,
+    /// Notified when that is due, and when the settings change.
+    pub(crate) due: Notify,
+    measured: Mutex<Measured>,
+    reserve: Mutex<Reserve>,
+    /// The last report with the largest parts.
+    detailed: tokio::sync::Mutex<Option<(Instant, StateUsage)>>,
+}
+
+#[derive(Default)]
+struct Measured {
+    /// Without the counted tables and the largest parts.
+    usage: StateUsage,
+    /// Earlier indexes of the state, the oldest first.
+    indexes: VecDeque<(Instant, u64)>,
+}
+
+impl StateQuota {
+    /// Measures the state, and sets the quota. Visits all rows but the keys.
+    pub(crate) fn measure(
+        &self,
+        store: &Store,
+        setting: Option<Quota>,
+        cluster: Option<Uuid>,
+        server_memory: BTreeMap<String, u64>,
+    ) {
+        let (quota_bytes, is_enforced) =
+            choose(setting, cluster, server_memory.values().min().copied());
+        let tables = store.measured_bytes().into_iter();
+        let tables: BTreeMap<_, _> = tables
+            .map(|(name, bytes)| (name.to_owned(), bytes))
+            .collect();
+        let bytes = tables.values().sum();
+        let enforced = quota_bytes.filter(|_| is_enforced);
+        let counted_max = enforced.map_or(0, |quota| quota.saturating_sub(bytes).max(1));
+        self.counted_bytes_max.store(counted_max, Relaxed);
+        if !self.is_full(store) {
+            *self.reserve() = Reserve::default();
+        }
+        let left = quota_bytes.map_or(u64::MAX, |quota| quota / 16 / EXPANSION);
+        self.unmeasured_bytes_left.store(left, Relaxed);
+        let (mut measured, now) = (self.lock(), Instant::now());
+        measured.indexes.retain(|(at, _)| now - *at <= GROWTH_TIME);
+        measured.indexes.push_back((now, store.state_index()));
+        measured.usage = StateUsage {
+            bytes,
+            quota_bytes,
+            is_enforced,
+            server_memory,
+            tables,
+            ..StateUsage::default()
+        };
+    }
+
+    /// The size and the quota, without the largest parts. Takes no time.
+    pub(crate) fn usage(&self, store: &Store) -> StateUsage {
+        let mut usage = self.lock().usage.clone();
+        for (name, bytes) in store.counted_bytes() {
+            usage.bytes += bytes;
+            usage.tables.insert(name.to_owned(), bytes);
+        }
+        usage.tables.retain(|_, bytes| *bytes > 0);
+        usage.history_seconds = store.revision_settings().map(|one| one.max_age.as_secs());
+        let limits = store.entry(rate_limit::KIND, rate_limit::NAME);
+        usage.limited_clients = limits.map_or(0, |entry| rate_limit::client_rates(entry).len());
+        usage
+    }
+
+    /// Notes a command that is about to be proposed, so that the state is measured again in time. Returns whether
+    /// the quota is full.
+    pub(crate) fn note(&self, store: &Store, command: &bytes::Bytes) -> bool {
+        let len = command.len() as u64;
+        let spend = |left: u64| left.checked_sub(len);
+        if !Stamped::is_kv(command)
+            && self
+                .unmeasured_bytes_left
+                .fetch_update(Relaxed, Relaxed, spend)
+                .is_err()
+        {
+            self.due.notify_one();
+        }
+        self.is_full(store)
+    }
+
+    fn is_full(&self, store: &Store) -> bool {
+        let counted: u64 = store.counted_bytes().iter().map(|(_, bytes)| bytes).sum();
+        let max = self.counted_bytes_max.load(Relaxed);
+        // With 1, the measured tables alone have reached the quota.
+        max == 1 || (max > 0 && counted >= max)
+    }
+
+    fn reserve(&self) -> MutexGuard<'_, Reserve> {
+        self.reserve.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Measured> {
+        // A panic leaves no change half done.
+        self.measured.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Server {
+    /// Applies a full quota to a command that is about to be proposed; `None` if it is refused.
+    pub(crate) fn admit_at_quota(
+        &self,
+        store: &Store,
+        caller: &Caller,
+        command: &bytes::Bytes,
+    ) -> Option<PendingWrite> {
+        let rows = match Stamped::decode_shared(command) {
+            Ok(Stamped { command, .. })
+                if Operation::of_write(&command, store).rules().needs_room
+                    || store.adds_redundant_check(&command) =>
+            {
+                store.growth(&command)
+            }
+            _ => return Some(PendingWrite::default()),
+        };
+        let holder = self.holder(store, caller).ok().flatten();
+        let token = holder.map(|holder| holder.accessor());
+        let quota = self.quota.lock().usage.quota_bytes.unwrap_or(0);
+        let mut reserve = self.quota.reserve();
+        reserve.admit(&rows, token, quota, Instant::now(), || self.shared.load())
+    }
+
+    /// The usage with the largest parts that the caller may read.
+    pub(crate) async fn detailed_usage(&self, caller: &Caller) -> Result<StateUsage, Error> {
+        let mut last = self.quota.detailed.lock().await;
+        let store = self.shared.load();
+        let holder = self.holder(&store, caller)?;
+        let mut usage = self.quota.usage(&store);
+        let is_current = |(at, old): &&(Instant, StateUsage)| {
+            at.elapsed() < LARGEST_AGE_MAX && old.bytes.abs_diff(usage.bytes) <= usage.bytes / 100
+        };
+        let found = match last.as_ref().filter(is_current) {
+            Some((_, found)) => found.clone(),
+            None => {
+                let first = self.quota.lock().indexes.front().copied();
+                let (at, since) = first.unwrap_or((Instant::now(), store.state_index()));
+                let found = self.threads.pooled(async move {
+                    agent_env::move_to_pool().await;
+                    (store.largest_prefixes(since), store.largest_services(since))
+                });
+                let (prefixes, services) = found.await;
+                let found = StateUsage {
+                    prefixes,
+                    services,
+                    added_within_seconds: at.elapsed().as_secs(),
+                    ..usage.clone()
+                };
+                last.insert((Instant::now(), found)).1.clone()
+            }
+        };
+        (usage.prefixes, usage.services) = (found.prefixes, found.services);
+        usage.added_within_seconds = found.added_within_seconds;
+        if let Some(holder) = holder {
+            (usage.prefixes).retain(|one| holder.may(Resource::Key, &one.name, Access::Read));
+            (usage.services).retain(|one| holder.may(Resource::Service, &one.name, Access::Read));
+        }
+        Ok(usage)
+    }
+
+    /// The error of a write that the quota refuses.
+    pub(crate) async fn quota_refusal(&self, caller: &Caller) -> Error {
+        self.detailed_usage(caller).await.map_or_else(|error| error, |usage| {
+            Error::quota_exceeded(&format!(
+                "nothing was written. {} Delete what is not needed, or raise the quota: 'agent status' says how",
+                usage.summary()
+            ))
+        })
+    }
+
+    /// The gauges of a leader.
+    pub(crate) fn quota_gauges(&self) -> Vec<Gauge> {
+        let usage = self.quota.usage(&self.shared.load());
+        let mut gauges = vec![("state.bytes", usage.bytes as f64)];
+        if let Some(quota) = usage.quota_bytes {
+            gauges.push(("state.quota_bytes", quota as f64));
+            let enforced = f64::from(u8::from(usage.is_enforced));
+            gauges.push(("state.quota_enforced", enforced));
+        }
+        gauges
+    }
+}
+
+impl Node {
+    /// The size of the state and its quota, from the leader. Unless `is_detailed`, it has the largest parts only if the
+    /// state is near its quota.
+    ///
+    /// # Errors
+    /// Without `operator:read`, or without a leader of 0.4.0 or later.
+    pub async fn state_usage(&self, is_detailed: bool) -> Result<StateUsage, Error> {
+        match self.call_leader(Request::StateUsage { is_detailed }).await {
+            Ok(Answer::StateUsage(usage)) => Ok(*usage),
+            Ok(_) => Err(Error::Unknown),
+            Err(Error::Refused(why)) => Err(Error::Refused(format!(
+                "the size of the state is known to a leader of 0.4.0 or later: {why}"
+            ))),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_cluster_is_protected_without_a_setting() {
+        let old = uuid::Builder::from_random_bytes([7; 16]).into_uuid();
+        let (new, memory) = (new_cluster_id(old), Some(256 << 20));
+        let share = Some(32 << 20);
+        for (setting, cluster, wanted) in [
+            (None, new, (share, true)),
+            (None, old, (share, false)),
+            (Some(Quota::Auto), old, (share, true)),
+            (Some(Quota::Warn), new, (share, false)),
+            (Some(Quota::Bytes(5)), old, (Some(5), true)),
+        ] {
+            assert_eq!(choose(setting, Some(cluster), memory), wanted);
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Applies the config entries with rate limits on every server, whenever they change.
+
+use crate::Node;
+use crate::limits::operation_name;
+use agent_state::entries::rate_limit::{KIND, NAME, RateLimit, client_rates};
+use agent_state::entries::source_limit::{self, source_limits};
+use agent_state::{Answer, ConfigEntry, Query};
+
+/// Keeps this server's rate limits equal to the config entries.
+pub(crate) async fn follow_rate_limit_entries(node: Node) {
+    let Some(server) = &node.inner.server else {
+        return;
+    };
+    // Changes of entries of any kind wake this query.
+    let query = Query::Entries {
+        kind: source_limit::KIND.to_owned(),
+    };
+    let mut modified = 0;
+    loop {
+        let store = server.shared.load();
+        let index = store.index_of(&query);
+        let entry = store.entry(KIND, NAME);
+        let limit = entry.and_then(RateLimit::with_priority);
+        let modify_index = entry.map_or(0, |entry| entry.modify_index);
+        if std::mem::replace(&mut modified, modify_index) != modify_index {
+            let clients = entry.map(client_rates).unwrap_or_default();
+            if clients.is_empty() || limit.is_some() {
+                log(entry, limit.as_ref());
+            }
+            for (client, rate) in &clients {
+                tracing::info!(target: "rpc", ?client, rate, "the rate-limit config entry limits a client");
+            }
+            node.inner.rates.set_client_rates(clients);
+        }
+        let by_source = match (&limit, store.query(&query)) {
+            (None, Answer::Entries(found)) => source_limits(&found),
+            // The limits of `rate-limit` replace all others.
+            _ => Vec::new(),
+        };
+        drop(store);
+        node.inner.rates.set_source_limits(by_source);
+        node.inner.rates.set_entry(limit);
+        server.shared.changed_uncounted(&query, index).await;
+    }
+}
+
+fn log(entry: Option<&ConfigEntry>, limit: Option<&RateLimit>) {
+    let Some(limit) = limit else {
+        match entry {
+            None => {
+                tracing::info!(target: "rpc", "the rate-limit config entry was deleted: limits.request_limits is in force again")
+            }
+            Some(_) => {
+                tracing::warn!(target: "rpc", "the rate-limit config entry has no effect: set Priority in it, so that it replaces limits.request_limits")
+            }
+        }
+        return;
+    };
+    let rate = |rate: Option<f64>| rate.map_or("unlimited".to_owned(), |rate| rate.to_string());
+    let (read_rate, write_rate) = (rate(limit.read_rate), rate(limit.write_rate));
+    tracing::info!(target: "rpc", read_rate, write_rate, "the rate-limit config entry is in force");
+    let unknown = limit.excluded.iter();
+    let unknown = unknown.filter(|name| operation_name(name).is_none());
+    let unknown: Vec<&str> = unknown.map(String::as_str).collect();
+    if !unknown.is_empty() {
+        tracing::warn!(target: "rpc", "ExcludeEndpoints of the rate-limit config entry has unknown endpoint names: {unknown:?}. Use the values of the op label of the metric consul.rpc.rate_limit.exceeded");
+    }
+}

@@ -1,0 +1,505 @@
+//! Rate limits: of requests that this server answers (`limits.request_limits`, or the `rate-limit` config entry), and of
+//! requests that this agent sends to servers (`limits.rpc_rate`). Both are off by default, and then cost one pointer check
+//! per request.
+//!
+//! Raft and gossip are never limited: they have their own connections and code.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use arc_swap::ArcSwapOption;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::source_rates::SourceRates;
+use crate::limits::{Bucket, Operation, ServerRate, operation_name};
+use crate::{Error, Node};
+use agent_config::{self as config, CallLimit, Config, RequestLimits, RequestMode};
+use agent_metrics::{Counter, Metrics};
+use agent_rpc::Request;
+use agent_state::entries::rate_limit::{LimitedClient, RateLimit};
+use agent_state::entries::source_limit::SourceLimit;
+use agent_state::{Command, Stamped};
+
+/// Most log lines per second about requests over a limit. Further ones are only counted, so that a flood of requests
+/// does not fill the log. Consul keeps as many for a slow log writer.
+const LOG_LINES_PER_SECOND: f64 = 100.0;
+
+/// Whose rate limits apply to the requests of a handle.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LimitedBy {
+    Nobody,
+    /// The servers that they are sent to.
+    Servers,
+    /// This agent, too.
+    All,
+}
+
+/// The rate limits of an agent.
+pub(crate) struct Rates {
+    /// Limits of requests that a server answers; empty if disabled.
+    requests: ArcSwapOption<Requests>,
+    /// The settings that `requests` are made from.
+    settings: Mutex<RequestSettings>,
+    /// Limits of the requests of each client agent; empty without such config entries.
+    by_source: ArcSwapOption<SourceRates>,
+    /// Limits of single tokens and addresses; empty without any.
+    by_client: ArcSwapOption<BTreeMap<LimitedClient, Mutex<Bucket>>>,
+    /// Limit of requests that the agent sends to servers; empty if disabled.
+    calls: ArcSwapOption<Calls>,
+    log_lines: Mutex<Bucket>,
+    counters: OnceLock<Counters>,
+}
+
+/// All settings for the requests that a server answers.
+#[derive(Default)]
+struct RequestSettings {
+    /// `limits.request_limits`; `None` if disabled.
+    config: Option<RequestLimits>,
+    /// The `rate-limit` config entry; `None` unless it has priority.
+    entry: Option<RateLimit>,
+}
+
+/// The limits that are in force.
+#[derive(Debug, Clone, PartialEq)]
+struct Limits {
+    rates: RequestLimits,
+    /// Names of operations that are not limited.
+    excluded: BTreeSet<&'static str>,
+}
+
+impl RequestSettings {
+    /// Chooses the limits. Those of the config entry replace the configured ones.
+    fn in_force(&self) -> Option<Limits> {
+        let Some(entry) = &self.entry else {
+            return self.config.map(|rates| Limits {
+                rates,
+                excluded: BTreeSet::new(),
+            });
+        };
+        let rates = RequestLimits {
+            mode: RequestMode::Enforcing,
+            read_rate: entry.read_rate,
+            write_rate: entry.write_rate,
+        };
+        let excluded = entry.excluded.iter();
+        let excluded = excluded.filter_map(|name| operation_name(name)).collect();
+        Some(Limits { rates, excluded })
+    }
+}
+
+struct Requests {
+    limits: Limits,
+    reads: Option<Mutex<Bucket>>,
+    writes: Option<Mutex<Bucket>>,
+    recoveries: Option<Mutex<Bucket>>,
+}
+
+struct Calls {
+    limit: CallLimit,
+    bucket: Mutex<Bucket>,
+}
+
+/// Metrics, set after the node has started.
+struct Counters {
+    metrics: Arc<Metrics>,
+    made: Counter,
+}
+
+impl Requests {
+    fn new(limits: Limits) -> Self {
+        let bucket = |rate: Option<f64>| rate.map(Bucket::with_ten_second_burst).map(Mutex::new);
+        Self {
+            reads: bucket(limits.rates.read_rate),
+            recoveries: bucket(limits.rates.write_rate),
+            writes: bucket(limits.rates.write_rate),
+            limits,
+        }
+    }
+}
+
+/// A request over a limit.
+#[derive(Debug, Clone, Copy)]
+struct Exceeded {
+    operation: Operation,
+    /// Name of the limit.
+    limit: &'static str,
+    mode: RequestMode,
+    /// `None` for clients of this agent's API.
+    from: Option<SocketAddr>,
+}
+
+/// Result of the check of one request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Within,
+    /// Over the limit with this name.
+    Over(&'static str),
+}
+
+impl Requests {
+    fn check(&self, operation: Operation, now: Instant) -> Verdict {
+        let (bucket, name) = match operation.rules().rate {
+            Some(ServerRate::Read) => (&self.reads, "global/read"),
+            Some(ServerRate::Write) => (&self.writes, "global/write"),
+            Some(ServerRate::Recovery) => (&self.recoveries, "global/write"),
+            None => return Verdict::Within,
+        };
+        match bucket {
+            Some(_) if self.limits.excluded.contains(operation.name) => Verdict::Within,
+            Some(bucket) if !take(bucket, now) => Verdict::Over(name),
+            _ => Verdict::Within,
+        }
+    }
+}
+
+impl Rates {
+    pub(crate) fn new(config: &Config) -> Self {
+        let rates = Self::unlimited();
+        rates.reload(config);
+        rates
+    }
+
+    fn unlimited() -> Self {
+        Self {
+            requests: ArcSwapOption::empty(),
+            settings: Mutex::default(),
+            by_source: ArcSwapOption::empty(),
+            by_client: ArcSwapOption::empty(),
+            calls: ArcSwapOption::empty(),
+            log_lines: Mutex::new(Bucket::new(LOG_LINES_PER_SECOND, LOG_LINES_PER_SECOND)),
+            counters: OnceLock::new(),
+        }
+    }
+
+    /// Applies the limits of a new configuration. An unchanged limit keeps its state, so that a reload does not reset
+    /// it.
+    pub(crate) fn reload(&self, config: &Config) {
+        self.set_limits(config.server, config.rates);
+    }
+
+    fn set_limits(&self, server: bool, rates: config::Rates) {
+        let config::Rates { requests, calls } = rates;
+        let is_limited = server && requests.mode != RequestMode::Disabled;
+        self.change_settings(|settings| settings.config = is_limited.then_some(requests));
+        match (calls.rate, &*self.calls.load()) {
+            (None, _) => self.calls.store(None),
+            (Some(_), Some(now)) if now.limit == calls => {}
+            (Some(rate), _) => self.calls.store(Some(Arc::new(Calls {
+                limit: calls,
+                bucket: Mutex::new(Bucket::new(rate, f64::from(calls.max_burst))),
+            }))),
+        }
+    }
+
+    /// Applies the `rate-limit` config entry; `None` if there is none with priority.
+    pub(crate) fn set_entry(&self, entry: Option<RateLimit>) {
+        self.change_settings(|settings| settings.entry = entry);
+    }
+
+    /// Applies the `control-plane-request-limit` config entries. Unchanged limits keep their state.
+    pub(crate) fn set_source_limits(&self, limits: Vec<SourceLimit>) {
+        match &*self.by_source.load() {
+            Some(now) if now.limits == limits => {}
+            _ if limits.is_empty() => self.by_source.store(None),
+            _ => {
+                let rates = SourceRates::new(limits);
+                self.by_source.store(Some(Arc::new(rates)));
+            }
+        }
+    }
+
+    /// Applies the limits of single clients. Each may send the requests of one second at once.
+    pub(crate) fn set_client_rates(&self, rates: BTreeMap<LimitedClient, f64>) {
+        let bucket =
+            |(client, rate): (_, f64)| (client, Mutex::new(Bucket::new(rate, rate.ceil())));
+        let buckets = (!rates.is_empty()).then(|| rates.into_iter().map(bucket).collect());
+        self.by_client.store(buckets.map(Arc::new));
+    }
+
+    /// Whether any token or address has a limit.
+    pub(crate) fn has_client_limits(&self) -> bool {
+        self.by_client.load().is_some()
+    }
+
+    /// Counts a request against the limits of its token and address. False if it is over one.
+    pub(crate) fn count_client(
+        &self,
+        accessor: impl FnOnce() -> Option<Uuid>,
+        address: Option<IpAddr>,
+    ) -> bool {
+        let Some(buckets) = &*self.by_client.load() else {
+            return true;
+        };
+        let token = accessor().map(|id| ("token", LimitedClient::Token(id)));
+        let address = address.map(|ip| ("address", LimitedClient::Address(ip.to_canonical())));
+        let exceeded = token.into_iter().chain(address).find(|(_, client)| {
+            (buckets.get(client)).is_some_and(|bucket| !take(bucket, Instant::now()))
+        });
+        if let (Some((kind, _)), Some(counters)) = (exceeded, self.counters.get()) {
+            (counters.metrics).count("rpc.rate_limit.client_exceeded", &[("limit_type", kind)]);
+        }
+        exceeded.is_none()
+    }
+
+    fn change_settings(&self, change: impl FnOnce(&mut RequestSettings)) {
+        // A panic cannot leave the settings inconsistent.
+        let settings = self.settings.lock();
+        let mut settings = settings.unwrap_or_else(PoisonError::into_inner);
+        change(&mut settings);
+        match (settings.in_force(), &*self.requests.load()) {
+            (None, _) => self.requests.store(None),
+            (Some(limits), Some(now)) if now.limits == limits => {}
+            (Some(limits), _) => self.requests.store(Some(Arc::new(Requests::new(limits)))),
+        }
+    }
+
+    fn attach(&self, metrics: &Arc<Metrics>) {
+        // There is one node per process; a second call has no effect.
+        let _ = self.counters.set(Counters {
+            metrics: Arc::clone(metrics),
+            made: metrics.counter("client.rpc", &[]),
+        });
+    }
+
+    /// Whether any limit is enabled.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.requests.load().is_some() || self.calls.load().is_some()
+    }
+
+    /// Counts a request that this agent sends, and refuses it over the limit.
+    fn count_call(&self, operation: impl Fn() -> Operation) -> Result<(), Error> {
+        let counters = self.counters.get();
+        if let Some(counters) = counters {
+            counters.made.count();
+        }
+        match &*self.calls.load() {
+            Some(calls)
+                if operation().rules().rate.is_some() && !take(&calls.bucket, Instant::now()) =>
+            {
+                if let Some(counters) = counters {
+                    counters.metrics.count("client.rpc.exceeded", &[]);
+                }
+                Err(Error::CallRateExceeded)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Counts a request that this server answers, and refuses it over the limit. `from` is `None` for clients of this
+    /// agent's API.
+    fn count_request(
+        &self,
+        operation: impl FnOnce() -> Operation,
+        leads: impl FnOnce() -> bool,
+        from: Option<SocketAddr>,
+    ) -> Result<(), Error> {
+        let requests = self.requests.load();
+        let Some(requests) = &*requests else {
+            return Ok(());
+        };
+        let (operation, now) = (operation(), Instant::now());
+        let Verdict::Over(limit) = requests.check(operation, now) else {
+            return Ok(());
+        };
+        let exceeded = Exceeded {
+            operation,
+            limit,
+            mode: requests.limits.rates.mode,
+            from,
+        };
+        self.report(exceeded, leads, now)
+    }
+
+    /// Counts a request of another agent, and refuses it over the limits for its address. Servers have none, because they
+    /// forward the requests of others.
+    fn count_source(
+        &self,
+        operation: impl FnOnce() -> Operation,
+        leads: impl FnOnce() -> bool,
+        from: SocketAddr,
+        is_server: impl FnOnce() -> bool,
+    ) -> Result<(), Error> {
+        let rates = self.by_source.load();
+        let Some(rates) = &*rates else {
+            return Ok(());
+        };
+        let (operation, now) = (operation(), Instant::now());
+        let mode = match rates.exceeded(from.ip().to_canonical(), operation, now) {
+            Some(true) => RequestMode::Enforcing,
+            Some(false) => RequestMode::Permissive,
+            None => return Ok(()),
+        };
+        if is_server() {
+            return Ok(());
+        }
+        let exceeded = Exceeded {
+            operation,
+            limit: match operation.rules().rate {
+                Some(ServerRate::Write | ServerRate::Recovery) => "ip/write",
+                Some(ServerRate::Read) | None => "ip/read",
+            },
+            mode,
+            from: Some(from),
+        };
+        self.report(exceeded, leads, now)
+    }
+
+    /// Counts and logs a request over a limit, and refuses it if the limit is enforced.
+    fn report(
+        &self,
+        exceeded: Exceeded,
+        leads: impl FnOnce() -> bool,
+        now: Instant,
+    ) -> Result<(), Error> {
+        let Exceeded {
+            operation,
+            limit,
+            mode,
+            ..
+        } = exceeded;
+        if let Some(Counters { metrics, .. }) = self.counters.get() {
+            let labels = [
+                ("limit_type", limit),
+                ("op", operation.name),
+                ("mode", mode.name()),
+            ];
+            metrics.count("rpc.rate_limit.exceeded", &labels);
+        }
+        self.log(exceeded, now);
+        match (mode, operation.rules().rate) {
+            (RequestMode::Disabled | RequestMode::Permissive, _) => Ok(()),
+            // No other server can apply a write.
+            (RequestMode::Enforcing, Some(rate)) if rate != ServerRate::Read && leads() => {
+                Err(Error::LeaderRateExceeded)
+            }
+            (RequestMode::Enforcing, _) => Err(Error::RateExceeded),
+        }
+    }
+
+    fn log(&self, exceeded: Exceeded, now: Instant) {
+        if !tracing::enabled!(target: "rpc", tracing::Level::DEBUG) {
+            return;
+        }
+        if take(&self.log_lines, now) {
+            let from = exceeded.from;
+            let source_addr = from.map_or_else(|| "own".to_owned(), |from| from.to_string());
+            let limit_enforced = exceeded.mode == RequestMode::Enforcing;
+            tracing::debug!(target: "rpc", rpc = exceeded.operation.name, source_addr, limit_type = exceeded.limit, limit_enforced, "RPC exceeded allowed rate limit");
+        } else if let Some(Counters { metrics, .. }) = self.counters.get() {
+            metrics.count("rpc.rate_limit.log_dropped", &[]);
+        }
+    }
+}
+
+fn take(bucket: &Mutex<Bucket>, now: Instant) -> bool {
+    // A panic cannot leave the bucket inconsistent.
+    let mut bucket = bucket.lock().unwrap_or_else(PoisonError::into_inner);
+    bucket.take(now)
+}
+
+impl Node {
+    /// Records request counts in `metrics`.
+    pub fn count_requests(&self, metrics: &Arc<Metrics>) {
+        self.inner.rates.attach(metrics);
+    }
+
+    /// A handle that is exempt from this agent's rate limits, for requests that were counted on arrival or that the
+    /// cluster itself makes.
+    pub fn without_rate_limits(self) -> Self {
+        Self {
+            limited_by: self.limited_by.min(LimitedBy::Servers),
+            ..self
+        }
+    }
+
+    /// A handle that is exempt from the servers' limits, too. For reads that carry bad news, and whose number the agent
+    /// decides, not an application: a flood with the same token must not keep a denial from a proxy.
+    pub fn unlimited(self) -> Self {
+        Self {
+            limited_by: LimitedBy::Nobody,
+            ..self
+        }
+    }
+
+    /// Whether this agent is a server of the handle's datacenter, and the command is bad news in its state.
+    pub fn is_bad_news(&self, command: &Command) -> bool {
+        let server = self.inner.server.as_ref();
+        self.remote_datacenter.is_none()
+            && server.is_some_and(|server| server.shared.load().worsens_health(command))
+    }
+
+    /// Classifies a request of another agent.
+    pub(crate) fn operation_of(&self, request: &Request) -> Operation {
+        match (request, &self.inner.server) {
+            (Request::WithToken { request, .. }, _) => self.operation_of(request),
+            (Request::Propose(bytes), Some(server)) => match Stamped::decode_shared(bytes) {
+                Ok(one) if server.leads() => {
+                    Operation::of_write(&one.command, &server.shared.load())
+                }
+                // The state of a follower may be behind, and it only sends the agent on to the leader.
+                Ok(one) => {
+                    Operation::of_command(&one.command).or_bad_news(one.command.may_be_bad_news())
+                }
+                Err(_) => Operation::of_request(request),
+            },
+            _ => Operation::of_request(request),
+        }
+    }
+
+    /// A handle with which the audit log looks up a token. It must not use up the rate limits of requests.
+    #[must_use]
+    pub fn for_audit(&self, secret: &str) -> Self {
+        self.with_token(secret).without_rate_limits()
+    }
+
+    /// Counts a request of this agent's clients or of the agent itself, before any work is done.
+    ///
+    /// # Errors
+    /// If a rate limit is exceeded.
+    pub(crate) fn check_rate_limit(&self, operation: impl Fn() -> Operation) -> Result<(), Error> {
+        if self.limited_by != LimitedBy::All {
+            return Ok(());
+        }
+        self.inner.rates.count_call(&operation)?;
+        match &self.inner.server {
+            Some(server) => self
+                .inner
+                .rates
+                .count_request(operation, || server.leads(), None),
+            None => Ok(()),
+        }
+    }
+
+    /// Counts a request that another node sent.
+    ///
+    /// # Errors
+    /// See [`Node::check_rate_limit`].
+    pub(crate) fn check_rate_limit_of(
+        &self,
+        from: SocketAddr,
+        request: &Request,
+    ) -> Result<(), Error> {
+        let Some(server) = &self.inner.server else {
+            return Ok(());
+        };
+        if self.limited_by == LimitedBy::Nobody {
+            return Ok(());
+        }
+        let operation = || self.operation_of(request);
+        let rates = &self.inner.rates;
+        rates.count_request(operation, || server.leads(), Some(from))?;
+        let is_server = || {
+            let servers = self.alive_servers();
+            let from = from.ip().to_canonical();
+            servers
+                .iter()
+                .any(|server| server.ip().to_canonical() == from)
+        };
+        rates.count_source(operation, || server.leads(), from, is_server)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,150 @@
+//! The reserve that admits small writes at a full quota. Pure: callers pass the time and the state.
+//!
+//! Nobody knows which application leaks, so none is singled out. Each admitted row is charged to several accounts: that
+//! of all rows, that of its token, and one for each of its [`RowGroup`]s. A row is admitted while the *sum* of its
+//! accounts fits into the reserve. A leak that always hits the same five accounts therefore stops at a fifth of the
+//! reserve, and a row that avoids even one of these accounts finds room.
+
+use std::collections::{BTreeMap, HashMap};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use agent_state::{GrownRow, Growth, RowGroup, Store};
+
+/// The reserve is one part in so many of the quota, within these bounds.
+const QUOTA_FRACTION: u64 = 8;
+const BYTES_MIN: u64 = 2 << 20;
+const BYTES_MAX: u64 = 64 << 20;
+
+/// Most that one row may take. Locks, announcements of leaders and instances are far smaller.
+const ROW_BYTES_MAX: u64 = 64 << 10;
+
+/// Least that a row is charged, for the memory of its [`Charge`].
+const ROW_BYTES_MIN: u64 = 256;
+
+/// Time after which a refusal first looks for deleted rows again. That visits all charges.
+const REFUND_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What a server has admitted above the quota while it led.
+#[derive(Default)]
+pub(super) struct Reserve {
+    charges: BTreeMap<GrownRow, Charge>,
+    /// Bytes by the hash of an [`Account`].
+    accounts: HashMap<u64, u64>,
+    refunded_at: Option<Instant>,
+    charges_since_refund: usize,
+}
+
+/// Held until a write has its outcome, so that its rows are not taken for deleted meanwhile.
+#[derive(Default)]
+pub(crate) struct PendingWrite(Vec<Arc<()>>);
+
+#[derive(Hash)]
+enum Account<'a> {
+    All,
+    Token(Uuid),
+    Group(&'a RowGroup),
+}
+
+struct Charge {
+    bytes: u64,
+    accounts: Vec<u64>,
+    /// Shared with each [`PendingWrite`] of the row.
+    writes: Arc<()>,
+}
+
+impl Reserve {
+    /// Admits all rows of a write, or none. `load` returns the current state.
+    pub(super) fn admit(
+        &mut self,
+        rows: &[Growth],
+        token: Option<Uuid>,
+        quota_bytes: u64,
+        now: Instant,
+        load: impl FnOnce() -> Arc<Store>,
+    ) -> Option<PendingWrite> {
+        if rows.iter().any(|row| row.bytes > ROW_BYTES_MAX) {
+            return None;
+        }
+        let size = (quota_bytes / QUOTA_FRACTION).clamp(BYTES_MIN, BYTES_MAX);
+        let wanted: Vec<_> = rows.iter().map(|row| Charge::new(row, token)).collect();
+        let is_refund_due = self.charges_since_refund > self.charges.len() / 4
+            || (self.refunded_at).is_none_or(|at| now >= at + REFUND_INTERVAL);
+        if is_refund_due && !self.fits(&wanted, size) {
+            self.refund(now, load);
+        }
+        if !self.fits(&wanted, size) {
+            return None;
+        }
+        let mut pending = PendingWrite::default();
+        for (growth, mut charge) in rows.iter().zip(wanted) {
+            // A lock that is deleted and created again is one row.
+            if let Some(old) = self.remove(&growth.row) {
+                (charge.bytes, charge.writes) = (charge.bytes.max(old.bytes), old.writes);
+            }
+            charge.add_to(&mut self.accounts);
+            pending.0.push(charge.writes.clone());
+            self.charges.insert(growth.row.clone(), charge);
+            self.charges_since_refund += 1;
+        }
+        Some(pending)
+    }
+
+    fn fits(&self, wanted: &[Charge], size: u64) -> bool {
+        let mut added = HashMap::new();
+        wanted.iter().for_each(|charge| charge.add_to(&mut added));
+        let total = |account| self.accounts.get(account).unwrap_or(&0) + added[account];
+        (wanted.iter()).all(|charge| charge.accounts.iter().map(total).sum::<u64>() <= size)
+    }
+
+    /// Removes the charges of rows that were deleted, or never written.
+    fn refund(&mut self, now: Instant, load: impl FnOnce() -> Arc<Store>) {
+        let charges = self.charges.iter();
+        let ended = charges.filter(|(_, charge)| Arc::strong_count(&charge.writes) == 1);
+        let ended: Vec<_> = ended.map(|(row, _)| row).collect();
+        // Loaded only now, so that the state has all writes that have ended.
+        let store = load();
+        let gone = ended.into_iter().filter(|row| !store.has_grown(row));
+        for row in gone.cloned().collect::<Vec<_>>() {
+            self.remove(&row);
+        }
+        self.accounts.retain(|_, bytes| *bytes > 0);
+        (self.refunded_at, self.charges_since_refund) = (Some(now), 0);
+    }
+
+    fn remove(&mut self, row: &GrownRow) -> Option<Charge> {
+        let charge = self.charges.remove(row)?;
+        for account in &charge.accounts {
+            (self.accounts.entry(*account)).and_modify(|bytes| *bytes -= charge.bytes);
+        }
+        Some(charge)
+    }
+}
+
+impl Charge {
+    fn new(row: &Growth, token: Option<Uuid>) -> Self {
+        let groups = row.groups.iter().map(Account::Group);
+        let accounts = groups
+            .chain([Account::All])
+            .chain(token.map(Account::Token));
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        Self {
+            bytes: row.bytes.max(ROW_BYTES_MIN),
+            accounts: accounts.map(|account| hasher.hash_one(account)).collect(),
+            writes: Arc::default(),
+        }
+    }
+
+    fn add_to(&self, accounts: &mut HashMap<u64, u64>) {
+        for account in &self.accounts {
+            *accounts.entry(*account).or_default() += self.bytes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

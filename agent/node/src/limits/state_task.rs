@@ -1,0 +1,169 @@
+//! The leader's task that keeps the quota current, and the history of keys and config entries as it is configured.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use crate::{Node, Server};
+use agent_raft::RaftId;
+use agent_rpc::{Answer, Request, ServerLimits};
+use agent_state::{Command, Feature, RevisionCommand, RevisionSettings};
+
+/// Time between two rounds, and between those while a change of the history waits for other servers.
+const INTERVAL: Duration = Duration::from_secs(10);
+const WAITING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A round is followed by a pause of at least so many times the time of its measurement.
+const PAUSE_FACTOR: u32 = 20;
+
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Interval at which the log repeats a warning.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The history takes at most one part in so many of the quota. Otherwise a delete might make no room.
+const HISTORY_FRACTION: u64 = 4;
+
+/// The last answer of each other server, which holds while that is down.
+type Others = BTreeMap<RaftId, ServerLimits>;
+
+impl Node {
+    /// Answers [`Request::ServerLimits`].
+    pub(crate) fn server_limits(&self) -> ServerLimits {
+        // A simulated server must not depend on the machine.
+        let is_real = self.env().disk.wants_threads();
+        ServerLimits {
+            memory_bytes: is_real.then(agent_env::memory_limit).flatten(),
+            has_history: self.inner.state_limits.load().history.is_some(),
+        }
+    }
+}
+
+/// Runs on each server, and works while that leads.
+pub(crate) async fn watch_state_size(node: Node) {
+    let Some(server) = &node.inner.server else {
+        return;
+    };
+    let node = node.clone().without_rate_limits();
+    let mut roles = server.consensus.watch();
+    let (mut others, mut warned) = (Others::new(), None);
+    loop {
+        let mut interval = None;
+        if server.leads() {
+            // The first round of a leader waits for nobody.
+            let mut pause = measure(&node, server, &others).await;
+            if ask_others(&node, server, &mut others).await {
+                pause = measure(&node, server, &others).await;
+            }
+            let is_done = follow_history(&node, server, &others).await;
+            warn(&node, server, &mut warned).await;
+            sleep(pause).await;
+            interval = Some(if is_done { INTERVAL } else { WAITING_INTERVAL });
+        }
+        tokio::select! {
+            biased;
+            is_running = roles.roles_changed() => if !is_running { return },
+            () = server.quota.due.notified(), if interval.is_some() => {}
+            () = sleep(interval.unwrap_or_default()), if interval.is_some() => {}
+        }
+    }
+}
+
+/// Returns the pause that must follow.
+async fn measure(node: &Node, server: &Server, others: &Others) -> Duration {
+    let status = server.consensus.status();
+    let memory = status.peers.iter().filter_map(|(id, peer)| {
+        let limits = match *id == status.id {
+            true => node.server_limits(),
+            false => *others.get(id)?,
+        };
+        Some((peer.name.clone(), limits.memory_bytes?))
+    });
+    let (memory, node) = (memory.collect(), node.clone());
+    let measured = server.threads.pooled(async move {
+        agent_env::move_to_pool().await;
+        let (started, setting) = (Instant::now(), node.inner.state_limits.load().quota);
+        if let Some(server) = &node.inner.server {
+            (server.quota).measure(&server.shared.load(), setting, node.own_cluster(), memory);
+        }
+        started.elapsed() * PAUSE_FACTOR
+    });
+    measured.await
+}
+
+/// Returns whether an answer is new. Servers of 0.3.0 give none.
+async fn ask_others(node: &Node, server: &Server, others: &mut Others) -> bool {
+    let (status, before) = (server.consensus.status(), others.clone());
+    let (request, deadline) = (Request::ServerLimits, Instant::now() + ASK_TIMEOUT);
+    let peers = status.peers.keys().filter(|id| **id != status.id);
+    let peers: Vec<_> = peers
+        .filter_map(|id| Some((*id, server.consensus.address(*id, &status)?)))
+        .collect();
+    let asked = peers
+        .iter()
+        .map(|(_, address)| node.ask(*address, &request, deadline));
+    let answers = join_all(asked.collect::<Vec<_>>()).await;
+    for ((id, _), answer) in peers.into_iter().zip(answers) {
+        if let Ok(Answer::ServerLimits(limits)) = answer.0 {
+            others.insert(id, limits);
+        }
+    }
+    others.retain(|id, _| status.peers.contains_key(id));
+    *others != before
+}
+
+/// Makes the next change of the history. False if it has to be tried again.
+async fn follow_history(node: &Node, server: &Server, others: &Others) -> bool {
+    let (store, status) = (server.shared.load(), server.consensus.status());
+    let quota = server.quota.usage(&store).quota_bytes.unwrap_or(u64::MAX);
+    let wanted = node.inner.state_limits.load().history.clone();
+    let wanted = wanted.map(|settings| RevisionSettings {
+        max_bytes: settings.max_bytes.min(quota / HISTORY_FRACTION),
+        ..settings
+    });
+    let current = store.revision_settings();
+    let mut peers = status.peers.iter().filter(|(id, _)| **id != status.id);
+    let may_change = match (&wanted, current) {
+        // Also a server that is down would stop at the command when it returns.
+        (Some(_), None) => {
+            let members = node.servers();
+            let mut supporting = members
+                .iter()
+                .filter(|one| one.tags.contains_key(Feature::Revisions.tag()));
+            let supporting: Vec<_> = supporting.by_ref().map(|one| one.id).collect();
+            node.servers_support(Feature::Revisions.tag())
+                && peers.all(|(_, peer)| supporting.contains(&peer.node_id))
+        }
+        // One server that lacks the setting must not delete the history when it leads.
+        (None, Some(_)) => peers.all(|(id, _)| others.get(id).is_some_and(|one| !one.has_history)),
+        _ => true,
+    };
+    let is_due = wanted.as_ref() != current;
+    let expired = current.and_then(|settings| {
+        let age_ms = u64::try_from(settings.max_age.as_millis()).ok()?;
+        store.expired_revisions(node.env().clock.unix_ms().checked_sub(age_ms)?)
+    });
+    let step = match expired {
+        _ if is_due && may_change => RevisionCommand::Configure(wanted),
+        Some(index) => RevisionCommand::Expire(index),
+        None => return !is_due,
+    };
+    drop(store);
+    let command = Command::Revisions(Box::new(step));
+    let proposed = server.propose_own(command, node, Instant::now() + PROPOSE_TIMEOUT);
+    proposed.await.is_ok()
+}
+
+async fn warn(node: &Node, server: &Server, warned: &mut Option<Instant>) {
+    let is_due = warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+    if is_due
+        && server.quota.usage(&server.shared.load()).is_near_quota()
+        && let Ok(usage) = server.detailed_usage(&node.caller).await
+    {
+        *warned = Some(Instant::now());
+        tracing::warn!(target: "consul", "{} Run 'agent status' for the remedy.", usage.summary());
+    }
+}

@@ -1,0 +1,263 @@
+//! Connects the services and checks of this agent to its configuration and to the servers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, FutureExt as _};
+use uuid::Uuid;
+
+use super::{Error, Gauge, Node, ReadOptions, Reply};
+use agent_acl::{Access, Resource};
+use agent_config::Config;
+use agent_gossip::Status;
+use agent_gossip::affiliation::LAST_RESTORE;
+use agent_leader::own_row;
+use agent_leader::peers::server_addr;
+use agent_local::{CatalogToken, Cause, MemberPeriod, Row, Servers, Settings, SyncReport};
+use agent_state::{Command, Outcome, Query};
+use agent_tls::Tls;
+
+/// Interval at which a request that waits looks for a new leader.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Settings of local services and checks, from the configuration.
+pub(super) fn settings(config: &Config, id: Uuid, tls: Arc<Tls>) -> Settings {
+    let checks = config.check_settings;
+    Settings {
+        node: own_row(config, id),
+        data_dir: Some(config.data_dir.clone()),
+        output_max: checks.output_max_size,
+        discard_output: checks.discard_output,
+        update_interval: checks.update_interval,
+        scripts_from_api: checks.enable_script_checks,
+        scripts_from_files: checks.enable_script_checks || checks.enable_local_script_checks,
+        sidecar_ports: config.ports.sidecar,
+        expose_ports: config.expose_ports,
+        acl_enabled: config.acl.enabled,
+        tls: Some(tls),
+    }
+}
+
+/// Why a reload was refused. Nothing has changed then.
+#[derive(Debug, thiserror::Error)]
+pub enum ReloadError {
+    /// A service or check is invalid.
+    #[error(transparent)]
+    Local(#[from] agent_local::Error),
+    /// A certificate or key cannot be loaded.
+    #[error(transparent)]
+    Tls(#[from] agent_tls::Error),
+}
+
+impl Node {
+    /// Applies the reloadable settings of a new configuration.
+    ///
+    /// # Errors
+    /// If its services, checks or certificates are invalid. The old ones stay in use.
+    pub fn reload(&self, config: &Config) -> Result<(), ReloadError> {
+        let tls = self.inner.tls.prepare(&config.tls)?;
+        // A single server connects to nobody.
+        if !self.is_server() || self.servers().len() > 1 || self.wan_members().len() > 1 {
+            let now = (self.inner.env.clock.unix_ms() / 1000).cast_signed();
+            self.inner.tls.check_replacement(&tls, now)?;
+        }
+        let local = self.local();
+        local.reload(&config.services, &config.checks)?;
+        if self.inner.tls.activate(tls) {
+            self.replace_connections();
+        }
+        self.reload_tokens(&config.acl.tokens);
+        self.inner.rates.reload(config);
+        self.inner.state_limits.store(config.state.clone().into());
+        if let Some(server) = &self.inner.server {
+            server.quota.due.notify_one();
+        }
+        local.set_meta(
+            own_row(config, self.inner.node_id)
+                .meta
+                .into_iter()
+                .collect(),
+        );
+        Ok(())
+    }
+
+    /// Replaces the connections to servers, because the settings or the certificate for them have changed.
+    pub(super) fn replace_connections(&self) {
+        self.inner.rpc_pool.replace_connections();
+        if let Some(server) = &self.inner.server {
+            server.consensus.replace_connections();
+        }
+    }
+
+    /// The secret of the token that has registered a service with this agent.
+    pub fn registration_secret(&self, id: &str) -> Option<String> {
+        let token = self.local().token_of_service(id)?;
+        Some(self.with_catalog_token(&token).secret())
+    }
+
+    fn with_catalog_token(&self, token: &CatalogToken) -> Self {
+        match token {
+            CatalogToken::Agent => self.with_agent_token(),
+            CatalogToken::Files => self.with_config_file_token(),
+            CatalogToken::Default => self.with_token(""),
+            CatalogToken::Explicit(secret) => self.with_token(&secret.0),
+        }
+    }
+
+    /// The rows that cannot be synced, without the names that the caller may not read.
+    pub(super) async fn visible_sync_report(&self) -> SyncReport {
+        let mut report = self.local().sync_report();
+        if report.rows.iter().all(|one| one.row == Row::Node) {
+            return report;
+        }
+        let holder = self.holder().await;
+        for one in &mut report.rows {
+            let (resource, name) = match one.service_name.as_str() {
+                "" => (Resource::Node, self.config().node_name.as_str()),
+                service => (Resource::Service, service),
+            };
+            let may_read = holder.as_ref().is_ok_and(|holder| {
+                holder
+                    .iter()
+                    .all(|holder| holder.may(resource, name, Access::Read))
+            });
+            if let (Row::Service(id) | Row::Check(id), false) = (&mut one.row, may_read) {
+                "<hidden>".clone_into(id);
+                "names and details need service:read and node:read"
+                    .clone_into(&mut one.refusal.text);
+            }
+        }
+        report
+    }
+
+    /// The number of rows that cannot be synced for each cause, and whether the data directory lacks changes.
+    pub(super) fn sync_gauges(&self) -> impl Iterator<Item = Gauge> {
+        let report = self.local().sync_report();
+        let unsynced = Cause::ALL.map(|cause| {
+            let name = match cause {
+                Cause::Acl => "agent.unsynced.acl",
+                Cause::Quota => "agent.unsynced.quota",
+                Cause::Limit => "agent.unsynced.limit",
+                Cause::Unavailable => "agent.unsynced.unavailable",
+                Cause::Rejected => "agent.unsynced.rejected",
+            };
+            (name, report.count(cause) as f64)
+        });
+        let is_unstored = self.local().store_error().is_some();
+        unsynced
+            .into_iter()
+            .chain([("agent.unstored", f64::from(u8::from(is_unstored)))])
+    }
+
+    /// Returns when this agent knows another leader than the first one that it has known since the call.
+    async fn until_leader_changes(&self) {
+        let mut first = None;
+        loop {
+            let leader = match &self.inner.server {
+                Some(server) => server.leader_address(),
+                None => self.inner.leader_hint.address(),
+            };
+            if leader.is_some_and(|leader| *first.get_or_insert(leader) != leader) {
+                return;
+            }
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
+        }
+    }
+
+    /// The node's metadata: that of the configuration, and the keys that the agent adds.
+    pub fn meta(&self) -> BTreeMap<String, String> {
+        self.local().node().meta.clone().into_iter().collect()
+    }
+}
+
+impl Servers for Node {
+    fn read(
+        &self,
+        token: &CatalogToken,
+        query: Query,
+        options: ReadOptions,
+    ) -> BoxFuture<'_, Result<Reply, Error>> {
+        let own = self.with_catalog_token(token).unlimited();
+        async move {
+            loop {
+                tokio::select! {
+                    biased;
+                    reply = own.read(query.clone(), options.clone()) => return reply,
+                    // A frozen leader never responds.
+                    () = self.until_leader_changes() => {}
+                }
+            }
+        }
+        .boxed()
+    }
+
+    fn propose(
+        &self,
+        name: &CatalogToken,
+        command: Command,
+    ) -> BoxFuture<'_, Result<Outcome, Error>> {
+        let own = self.with_catalog_token(name);
+        async move {
+            tokio::select! {
+                biased;
+                outcome = own.propose_for_sync(command) => outcome,
+                // A frozen leader never responds, and the sync can repeat any write.
+                () = self.until_leader_changes() => Err(Error::Unknown),
+            }
+        }
+        .boxed()
+    }
+
+    fn nodes(&self) -> usize {
+        self.alive_count()
+    }
+
+    fn are_known(&self) -> bool {
+        self.inner.server.is_some() || !self.alive_servers().is_empty()
+    }
+
+    fn alive(&self) -> BTreeSet<MemberPeriod> {
+        let members = self.servers();
+        let servers = members.iter().filter(|m| server_addr(m).is_some());
+        servers
+            .filter(|m| m.status == Status::Alive)
+            .chain([&self.inner.gossip.local()])
+            .map(|m| MemberPeriod {
+                id: m.id,
+                generation: m.generation,
+                last_restore: m.tags.get(LAST_RESTORE).and_then(|tag| tag.parse().ok()),
+            })
+            .collect()
+    }
+
+    fn servers_changed(&self) -> BoxFuture<'_, ()> {
+        let mut members = self.inner.gossip.watch_servers();
+        members.mark_unchanged();
+        async move {
+            let joined = async {
+                // Gossip ends only when the node stops.
+                if members.changed().await.is_err() {
+                    std::future::pending::<()>().await;
+                }
+            };
+            match &self.inner.server {
+                None => joined.await,
+                Some(server) => {
+                    let led = server
+                        .consensus
+                        .wait_until(|status| status.leader.is_some().then_some(()));
+                    // The same condition as `led`, or callers would loop without ever yielding.
+                    if server.consensus.status().leader.is_some() {
+                        return joined.await;
+                    }
+                    tokio::select! {
+                        () = joined => {}
+                        () = led => {}
+                    }
+                }
+            }
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,120 @@
+//! Tells gossip and the server protocol which cluster this agent belongs to, so that they keep other clusters away
+//! (safety rule 10).
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use crate::{Node, Server};
+use agent_gossip::affiliation::{
+    CLUSTER, LAST_RESTORE, MEMBER_OF, RESTORED_FROM, Summary, cluster_of,
+};
+use agent_gossip::{Gossip, Status};
+use agent_leader::peers::server_addr;
+use agent_state::HistoryEvent;
+
+impl Node {
+    /// The cluster of this server's Raft data; `None` on a client.
+    pub(crate) fn own_cluster(&self) -> Option<Uuid> {
+        self.inner.server.as_ref()?.consensus.identity().cluster()
+    }
+
+    /// Makes connections to servers check their cluster.
+    pub(crate) fn check_clusters_of_servers(&self) {
+        let lan = self.inner.gossip.clone();
+        let wan = self.inner.wan.as_ref().map(|wan| wan.gossip.clone());
+        let expected = move |address| expected_cluster(&lan, wan.as_ref(), address);
+        self.inner.versions.set_cluster_lookup(expected);
+    }
+}
+
+/// Lets gossip describe this server's cluster when it refuses to merge with another.
+pub(crate) fn offer_summary(node: &Node, server: &Server) {
+    let pools = node.inner.wan.iter().map(|wan| &wan.gossip);
+    for pool in pools.chain([&node.inner.gossip]) {
+        let (consensus, shared) = (server.consensus.clone(), Arc::clone(&server.shared));
+        let clock = Arc::clone(&node.inner.env.clock);
+        pool.set_summary(move || {
+            let (status, store) = (consensus.status(), shared.load());
+            let formed = store.history().iter().find(|entry| {
+                matches!(
+                    entry.event,
+                    HistoryEvent::FormedAlone | HistoryEvent::FormedTogether
+                )
+            });
+            let age_ms = formed.map_or(0, |entry| clock.unix_ms().saturating_sub(entry.unix_ms));
+            Summary {
+                voters: status.voters.len() as u32,
+                last_index: status.last_index,
+                age: Duration::from_secs(age_ms.div_ceil(1000)),
+            }
+        });
+    }
+}
+
+/// Publishes this server's cluster in its gossip tags, as soon as it belongs to one, and the restores of that cluster.
+pub(crate) async fn publish_cluster(node: Node) {
+    let Some(Server {
+        consensus, shared, ..
+    }) = &node.inner.server
+    else {
+        return;
+    };
+    let mut cluster = consensus.identity().watch_cluster();
+    let mut history = consensus.watch_history();
+    let mut restores = shared.watch_restores();
+    loop {
+        let own = *cluster.borrow_and_update();
+        let last_restore = *restores.borrow_and_update();
+        if let Some(own) = own {
+            let lan = &node.inner.gossip;
+            let tags = lan.local().tags.clone();
+            let mut tags: agent_gossip::Tags =
+                tags.iter().filter(|(name, _)| *name != MEMBER_OF).collect();
+            tags.insert(CLUSTER, own.to_string());
+            if last_restore > 0 {
+                tags.insert(LAST_RESTORE, last_restore.to_string());
+            }
+            let source = consensus.restored_from();
+            let announce_restore = |tags: &mut agent_gossip::Tags| {
+                if let Some(source) = source {
+                    tags.insert(RESTORED_FROM, source.to_string());
+                }
+            };
+            announce_restore(&mut tags);
+            // The WAN pool first: servers that see this one in the LAN pool join it there.
+            if let Some(wan) = &node.inner.wan {
+                let mut tags = wan.gossip.local().tags.clone();
+                tags.insert(MEMBER_OF, own.to_string());
+                announce_restore(&mut tags);
+                wan.gossip.set_tags(tags).await;
+            }
+            lan.set_tags(tags).await;
+        }
+        tokio::select! {
+            biased;
+            Ok(()) = cluster.changed() => {}
+            Ok(()) = history.changed() => {}
+            Ok(()) = restores.changed() => {}
+            else => return,
+        }
+    }
+}
+
+/// The cluster of the server at `address`: this agent's own, unless the WAN pool knows a server of another datacenter
+/// there.
+fn expected_cluster(lan: &Gossip, wan: Option<&Gossip>, address: SocketAddr) -> Option<Uuid> {
+    let own = lan.local();
+    let remote = wan.into_iter().flat_map(Gossip::members);
+    let remote = remote.filter(|member| member.tags.get("dc") != own.tags.get("dc"));
+    let there = remote
+        .chain(lan.servers().to_vec())
+        .filter(|member| server_addr(member) == Some(address));
+    // A member that has failed may have had this address before.
+    match there.max_by_key(|member| member.status == Status::Alive) {
+        Some(member) if member.tags.get("dc") != own.tags.get("dc") => cluster_of(&member.tags),
+        _ => cluster_of(&own.tags),
+    }
+}

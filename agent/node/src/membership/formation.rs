@@ -1,0 +1,377 @@
+//! Forms a new cluster if `bootstrap::decide` says so. This happens at most once in the life of a `raft/` folder.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::limits::quota::new_cluster_id;
+use agent_config::{Bootstrap, Config};
+use agent_env::Env;
+use agent_gossip::{Gossip, Member};
+use agent_leader::bootstrap::{Decision, Reason, Situation, decide};
+use agent_leader::peers::server_addr;
+use agent_raft::transport::Pool;
+use agent_raft::{Consensus, PeerNode, RaftId};
+use agent_rpc::{Promise, Request, Response};
+
+/// Timeout of a request for a promise.
+const PROMISE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Interval of decisions when gossip has not changed, because a promise may be refused only temporarily.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Interval at which the log repeats what a server waits for.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+pub(crate) struct Formation {
+    pub(crate) env: Env,
+    pub(crate) config: Arc<Config>,
+    pub(crate) node_id: Uuid,
+    pub(crate) gossip: Gossip,
+    pub(crate) consensus: Consensus,
+    pub(crate) rpc_pool: Arc<Pool>,
+    /// Becomes true once every address to join has been tried.
+    pub(crate) join_attempted: watch::Receiver<bool>,
+}
+
+impl Formation {
+    /// Runs until this server belongs to a cluster.
+    pub(crate) async fn run(mut self) {
+        let (mut throttle, mut errors) = (LogThrottle::default(), LogThrottle::default());
+        let mut changes = self.gossip.watch_servers();
+        let mut formed = self.consensus.identity().watch_cluster();
+        loop {
+            changes.mark_unchanged();
+            formed.mark_unchanged();
+            match self.step(&mut throttle).await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => errors.log(
+                    error.clone(),
+                    || tracing::error!(target: "consul", "failed to form a cluster, will retry: {error}"),
+                ),
+            }
+            // `Err` means that the sender is gone: that branch is disabled.
+            tokio::select! {
+                Ok(()) = formed.changed() => {}
+                Ok(()) = changes.changed() => {}
+                Ok(()) = self.join_attempted.changed() => {}
+                () = tokio::time::sleep(RETRY_INTERVAL) => {}
+            }
+        }
+    }
+
+    /// Decides and acts once; returns true if this server belongs to a cluster.
+    async fn step(&self, throttle: &mut LogThrottle<String>) -> Result<bool, String> {
+        self.confirm_promise().await?;
+        let identity = self.consensus.identity();
+        let initialized = self
+            .consensus
+            .is_initialized()
+            .await
+            .map_err(|e| e.to_string())?;
+        let has_state = initialized || identity.cluster().is_some();
+        if initialized && let Some((cluster, _)) = identity.promise() {
+            // The server stopped after the cluster was formed and before its id was stored.
+            identity
+                .in_background(move |identity| identity.adopt(cluster))
+                .await
+                .map_err(|e| e.to_string())?;
+        }
+        let members = self.gossip.servers();
+        let decision = decide(&Situation {
+            own: self.node_id,
+            datacenter: &self.config.datacenter,
+            has_state,
+            mode: self.config.bootstrap,
+            members: &members,
+            everybody_was_asked: *self.join_attempted.borrow(),
+        });
+        match decision {
+            Decision::HasState => {
+                if initialized && self.config.bootstrap != Bootstrap::Never {
+                    tracing::info!(target: "consul", "Raft data found, disabling bootstrap mode");
+                }
+                Ok(initialized)
+            }
+            Decision::ClusterExists { cluster, seen_on } => {
+                let report = || self.report_existing(cluster, &seen_on);
+                throttle.log(cluster.to_string(), report);
+                self.withdraw(&members).await?;
+                Ok(false)
+            }
+            Decision::Wait(reason) => {
+                if !matches!(reason, Reason::Initiator(_)) || self.own_promise().is_some() {
+                    self.withdraw(&members).await?;
+                }
+                throttle.log(reason.to_string(), || self.report_waiting(&reason));
+                Ok(false)
+            }
+            Decision::FormAlone => self.form_alone().await.map(|()| true),
+            Decision::FormWith(others) => self.form_with(&others, &members).await,
+        }
+    }
+
+    fn report_existing(&self, cluster: Uuid, seen_on: &str) {
+        // With `-bootstrap-expect` that is the usual course: another server has formed the cluster.
+        if self.config.bootstrap != Bootstrap::Alone {
+            tracing::info!(target: "consul", "waiting to be added to cluster {cluster}, seen on {seen_on}");
+        } else {
+            tracing::error!(
+                target: "consul",
+                "bootstrap mode is set, but cluster {cluster} exists (seen on {seen_on}): \
+                 not forming another one, joining it as a plain server; remove the flag"
+            );
+        }
+    }
+
+    fn report_waiting(&self, reason: &Reason) {
+        match reason {
+            Reason::ToBeAdded => tracing::warn!(
+                target: "raft",
+                "EnableSingleNode disabled, and no known peers. Aborting election."
+            ),
+            Reason::Conflict { member, carries } => tracing::error!(
+                target: "consul",
+                "Member has a conflicting expect value. All nodes should expect the same number.: \
+                 member={member} carries={carries}"
+            ),
+            other => tracing::info!(target: "consul", "not bootstrapping yet: {other}"),
+        }
+    }
+
+    fn own_promise(&self) -> Option<Uuid> {
+        let promise = self.consensus.identity().promise();
+        promise
+            .filter(|(_, initiator)| *initiator == self.node_id)
+            .map(|(cluster, _)| cluster)
+    }
+
+    fn own_peer(&self) -> (RaftId, PeerNode) {
+        let node = PeerNode {
+            node_id: self.node_id,
+            name: self.config.node_name.clone(),
+            addr: self.config.rpc_advertise(),
+        };
+        (self.consensus.identity().raft_id(), node)
+    }
+
+    async fn form_alone(&self) -> Result<(), String> {
+        let cluster = self
+            .own_promise()
+            .unwrap_or_else(|| new_cluster_id(self.env.random.uuid()));
+        let identity = self.consensus.identity();
+        // The promise is stored before Raft is initialized, so that after a crash in between the cluster gets the same
+        // id.
+        let own = self.node_id;
+        identity
+            .in_background(move |identity| identity.promise_to(cluster, own))
+            .await
+            .map_err(|e| e.to_string())?;
+        self.consensus
+            .form(BTreeMap::from([self.own_peer()]))
+            .await
+            .map_err(|e| e.to_string())?;
+        identity
+            .in_background(move |identity| identity.adopt(cluster))
+            .await
+            .map_err(|e| e.to_string())?;
+        tracing::info!(target: "consul", "formed cluster {cluster}");
+        Ok(())
+    }
+
+    async fn form_with(&self, others: &[Uuid], members: &[Arc<Member>]) -> Result<bool, String> {
+        let Bootstrap::Expect(expect) = self.config.bootstrap else {
+            return Ok(false);
+        };
+        let identity = self.consensus.identity();
+        if let Some((_, initiator)) = identity
+            .promise()
+            .filter(|(_, initiator)| *initiator != self.node_id)
+        {
+            let name = members
+                .iter()
+                .find(|m| m.id == initiator)
+                .map_or("an unknown server", |m| m.name.as_str());
+            return Err(format!(
+                "this server has promised to join the cluster that {name} ({initiator}) is forming; waiting for it"
+            ));
+        }
+        let cluster = self
+            .own_promise()
+            .unwrap_or_else(|| new_cluster_id(self.env.random.uuid()));
+        let own = self.node_id;
+        identity
+            .in_background(move |identity| identity.promise_to(cluster, own))
+            .await
+            .map_err(|e| e.to_string())?;
+        let promise = Promise {
+            cluster,
+            initiator: self.node_id,
+            expect: expect.get(),
+        };
+        let mut peers = BTreeMap::from([self.own_peer()]);
+        let mut targets = Vec::new();
+        for id in others {
+            let member = members
+                .iter()
+                .find(|m| m.id == *id)
+                .ok_or("a server left the gossip pool in the meantime")?;
+            let (raft_id, node) = peer_of(member)
+                .ok_or_else(|| format!("{} does not report its Raft id yet", member.name))?;
+            targets.push((member.name.clone(), node.addr));
+            peers.insert(raft_id, node);
+        }
+        for (name, answer) in join_all(
+            targets
+                .into_iter()
+                .map(|(name, addr)| self.request_promise(name, addr, &promise)),
+        )
+        .await
+        {
+            answer.map_err(|why| format!("{name} did not promise to take part: {why}"))?;
+        }
+        let names: Vec<_> = peers.values().map(|peer| peer.addr.to_string()).collect();
+        tracing::info!(
+            target: "consul",
+            "Found expected number of peers, attempting bootstrap: peers={}", names.join(",")
+        );
+        self.consensus
+            .form(peers)
+            .await
+            .map_err(|e| e.to_string())?;
+        identity
+            .in_background(move |identity| identity.adopt(cluster))
+            .await
+            .map_err(|e| e.to_string())?;
+        tracing::info!(target: "consul", "formed cluster {cluster}");
+        Ok(true)
+    }
+
+    async fn request_promise(
+        &self,
+        name: String,
+        addr: SocketAddr,
+        promise: &Promise,
+    ) -> (String, Result<(), String>) {
+        let request = Request::Promise(promise.clone());
+        let answer = match request.send(&self.rpc_pool, addr, PROMISE_TIMEOUT).await {
+            Ok(Response(Ok(_))) => Ok(()),
+            Ok(Response(Err(refused))) => Err(refused.to_string()),
+            Err(failed) => Err(failed.to_string()),
+        };
+        (name, answer)
+    }
+
+    /// Releases a promise that its initiator no longer holds: the initiator never formed that cluster, or lost its
+    /// `raft/` folder. This server has never voted there, so releasing is safe.
+    async fn confirm_promise(&self) -> Result<(), String> {
+        let identity = self.consensus.identity();
+        let Some((cluster, initiator)) = identity.promise().filter(|(_, of)| *of != self.node_id)
+        else {
+            return Ok(());
+        };
+        let members = self.gossip.servers();
+        let Some(addr) = members
+            .iter()
+            .find(|m| m.id == initiator)
+            .and_then(|m| server_addr(m))
+        else {
+            return Ok(());
+        };
+        let request = Request::Confirm(Promise {
+            cluster,
+            initiator,
+            expect: 0,
+        });
+        if let Ok(Response(Err(_))) = request.send(&self.rpc_pool, addr, PROMISE_TIMEOUT).await {
+            identity
+                .in_background(move |identity| identity.release(cluster, initiator))
+                .await
+                .map_err(|e| e.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Withdraws this server's own attempt to form a cluster: it will never form that one.
+    async fn withdraw(&self, members: &[Arc<Member>]) -> Result<(), String> {
+        let Some(cluster) = self.own_promise() else {
+            return Ok(());
+        };
+        // First on this server's disk: no other server may be released while this one could still form the cluster.
+        let own = self.node_id;
+        self.consensus
+            .identity()
+            .in_background(move |identity| identity.release(cluster, own))
+            .await
+            .map_err(|e| e.to_string())?;
+        let expect = match self.config.bootstrap {
+            Bootstrap::Expect(n) => n.get(),
+            _ => 0,
+        };
+        let request = Request::Release(Promise {
+            cluster,
+            initiator: self.node_id,
+            expect,
+        });
+        let servers = members
+            .iter()
+            .filter(|m| m.id != self.node_id)
+            .filter_map(|m| server_addr(m));
+        // A server that misses this request keeps its promise, and is released when it asks with [`Request::Confirm`].
+        join_all(servers.map(|addr| request.send(&self.rpc_pool, addr, PROMISE_TIMEOUT))).await;
+        Ok(())
+    }
+}
+
+/// The Raft id and peer record of a server member.
+pub(crate) fn peer_of(member: &Member) -> Option<(RaftId, PeerNode)> {
+    let raft_id = member.tags.get("raft_id")?.parse().ok()?;
+    let node = PeerNode {
+        node_id: member.id,
+        name: member.name.clone(),
+        addr: server_addr(member)?,
+    };
+    Some((raft_id, node))
+}
+
+/// Logs a message when it changes, and repeats it at [`LOG_INTERVAL`].
+#[derive(Default)]
+struct LogThrottle<T> {
+    last: Option<(T, Instant)>,
+}
+
+impl<T: PartialEq> LogThrottle<T> {
+    fn log(&mut self, what: T, line: impl FnOnce()) {
+        let now = Instant::now();
+        let due = self
+            .last
+            .as_ref()
+            .is_none_or(|(logged, at)| *logged != what || now.duration_since(*at) >= LOG_INTERVAL);
+        if due {
+            line();
+            self.last = Some((what, now));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_message_is_logged_when_it_changes_and_then_twice_a_minute() {
+        let (mut throttle, mut lines) = (LogThrottle::default(), Vec::new());
+        for (seconds, what) in [(0, "a"), (1, "a"), (1, "b"), (29, "b"), (1, "b")] {
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+            throttle.log(what, || lines.push(what));
+        }
+        assert_eq!(lines, ["a", "b", "b"]);
+    }
+}

@@ -1,0 +1,261 @@
+//! Joins at startup: known members and `retry_join`, in the LAN and the WAN pool.
+
+use std::fmt;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::sync::watch;
+
+use super::join_again::{join_again, join_outsiders, join_wan_again};
+use crate::Node;
+use agent_config::Bootstrap;
+use agent_config::discovery;
+use agent_env::with_jitter;
+use agent_gossip::{Gossip, Status};
+
+/// A gossip pool.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pool {
+    /// The agents of the datacenter.
+    Lan,
+    /// The servers of all datacenters.
+    Wan,
+}
+
+impl fmt::Display for Pool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Pool::Lan => "LAN",
+            Pool::Wan => "WAN",
+        })
+    }
+}
+
+/// Settings of `retry_join`.
+pub(crate) struct Retry<'a> {
+    pub(crate) addresses: &'a [String],
+    pub(crate) interval: Duration,
+    /// Largest number of attempts; 0 for no limit.
+    pub(crate) max_attempts: u32,
+}
+
+/// Who answered at the addresses of `retry_join`.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Answers {
+    /// Number of other nodes.
+    pub(crate) others: usize,
+    /// Whether this node did.
+    pub(crate) own: bool,
+    /// Whether a provider could not be searched, so that some addresses are unknown.
+    pub(crate) has_failed_search: bool,
+}
+
+impl Node {
+    /// The pool, and the default port of its members. `None` if this node is not in it.
+    pub(crate) fn pool(&self, pool: Pool) -> Option<(&Gossip, u16)> {
+        let ports = &self.inner.config.ports;
+        match pool {
+            Pool::Lan => Some((&self.inner.gossip, ports.serf_lan)),
+            Pool::Wan => {
+                let wan = self.inner.wan.as_ref()?;
+                Some((&wan.gossip, ports.serf_wan?))
+            }
+        }
+    }
+
+    /// Tries every address once, and logs failures.
+    pub(crate) async fn join_all(&self, pool: Pool, addresses: &[String]) -> Answers {
+        let Some((gossip, port)) = self.pool(pool) else {
+            return Answers::default();
+        };
+        let join = |address: String| async move {
+            let results = gossip.join_each(&address, port).await;
+            (address, results)
+        };
+        // Each by itself, so that a slow provider does not delay the other entries.
+        let attempts = addresses.iter().map(|entry| async move {
+            let found = discovery::addresses(&self.inner.env, entry).await?;
+            Some(join_all(found.into_iter().map(join)).await)
+        });
+        let results = join_all(attempts).await;
+        let has_failed_search = results.iter().any(Option::is_none);
+        let mut nodes = Vec::new();
+        for (address, results) in results.into_iter().flatten().flatten() {
+            let (before, mut failure) = (nodes.len(), None);
+            for mut joined in results {
+                // Only now, and only if all addresses are known: any of them may lead to this client's own cluster.
+                if !has_failed_search {
+                    joined = gossip.follow_restore(joined).await;
+                }
+                match joined {
+                    Ok(node) => nodes.push(node),
+                    Err(error) => failure = Some(error),
+                }
+            }
+            if let Some(error) = failure.filter(|_| nodes.len() == before) {
+                tracing::warn!(target: "agent", "({pool}) couldn't join: {address}: {error}");
+            }
+        }
+        let own = gossip.local().id;
+        Answers {
+            others: nodes.iter().filter(|id| **id != own).count(),
+            own: nodes.contains(&own),
+            has_failed_search,
+        }
+    }
+
+    /// The first attempt of `retry_join`, which is logged.
+    async fn first_join_round(&self, pool: Pool, addresses: &[String]) -> Answers {
+        if addresses.is_empty() {
+            return Answers::default();
+        }
+        let name = pool.to_string().to_lowercase();
+        tracing::info!(target: "agent", "({pool}) joining: {name}_addresses={:?}", discovery::redacted(addresses));
+        self.join_all(pool, addresses).await
+    }
+
+    /// Contacts the known members and the `retry_join` addresses once, and continues with `retry_join` until one
+    /// answers. Sets `join_attempted` when every address has been tried. A server that could form a cluster alone also
+    /// needs the results of all providers for that.
+    pub(crate) async fn join_at_start(self, join_attempted: watch::Sender<bool>) {
+        let config = &self.inner.config;
+        let (remembered, joined) = tokio::join!(
+            self.inner.gossip.rejoin(),
+            self.first_join_round(Pool::Lan, &config.retry_join)
+        );
+        log_rejoined(remembered);
+        // A copy that stayed would take the original's place at its next restart.
+        if let Some(refusal) = self
+            .refusal_as_copy()
+            .filter(|_| !self.has_company(Pool::Lan))
+        {
+            return self.fail(refusal.to_string());
+        }
+        // Of the addresses of `-join`, one must have answered before this server may form a cluster.
+        let must_wait = config.join_before_bootstrap && !config.retry_join.is_empty();
+        let may_form_alone = config.bootstrap == Bootstrap::Alone && self.own_cluster().is_none();
+        let report = |answers: Answers| {
+            let has_answer = remembered > 0 || answers.others > 0 || answers.own;
+            if !may_form_alone || (!answers.has_failed_search && (has_answer || !must_wait)) {
+                join_attempted.send_replace(true);
+            }
+        };
+        report(joined);
+        let retry = Retry {
+            addresses: &config.retry_join,
+            interval: config.retry_interval,
+            max_attempts: config.retry_max,
+        };
+        if self.retry_join(Pool::Lan, retry, joined, &report).await {
+            // Whoever answered may not know the cluster that the failed search would have found.
+            while !*join_attempted.borrow() {
+                tokio::time::sleep(config.retry_interval).await;
+                report(self.join_all(Pool::Lan, &config.retry_join).await);
+            }
+            join_again(&self).await;
+        }
+    }
+
+    /// Contacts the known servers of the WAN pool, then continues with `retry_join_wan` until one answers.
+    pub(crate) async fn join_wan_at_start(self) {
+        let Some(wan) = &self.inner.wan else {
+            return;
+        };
+        log_rejoined(wan.gossip.rejoin().await);
+        let config = &self.inner.config.wan;
+        // The primary may have been rebuilt. These rounds check that before they join, but count no attempts.
+        if config.retry_max == 0 && self.remembers_primary().await {
+            join_outsiders(&self, Pool::Wan, &config.retry_join).await;
+            return join_wan_again(&self).await;
+        }
+        let joined = self.first_join_round(Pool::Wan, &config.retry_join).await;
+        let retry = Retry {
+            addresses: &config.retry_join,
+            interval: config.retry_interval,
+            max_attempts: config.retry_max,
+        };
+        if self.retry_join(Pool::Wan, retry, joined, |_| ()).await {
+            join_wan_again(&self).await;
+        }
+    }
+
+    /// Repeats until another node answers; `answers` is the result of the first attempt. The list often contains this
+    /// node's own address, and the others may start later. `report` gets the result of each further attempt. Returns
+    /// false if the agent has to end.
+    pub(crate) async fn retry_join(
+        &self,
+        pool: Pool,
+        retry: Retry<'_>,
+        mut answers: Answers,
+        report: impl Fn(Answers),
+    ) -> bool {
+        let Retry {
+            addresses,
+            interval,
+            max_attempts,
+        } = retry;
+        let shown = discovery::redacted(addresses);
+        let mut attempts = 1;
+        while answers.others == 0 && !addresses.is_empty() {
+            if answers.own && self.has_company(pool) {
+                return true;
+            }
+            let is_last = max_attempts > 0 && attempts >= max_attempts;
+            match (answers.own, is_last) {
+                // In Consul, joining oneself succeeds, so this agent goes on.
+                (true, true) => {
+                    tracing::warn!(target: "agent", "({pool}) max join retry exhausted: only this agent answered at {shown:?}, so others have to join it");
+                    return true;
+                }
+                (true, false) if attempts == 1 => {
+                    tracing::info!(target: "agent", "({pool}) only this agent answered, will retry until another one does: retry_interval={interval:?}");
+                }
+                (true, false) => {}
+                (false, true) => {
+                    let why = format!(
+                        "({pool}) max join retry exhausted, exiting: tried {attempts} times {shown:?}"
+                    );
+                    self.fail(why);
+                    return false;
+                }
+                (false, false) => {
+                    tracing::warn!(target: "agent", "({pool}) join failed, will retry: retry_interval={interval:?}");
+                }
+            }
+            // `retry_max` attempts take a time on which the configuration counts.
+            let pause = match max_attempts {
+                0 => self.join_pause(interval),
+                _ => interval,
+            };
+            tokio::time::sleep(pause).await;
+            answers = self.join_all(pool, addresses).await;
+            report(answers);
+            attempts += 1;
+        }
+        if answers.others > 0 {
+            let joined = answers.others;
+            tracing::info!(target: "agent", "({pool}) joined: number_of_nodes={joined}");
+        }
+        true
+    }
+
+    /// The pause before the next join. That of a client has jitter, because thousands may have failed together.
+    pub(super) fn join_pause(&self, interval: Duration) -> Duration {
+        if self.inner.config.server {
+            return interval;
+        }
+        with_jitter(interval / 2, &*self.inner.env.random)
+    }
+
+    /// Whether other members of the pool are alive.
+    fn has_company(&self, pool: Pool) -> bool {
+        let members = self.pool(pool).map(|(gossip, _)| gossip.member_list());
+        members.is_some_and(|members| members.count(Status::Alive) > 1)
+    }
+}
+
+fn log_rejoined(nodes: usize) {
+    if nodes > 0 {
+        tracing::info!(target: "serf", "re-joined to previously known nodes: number_of_nodes={nodes}");
+    }
+}

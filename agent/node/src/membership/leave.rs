@@ -1,0 +1,183 @@
+//! Graceful leave: transfer leadership, leave the Raft configuration and the gossip pools, stop.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout};
+
+use super::formation::peer_of;
+use crate::{Error, Node, Phase, Server};
+use agent_gossip::Status;
+use agent_rpc::{Answer, Request, Response};
+
+/// Timeout for a leaving server to be removed from the Raft configuration. Consul's value.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Timeout of one leadership transfer.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Interval of checks whether the leader has removed this server. Raft does not notify a removed server.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Timeout of one such check.
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long the process stays after a leave with [`Node::linger_after_leave`]. Enough for a slow kubelet to stop it.
+const LINGER_TIME: Duration = Duration::from_secs(30);
+
+impl Node {
+    /// Keeps the process for a while after its leave. A supervisor would start one that exits again, and it would rejoin
+    /// before the supervisor is told to remove it.
+    pub fn linger_after_leave(&self) {
+        self.inner.lingers.store(true, Ordering::Relaxed);
+    }
+
+    /// How long the process stays after its leave, unless a signal ends it.
+    pub fn linger_time(&self) -> Duration {
+        if self.inner.lingers.load(Ordering::Relaxed) {
+            LINGER_TIME
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Leaves gracefully, and returns when the leave is complete. The process then exits with code 0.
+    pub async fn leave(&self) -> Result<(), Error> {
+        let is_first = self.inner.phase.send_if_modified(|phase| {
+            let is_running = *phase == Phase::Running;
+            if is_running {
+                *phase = Phase::Leaving;
+            }
+            is_running
+        });
+        if !is_first {
+            // Another call has started the leave: wait for its end.
+            let mut phase = self.inner.phase.subscribe();
+            let end = phase
+                .wait_for(|phase| !matches!(phase, Phase::Running | Phase::Leaving))
+                .await;
+            return match end.as_deref() {
+                Ok(Phase::Left) => Ok(()),
+                _ => Err(Error::ShuttingDown),
+            };
+        }
+        // Stop anti-entropy first, or it would register this node again.
+        self.local().stop().await;
+        match &self.inner.server {
+            Some(server) => {
+                tracing::info!(target: "consul", "server starting leave");
+                // Both can run at once: while leadership is transferred, this server is still in both pools.
+                tokio::join!(self.leave_wan(), self.transfer_leadership(server));
+                self.inner.gossip.announce_leaving().await;
+                self.wait_until_removed(server).await;
+                self.drain(server).await;
+            }
+            None => tracing::info!(target: "consul", "client starting leave"),
+        }
+        self.inner.gossip.leave().await;
+        self.shutdown().await;
+        tracing::info!(target: "agent", "Graceful leave complete");
+        self.inner.phase.send_replace(Phase::Left);
+        Ok(())
+    }
+
+    /// Stops without leaving, for a restart: the voters stay the same. A leader transfers leadership first. Otherwise
+    /// the others would notice its absence only after an election timeout, which is most of the time without a leader
+    /// during a restart.
+    pub async fn stop(&self) {
+        if let Some(server) = &self.inner.server {
+            let has_led = server.consensus.status().is_leader();
+            let transferred = timeout(TRANSFER_TIMEOUT, self.transfer_leadership(server)).await;
+            if transferred.is_err() {
+                tracing::warn!(target: "consul", "stopping while still the leader: no server took over in time");
+            } else if has_led && !server.consensus.status().is_leader() {
+                server.finish_writes().await;
+            }
+        }
+        self.shutdown().await;
+    }
+
+    /// Leaves the WAN pool. This comes first, so that other datacenters send no more requests here.
+    async fn leave_wan(&self) {
+        if let Some(wan) = &self.inner.wan {
+            wan.gossip.leave().await;
+        }
+    }
+
+    /// Transfers leadership to another voter, the most up-to-date one first. Not to one that is leaving, which would hand it
+    /// back, so that neither is removed.
+    async fn transfer_leadership(&self, server: &Server) {
+        let deadline = Instant::now() + LEAVE_TIMEOUT;
+        while Instant::now() < deadline {
+            let members = self.servers();
+            let leaving = members.iter().filter(|one| one.status == Status::Leaving);
+            let leaving: Vec<_> = leaving.filter_map(|one| Some(peer_of(one)?.0)).collect();
+            let mut successors = server.consensus.status().successors();
+            successors.retain(|id| !leaving.contains(id));
+            if successors.is_empty() {
+                return;
+            }
+            let transfer = server
+                .consensus
+                .transfer_leader(&successors, TRANSFER_TIMEOUT);
+            if let Err(error) = transfer.await {
+                tracing::warn!(target: "consul", "failed to transfer leadership: {error}");
+            }
+        }
+    }
+
+    /// Waits until requests of other nodes are answered, at most `leave_drain_time`.
+    async fn drain(&self, server: &Server) {
+        let deadline = Instant::now() + self.inner.config.leave_drain_time;
+        while server.in_flight.load(Ordering::Relaxed) > 0 && Instant::now() < deadline {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits until the leader has removed this server from the configuration.
+    async fn wait_until_removed(&self, server: &Server) {
+        let deadline = Instant::now() + LEAVE_TIMEOUT;
+        loop {
+            let status = server.consensus.status();
+            let only_voter = status.voters.iter().all(|id| *id == status.id);
+            if !status.peers.contains_key(&status.id) || only_voter {
+                return;
+            }
+            if Instant::now() >= deadline {
+                tracing::warn!(target: "consul", "failed to leave raft configuration gracefully, timeout");
+                return;
+            }
+            if status.is_leader() {
+                // The transfer failed before; try again.
+                self.transfer_leadership(server).await;
+            } else if let Some(leader) = server.leader_address()
+                && let Ok(Response(Ok(Answer::RaftConfiguration(servers, _)))) =
+                    Request::RaftConfiguration(true)
+                        .send(&self.inner.rpc_pool, leader, POLL_TIMEOUT)
+                        .await
+                && servers.iter().all(|peer| peer.id != self.inner.node_id)
+            {
+                return;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+impl Server {
+    /// Waits until the writes that this server accepted as the leader have their results. That is so when it has applied
+    /// an entry of the next leader, which the other servers then know, too.
+    async fn finish_writes(&self) {
+        let mut awaited = None;
+        let is_applied = |status: &agent_raft::Status| {
+            if status.log_term == status.term {
+                awaited.get_or_insert(status.last_index);
+            }
+            awaited.filter(|index| status.applied_index >= *index)
+        };
+        // Without a next leader in time, their outcome stays unknown.
+        let _ = timeout(TRANSFER_TIMEOUT, self.consensus.wait_until(is_applied)).await;
+        // The responses are written by other tasks.
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

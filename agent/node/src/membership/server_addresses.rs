@@ -1,0 +1,203 @@
+//! Follows in gossip where the servers are, and which of them have failed or are back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use super::formation::peer_of;
+use super::versions::report_incompatible;
+use crate::Node;
+use agent_gossip::{Gossip, Member, Status};
+use agent_leader::peers::server_addr;
+use agent_raft::{AddressBook, PeerNode, RaftId};
+use agent_types::ReportedErrors;
+
+/// The servers that were alive at the last update: their addresses, and which start of the server it was.
+#[derive(Default)]
+struct AliveServers(BTreeMap<SocketAddr, u64>);
+
+/// What has changed since the last update.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Changes {
+    /// Servers that have come back, or were started again.
+    back: Vec<SocketAddr>,
+    /// Addresses of processes that were alive, and have failed, moved or restarted. After a power loss nothing closes
+    /// their connections, and a copy may answer there later.
+    gone: Vec<SocketAddr>,
+}
+
+impl AliveServers {
+    fn update(&mut self, members: &[Arc<Member>]) -> Changes {
+        let alive = members.iter().filter(|m| m.status == Status::Alive);
+        let alive = alive.filter_map(|m| Some((server_addr(m)?, m.generation)));
+        let before = std::mem::replace(&mut self.0, alive.collect());
+        let is_back =
+            |(address, generation): &(&SocketAddr, &u64)| before.get(*address) != Some(*generation);
+        let back = self.0.iter().filter(is_back);
+        // Another member may have the address of one that has failed. One that leaves still answers.
+        let in_use = members.iter().filter(|m| m.status != Status::Failed);
+        let in_use: BTreeSet<_> = in_use.filter_map(|m| server_addr(m)).collect();
+        let gone = before.iter().filter(|(address, generation)| {
+            !in_use.contains(address) || self.0.get(address).is_some_and(|now| now != *generation)
+        });
+        Changes {
+            back: back.map(|(address, _)| *address).collect(),
+            gone: gone.map(|(address, _)| *address).collect(),
+        }
+    }
+}
+
+/// Updates Raft's address book, ends the calls to servers that are gone, and the pauses between attempts to connect
+/// to servers that are back. Logs servers that this agent cannot talk to.
+pub(crate) async fn follow_servers(node: Node, addresses: AddressBook) {
+    let mut news = node.inner.gossip.watch_servers();
+    let (mut alive, reported) = (AliveServers::default(), ReportedErrors::default());
+    loop {
+        news.mark_unchanged();
+        let members = node.servers();
+        report_incompatible(&node, &members, &reported);
+        if let Some(server) = &node.inner.server {
+            let peers = server.consensus.status().peers;
+            addresses.store(Arc::new(address_book(&members, &peers)));
+            // A new leader needs this before its duties have run once.
+            server.features.follow(&members);
+        }
+        let changes = alive.update(&members);
+        for address in changes.gone {
+            node.inner.leader_hint.forget(address);
+            node.inner.rpc_pool.abandon(address);
+        }
+        for address in changes.back {
+            node.inner.rpc_pool.expect_back(address);
+            if let Some(server) = &node.inner.server {
+                server.consensus.expect_back(address);
+            }
+        }
+        if news.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// The same for servers of other datacenters, which have no part in this one's Raft.
+pub(crate) async fn follow_remote_servers(node: Node, wan: Gossip) {
+    let mut news = wan.watch();
+    let (mut alive, reported) = (AliveServers::default(), ReportedErrors::default());
+    loop {
+        news.mark_unchanged();
+        let members = wan.members();
+        report_incompatible(&node, &members, &reported);
+        let changes = alive.update(&members);
+        for address in changes.gone {
+            node.inner.rpc_pool.abandon(address);
+        }
+        for address in changes.back {
+            node.inner.rpc_pool.expect_back(address);
+        }
+        if news.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// The address of each Raft id. A copy of a server's `raft/` folder has that server's id: its messages go to the one that
+/// is alive, and of two to the one in the Raft configuration.
+fn address_book(
+    members: &[Arc<Member>],
+    peers: &BTreeMap<RaftId, PeerNode>,
+) -> BTreeMap<RaftId, SocketAddr> {
+    let found = members.iter().filter_map(|m| Some((m.status, peer_of(m)?)));
+    let mut found: Vec<_> = found.collect();
+    // The last one of an id stays.
+    found.sort_by_key(|(status, (id, node))| {
+        let is_alive = matches!(status, Status::Alive | Status::Leaving);
+        let is_configured = peers.get(id).is_some_and(|p| p.node_id == node.node_id);
+        (is_alive, is_configured)
+    });
+    let book = found.into_iter().map(|(_, (id, node))| (id, node.addr));
+    book.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn member(host: u8, generation: u64, status: Status, is_server: bool) -> Arc<Member> {
+        let port = is_server.then_some(("port", "8300"));
+        Arc::new(Member {
+            name: format!("n{host}"),
+            id: Uuid::nil(),
+            addr: ([127, 0, 0, host], 8301).into(),
+            generation,
+            status,
+            tags: port.into_iter().collect(),
+        })
+    }
+
+    #[test]
+    fn copy_of_a_server_does_not_get_its_messages() {
+        let server = |host: u8, status| {
+            let tags = [("port", "8300"), ("raft_id", "7")];
+            let member = Member::clone(&member(host, 1, status, true));
+            let (id, tags) = (Uuid::from_u128(host.into()), tags.into_iter().collect());
+            Arc::new(Member { id, tags, ..member })
+        };
+        let (alive, failed) = (Status::Alive, Status::Failed);
+        for (original, copy, wanted) in [(alive, alive, 1), (failed, alive, 2), (alive, failed, 1)]
+        {
+            let members = [server(1, original), server(2, copy)];
+            let (id, configured) = peer_of(&members[0]).unwrap();
+            let book = address_book(&members, &BTreeMap::from([(id, configured)]));
+            let address = SocketAddr::from(([127, 0, 0, wanted], 8300));
+            assert_eq!(book, BTreeMap::from([(id, address)]), "{original} {copy}");
+        }
+    }
+
+    #[test]
+    fn the_former_address_of_a_server_is_gone() {
+        let mut servers = AliveServers::default();
+        let old = servers.update(&[member(1, 1, Status::Alive, true)]).back;
+        let moved = servers.update(&[member(2, 2, Status::Alive, true)]);
+        assert_eq!(moved.gone, [old[0]]);
+    }
+
+    #[test]
+    fn servers_fail_and_are_back_when_they_are_alive_again_or_were_started_again() {
+        let mut servers = AliveServers::default();
+        let a = SocketAddr::from(([127, 0, 0, 1], 8300));
+        let back = || Changes {
+            back: vec![a],
+            ..Changes::default()
+        };
+        let has_failed = || Changes {
+            gone: vec![a],
+            ..Changes::default()
+        };
+        let (alive, failed) = (Status::Alive, Status::Failed);
+        for (generation, status, expected) in [
+            (1, alive, back()),
+            (1, alive, Changes::default()),
+            (1, failed, has_failed()),
+            (1, failed, Changes::default()),
+            (1, alive, back()),
+            (
+                2,
+                alive,
+                Changes {
+                    gone: vec![a],
+                    ..back()
+                },
+            ),
+            (2, alive, Changes::default()),
+            (2, Status::Left, Changes::default()),
+        ] {
+            let members = [
+                member(1, generation, status, true),
+                member(2, generation, status, false),
+            ];
+            assert_eq!(servers.update(&members), expected, "{generation} {status}");
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Versions of the server protocol that other agents speak, from their gossip tags.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use crate::Node;
+use agent_gossip::{Gossip, Member, Status};
+use agent_leader::peers::server_addr;
+use agent_raft::transport::{self, VersionRange};
+use agent_types::ReportedErrors;
+
+/// Gossip tag with the versions of the server protocol that an agent speaks, such as `2-3`.
+pub(crate) const VERSIONS: &str = "ft_rpc";
+
+fn versions_of(member: &Member) -> VersionRange {
+    let announced = member.tags.get(VERSIONS);
+    let announced = announced.and_then(|text| text.parse().ok());
+    announced.unwrap_or(transport::UNANNOUNCED)
+}
+
+/// What the server at `address` announces; `None` if no pool knows it.
+pub(crate) fn announced(pools: &[Gossip], address: SocketAddr) -> Option<VersionRange> {
+    let members = pools.iter().flat_map(|pool| pool.servers().to_vec());
+    let servers = members.filter(|member| server_addr(member) == Some(address));
+    // A member that has failed may have had this address before.
+    let server = servers.max_by_key(|member| member.status == Status::Alive)?;
+    Some(versions_of(&server))
+}
+
+/// An agent with which this one shares no version, so that neither answers the other.
+struct Incompatible<'a> {
+    member: &'a Member,
+    versions: VersionRange,
+}
+
+/// The incompatible agents among those that exchange requests with this one: clients call only servers.
+fn incompatible(
+    own: VersionRange,
+    is_server: bool,
+    members: &[Arc<Member>],
+) -> impl Iterator<Item = Incompatible<'_>> {
+    let alive = members
+        .iter()
+        .filter(|member| member.status == Status::Alive);
+    let partners = alive.filter(move |member| is_server || server_addr(member).is_some());
+    partners.filter_map(move |member| {
+        let versions = versions_of(member);
+        let is_incompatible = own.highest_common(versions).is_none();
+        is_incompatible.then_some(Incompatible { member, versions })
+    })
+}
+
+impl Incompatible<'_> {
+    fn sentence(&self, own: VersionRange) -> String {
+        let (name, theirs) = (&self.member.name, self.versions);
+        let outdated = match theirs.is_older_than(own) {
+            true => name.as_str(),
+            false => "this agent",
+        };
+        format!(
+            "{name} speaks version {theirs} of the server protocol, and this agent version {own}: they cannot work together until {outdated} is upgraded"
+        )
+    }
+}
+
+impl Node {
+    /// Names of the members that cannot work together with this agent, for `info`.
+    pub(crate) fn incompatible_members(&self) -> Vec<String> {
+        let own = self.inner.versions.own();
+        let members = if self.is_server() {
+            self.members()
+        } else {
+            self.servers().to_vec()
+        };
+        let found = incompatible(own, self.is_server(), &members);
+        found.map(|other| other.member.name.clone()).collect()
+    }
+}
+
+/// Logs the clients that cannot work together with this server.
+pub(crate) async fn report_incompatible_clients(node: Node) {
+    let (mut changes, reported) = (node.inner.gossip.watch(), ReportedErrors::default());
+    loop {
+        changes.mark_unchanged();
+        let mut clients = node.members();
+        clients.retain(|member| server_addr(member).is_none());
+        report_incompatible(&node, &clients, &reported);
+        drop(clients);
+        node.pause_after_members().await;
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Logs the members that cannot work together with this agent, each of them once.
+pub(crate) fn report_incompatible(node: &Node, members: &[Arc<Member>], reported: &ReportedErrors) {
+    let own = node.inner.versions.own();
+    for other in incompatible(own, node.is_server(), members) {
+        let sentence = other.sentence(own);
+        if reported.is_new(other.member.addr.ip(), &sentence) {
+            tracing::error!(target: "rpc", "{sentence}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn member(name: &str, status: Status, tags: &[(&str, &str)]) -> Arc<Member> {
+        Arc::new(Member {
+            name: name.to_owned(),
+            id: Uuid::nil(),
+            addr: ([127, 0, 0, 1], 8301).into(),
+            generation: 1,
+            status,
+            tags: tags.iter().copied().collect(),
+        })
+    }
+
+    #[test]
+    fn agents_without_a_common_version_are_named_with_the_one_to_upgrade() {
+        let server = ("port", "8300");
+        let members = [
+            member("old", Status::Alive, &[server]),
+            member("near", Status::Alive, &[server, (VERSIONS, "2-3")]),
+            member("new", Status::Alive, &[server, (VERSIONS, "4")]),
+            member("gone", Status::Failed, &[server, (VERSIONS, "4")]),
+            member("client", Status::Alive, &[(VERSIONS, "4")]),
+        ];
+        let sentences = |own, is_server| -> Vec<String> {
+            let found = incompatible(own, is_server, &members);
+            found.map(|other| other.sentence(own)).collect()
+        };
+        let own = VersionRange::new(3, 3);
+        assert_eq!(
+            sentences(own, false),
+            [
+                "old speaks version 2 of the server protocol, and this agent version 3: they cannot work together until old is upgraded",
+                "new speaks version 4 of the server protocol, and this agent version 3: they cannot work together until this agent is upgraded",
+            ]
+        );
+        assert_eq!(sentences(own, true).len(), 3);
+        assert_eq!(sentences(VersionRange::new(2, 4), true), [""; 0]);
+    }
+}

@@ -1,0 +1,70 @@
+//! Finds the ConsulCluster in whose pod the agent runs.
+
+use std::fs;
+
+/// `NAMESPACE/NAME` of the ConsulCluster whose server pod this is. `None` anywhere else.
+pub fn of_pod(variable: &dyn Fn(&str) -> Option<String>) -> Option<String> {
+    of_pod_in("server", variable)
+}
+
+/// `NAMESPACE/NAME` of the ConsulCluster in whose pod this process runs, as a server or a client.
+pub(crate) fn of_process() -> Option<String> {
+    let variable = |name: &str| std::env::var(name).ok();
+    of_pod(&variable)
+        .or_else(|| of_pod_in("client", &variable))
+        .or_else(|| {
+            of_daemon_set(
+                &variable("POD_NAME")?,
+                &fs::read_to_string("/etc/resolv.conf").ok()?,
+            )
+        })
+}
+
+fn of_pod_in(role: &str, variable: &dyn Fn(&str) -> Option<String>) -> Option<String> {
+    let (pod, number) = (variable("POD_NAME")?, variable("POD_NUMBER")?);
+    let name = pod.strip_suffix(&format!("-{role}-{number}"))?;
+    let namespace = variable("POD_NAMESPACE").or_else(|| {
+        let hosts = fs::read_to_string("/etc/hosts").ok()?;
+        namespace(&hosts, &format!("{pod}.{name}-{role}."))
+    })?;
+    Some(format!("{namespace}/{name}"))
+}
+
+/// Pods of a DaemonSet have a random suffix and no entry in the hosts file. Their first search domain is
+/// `NAMESPACE.svc.DOMAIN`.
+fn of_daemon_set(pod: &str, resolv_conf: &str) -> Option<String> {
+    let name = pod.rsplit_once('-')?.0.strip_suffix("-client-agent")?;
+    let namespace = namespace(resolv_conf, "")?;
+    Some(format!("{namespace}/{name}"))
+}
+
+/// The kubelet lists the pod of a StatefulSet in its hosts file as `POD.SERVICE.NAMESPACE.svc.DOMAIN`.
+fn namespace(hosts: &str, pod_and_service: &str) -> Option<String> {
+    hosts.split_whitespace().find_map(|host| {
+        let (namespace, _domain) = host.strip_prefix(pod_and_service)?.split_once(".svc")?;
+        Some(namespace.to_owned())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pod_of_the_daemon_set_finds_its_cluster() {
+        let resolv_conf =
+            "search prod.svc.cluster.local svc.cluster.local\nnameserver 10.96.0.10\n";
+        let found = of_daemon_set("c-client-agent-x7k2p", resolv_conf);
+        assert_eq!(found.as_deref(), Some("prod/c"));
+        assert_eq!(of_daemon_set("web-x7k2p", resolv_conf), None);
+    }
+
+    #[test]
+    fn the_namespace_is_in_the_hosts_file_of_the_pod() {
+        let hosts = "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n\
+                     10.1.0.7\tc-server-1.c-server.drill.svc.example.org\tc-server-1\n";
+        let found = namespace(hosts, "c-server-1.c-server.");
+        assert_eq!(found.as_deref(), Some("drill"));
+        assert_eq!(namespace(hosts, "d-server-1.d-server."), None);
+    }
+}

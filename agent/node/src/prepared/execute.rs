@@ -1,0 +1,253 @@
+//! The execution of a prepared query, over a [`Reader`] that HTTP, DNS and the mesh provide.
+
+use super::{failover, health_query, matches, near, render};
+use crate::translate;
+use agent_acl::HIDDEN_SECRET;
+use agent_rpc::{self as rpc, Reply};
+use agent_state::{Answer, PreparedQuery, PreparedSearch, Query, SearchOrigin, ServiceHealth};
+
+/// Whose permissions a read has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Authority<'a> {
+    /// Those of whoever executes the query.
+    Caller,
+    /// The agent's own.
+    Agent,
+    /// Those of the token with this secret ID.
+    Token(&'a str),
+}
+
+impl<'a> Authority<'a> {
+    /// The permissions with which a query searches. A client agent is not told the token of a query.
+    fn of(query: &'a PreparedQuery) -> Self {
+        match query.token.as_str() {
+            "" | HIDDEN_SECRET => Self::Caller,
+            secret => Self::Token(secret),
+        }
+    }
+}
+
+/// Reads the state, with the consistency and the cache of one interface.
+pub trait Reader: Send {
+    /// Why a lookup fails.
+    type Error: From<rpc::Error> + Send;
+
+    /// The datacenter in which the query is executed.
+    fn datacenter(&self) -> &str;
+
+    /// Whether instances of other datacenters get their WAN addresses.
+    fn translates_addresses(&self) -> bool;
+
+    /// All datacenters, the nearest first.
+    fn datacenters(&self) -> impl Future<Output = Result<Vec<String>, Self::Error>> + Send;
+
+    /// Reads without blocking. `failover` is another datacenter to read in.
+    fn read(
+        &mut self,
+        authority: Authority<'_>,
+        failover: Option<&str>,
+        query: Query,
+    ) -> impl Future<Output = Result<Reply, Self::Error>> + Send;
+}
+
+/// How an execution ended.
+pub enum Outcome<E> {
+    /// No query has that name or ID.
+    NoSuchQuery,
+    /// The query was found and executed.
+    Executed(Box<Executed<E>>),
+}
+
+/// The result of a query.
+pub struct Executed<E> {
+    /// The query, with its template rendered.
+    pub query: PreparedQuery,
+    /// The matching instances, in the order of the catalog.
+    pub instances: Vec<ServiceHealth>,
+    /// The last datacenter of the failover that responded.
+    pub failed_over_to: Option<String>,
+    /// Number of other datacenters that were tried.
+    pub failovers: u32,
+    /// Those among them that did not respond.
+    pub failures: Vec<(String, E)>,
+    /// The request for a server that searches with the query's token.
+    request: PreparedSearch,
+}
+
+impl<E: From<rpc::Error> + Send> Executed<E> {
+    /// Sorts the instances by their distance from a node, unless they are in a datacenter of the failover.
+    ///
+    /// # Errors
+    /// If a read fails.
+    pub async fn sort<R: Reader<Error = E>>(
+        &mut self,
+        reader: &mut R,
+        origin: Option<SearchOrigin>,
+    ) -> Result<(), E> {
+        let Some(origin) = origin.filter(|_| self.failovers == 0 && self.instances.len() > 1)
+        else {
+            return Ok(());
+        };
+        if has_hidden_token(&self.query) {
+            let search = Query::PreparedSearch(Box::new(PreparedSearch {
+                origin: Some(origin.clone()),
+                ..self.request.clone()
+            }));
+            if let Ok(reply) = reader.read(Authority::Caller, None, search).await
+                && let Answer::Keys(ranking) = reply.answer
+            {
+                near::sort(&mut self.instances, &ranking);
+                return Ok(());
+            }
+        }
+        let authority = Authority::of(&self.query);
+        let from = match origin {
+            SearchOrigin::Node(node) => Some(node),
+            SearchOrigin::Address(address) => near::owner(
+                &reader
+                    .read(authority, None, Query::AddressOwners { address })
+                    .await?
+                    .answer,
+            ),
+        };
+        if let Some(from) = from {
+            let coordinates = reader.read(authority, None, Query::Coordinates).await?;
+            let ranking = near::ranking(&from, &coordinates.answer, &self.instances);
+            near::sort(&mut self.instances, &ranking);
+        }
+        Ok(())
+    }
+}
+
+/// Executes the query with this name or ID. `connect` asks for the service's mesh endpoints.
+///
+/// # Errors
+/// If a read in the own datacenter fails.
+pub async fn execute<R: Reader>(
+    reader: &mut R,
+    name: &str,
+    connect: bool,
+) -> Result<Outcome<R::Error>, R::Error> {
+    let mut query = definition(reader, Authority::Caller, name).await?;
+    if query.as_ref().is_some_and(has_hidden_token) {
+        // Whoever executes a query need not know its token.
+        query = definition(reader, Authority::Agent, name).await?;
+    }
+    let Some(query) = query else {
+        return Ok(Outcome::NoSuchQuery);
+    };
+    let request = PreparedSearch {
+        name: name.to_owned(),
+        modify_index: query.modify_index,
+        connect,
+        failover: None,
+        origin: None,
+    };
+    let mut search = Search::<R::Error> {
+        request: &request,
+        query: &query,
+        refusal: None,
+    };
+    let mut instances = search.run(reader, None).await?;
+    let (mut failed_over_to, mut failovers, mut failures) = (None, 0, Vec::new());
+    let settings = &query.service.failover;
+    if instances.is_empty() && (settings.nearest_n > 0 || !settings.datacenters.is_empty()) {
+        let mut others = reader.datacenters().await?;
+        others.retain(|name| name != reader.datacenter());
+        for other in failover(settings, &others) {
+            failovers += 1;
+            match search.run(reader, Some(&other)).await {
+                Ok(found) => (instances, failed_over_to) = (found, Some(other)),
+                Err(error) => failures.push((other, error)),
+            }
+            if !instances.is_empty() {
+                break;
+            }
+        }
+    }
+    if let Some(error) = search.refusal.filter(|_| instances.is_empty()) {
+        return Err(error);
+    }
+    Ok(Outcome::Executed(Box::new(Executed {
+        query,
+        instances,
+        failed_over_to,
+        failovers,
+        failures,
+        request,
+    })))
+}
+
+/// The query with this name or ID, with its template rendered.
+///
+/// # Errors
+/// If the read fails, or the template is invalid.
+pub async fn definition<R: Reader>(
+    reader: &mut R,
+    authority: Authority<'_>,
+    name: &str,
+) -> Result<Option<PreparedQuery>, R::Error> {
+    let id_or_name = name.to_owned();
+    let read = reader.read(authority, None, Query::PreparedQuery { id_or_name });
+    let Answer::PreparedQuery(query) = read.await?.answer else {
+        return Err(rpc::Error::Unknown.into());
+    };
+    let rendered = query.map(|query| render(&query, name)).transpose();
+    Ok(rendered.map_err(rpc::Error::Refused)?)
+}
+
+fn has_hidden_token(query: &PreparedQuery) -> bool {
+    query.token == HIDDEN_SECRET
+}
+
+/// The search for the instances of a query.
+struct Search<'a, E> {
+    request: &'a PreparedSearch,
+    query: &'a PreparedQuery,
+    /// Why no server has searched with the query's token, if ACLs then hid instances from the caller.
+    refusal: Option<E>,
+}
+
+impl<E: From<rpc::Error> + Send> Search<'_, E> {
+    /// The matching instances in one datacenter. A server searches if this agent may not know the query's token.
+    async fn run<R: Reader<Error = E>>(
+        &mut self,
+        reader: &mut R,
+        failover: Option<&str>,
+    ) -> Result<Vec<ServiceHealth>, E> {
+        let mut refusal = None;
+        if has_hidden_token(self.query) {
+            let search = Query::PreparedSearch(Box::new(PreparedSearch {
+                failover: failover.map(str::to_owned),
+                ..self.request.clone()
+            }));
+            let found = reader.read(Authority::Caller, None, search).await;
+            match found {
+                Ok(mut reply) => {
+                    if failover.is_some() && reader.translates_addresses() {
+                        translate::to_wan(&mut reply.answer);
+                    }
+                    return self.matching(reply.answer);
+                }
+                // Servers before 0.5.0 do not search for others, so the caller's token has to do.
+                Err(error) => refusal = Some(error),
+            }
+        }
+        let health = health_query(self.query, self.request.connect);
+        let reply = reader
+            .read(Authority::of(self.query), failover, health)
+            .await?;
+        if reply.filtered {
+            self.refusal = refusal;
+        }
+        self.matching(reply.answer)
+    }
+
+    fn matching(&self, answer: Answer) -> Result<Vec<ServiceHealth>, E> {
+        let Answer::ServiceHealth(mut instances) = answer else {
+            return Err(rpc::Error::Unknown.into());
+        };
+        instances.retain(|entry| matches(self.query, entry));
+        Ok(instances)
+    }
+}

@@ -1,0 +1,286 @@
+//! The status of the proxies of a datacenter.
+//!
+//! Each agent knows the streams that it serves (`streams`). A client reports them to any server, which keeps them in memory.
+//! A server that is asked joins its catalog with what it knows, asks the other servers, and merges their rows (`list`).
+
+mod list;
+mod streams;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::join_all;
+use jiff::Timestamp;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use super::limits::Operation;
+use super::{Error, Gauge, Node, Server};
+use agent_gossip::Status;
+use agent_leader::peers::server_addr;
+use agent_local::Servers as _;
+use agent_rpc::{Answer, ProxyList, ProxyState, ProxyStatus, Request};
+use agent_state::{CheckStatus, Query};
+pub use streams::OpenStream;
+pub(crate) use streams::Streams;
+
+/// How often a client with proxies looks for a change to report, and how often it reports without one.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Pause after a report that no server has accepted.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// How long a server keeps a report: two may be lost.
+const REPORT_AGE_MAX: Duration = Duration::from_secs(100);
+
+/// Timeout of a request to one server. It is shorter than the diagnosis waits for the whole list.
+const ASK_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// What an agent knows about proxies.
+#[derive(Default)]
+pub(super) struct Proxies {
+    streams: Mutex<Streams>,
+    /// Notified when a stream opens or ends.
+    changed: Notify,
+    /// On a server: the last report of each client, by node name.
+    reports: Mutex<BTreeMap<String, Report>>,
+}
+
+/// The proxies of a client, with the time of their arrival.
+type Report = (Instant, Arc<[ProxyStatus]>);
+
+/// A panic leaves no change half done.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Node {
+    /// The proxies of this handle's datacenter that its token may read. Works without a leader.
+    ///
+    /// # Errors
+    /// If the token is unknown, or no server of 0.4.0 or later responds.
+    pub async fn proxy_status(&self) -> Result<ProxyList, Error> {
+        let request = || Request::Proxies { all_servers: true };
+        self.check_rate_limit(|| Operation::of_request(&request()))?;
+        let answer = match (&self.remote_datacenter, &self.inner.server) {
+            (None, Some(server)) => return self.gather_proxies(server).await,
+            (None, None) => self.ask_until_accepted(&request(), ASK_TIMEOUT * 3).await,
+            (Some(datacenter), _) => {
+                let deadline = Instant::now() + ASK_TIMEOUT * 5;
+                self.ask_datacenter(datacenter, request, deadline).await
+            }
+        };
+        match answer {
+            Ok(Answer::Proxies(list)) => Ok(list),
+            Ok(_) => Err(Error::Unknown),
+            Err(Error::Refused(why)) => Err(Error::Refused(format!(
+                "the status of proxies needs servers of 0.4.0 or later: {why}"
+            ))),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Changes the table of the streams that this agent serves.
+    pub fn change_streams(&self, change: impl FnOnce(&mut Streams)) {
+        change(&mut lock(&self.inner.proxies.streams));
+        self.inner.proxies.changed.notify_one();
+    }
+
+    /// The time of this agent's clock, in whole seconds.
+    pub fn timestamp(&self) -> Timestamp {
+        let seconds = i64::try_from(self.env().clock.unix_ms() / 1000).unwrap_or(i64::MAX);
+        Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX)
+    }
+
+    /// Answers [`Request::Proxies`].
+    pub(super) async fn answer_proxies(
+        &self,
+        server: &Server,
+        all_servers: bool,
+    ) -> Result<Answer, Error> {
+        let list = match all_servers {
+            true => self.gather_proxies(server).await,
+            false => self.known_proxies(server).await,
+        };
+        list.map(Answer::Proxies)
+    }
+
+    /// Answers [`Request::ReportProxies`].
+    pub(super) fn keep_proxy_report(&self, agent: String, mut proxies: Vec<ProxyStatus>) {
+        (proxies.iter_mut()).for_each(|proxy| proxy.agent.clone_from(&agent));
+        let mut reports = lock(&self.inner.proxies.reports);
+        reports.retain(|_, (arrived, _)| arrived.elapsed() < REPORT_AGE_MAX);
+        reports.insert(agent, (Instant::now(), proxies.into()));
+    }
+
+    /// The gauges of the proxies that this agent serves.
+    pub(super) fn proxy_gauges(&self) -> [Gauge; 5] {
+        let (own, name) = (self.own_proxies(), &self.config().node_name);
+        let count = |is_meant: &dyn Fn(&ProxyStatus) -> bool| {
+            own.iter().filter(|one| is_meant(one)).count() as f64
+        };
+        // A proxy of the catalog may have moved to another server.
+        let is_disconnected = |one: &ProxyStatus| one.has_lost_stream() && one.node == *name;
+        let is_agentless = |one: &ProxyStatus| one.state.is_connected() && one.node != *name;
+        let in_state = |state: ProxyState| count(&|one| one.state == state);
+        [
+            ("xds.proxies.disconnected", count(&is_disconnected)),
+            ("xds.proxies.behind", in_state(ProxyState::Behind)),
+            ("xds.proxies.rejecting", in_state(ProxyState::Rejecting)),
+            (
+                "xds.proxies.unauthorized",
+                count(&ProxyStatus::lacks_permission),
+            ),
+            ("xds.proxies.agentless", count(&is_agentless)),
+        ]
+    }
+
+    /// The proxies that are registered with this agent, or that it serves.
+    fn own_proxies(&self) -> Vec<ProxyStatus> {
+        let (name, local) = (&self.config().node_name, self.local());
+        let mut registered = local.services();
+        registered.retain(|_, one| !one.row.kind.is_empty());
+        let store = self
+            .inner
+            .server
+            .as_ref()
+            .map(|server| server.shared.load());
+        let is_registered = |node: &str, id: &str| match node == name {
+            true => registered.contains_key(id),
+            false => store
+                .as_ref()
+                .is_none_or(|store| store.has_instance(node, id)),
+        };
+        let mut own = lock(&self.inner.proxies.streams).statuses(Instant::now(), is_registered);
+        let known = own.iter().filter(|one| one.node == *name);
+        for one in known {
+            registered.remove(&one.id);
+        }
+        own.extend(registered.into_keys().map(|id| {
+            let checks = local.checks_for(&id).into_iter();
+            let checks = checks.filter(|check| check.service_id == id);
+            let worst = checks.map(|check| check.status).max();
+            let is_running = worst.is_some_and(|worst| worst != CheckStatus::Critical);
+            ProxyStatus {
+                node: name.clone(),
+                id,
+                ..list::without_stream(is_running)
+            }
+        }));
+        own.iter_mut().for_each(|one| one.agent.clone_from(name));
+        own
+    }
+
+    fn with_report_time(&self, mut proxies: Vec<ProxyStatus>) -> Vec<ProxyStatus> {
+        let unix_ms = i64::try_from(self.env().clock.unix_ms()).unwrap_or(i64::MAX);
+        let now = Timestamp::from_millisecond(unix_ms).ok();
+        proxies.iter_mut().for_each(|one| one.reported_at = now);
+        proxies
+    }
+
+    /// The catalog, joined with this server's streams and the reports that it has.
+    async fn known_proxies(&self, server: &Server) -> Result<ProxyList, Error> {
+        // Without the state, it would seem that there are no proxies (safety rule 15).
+        if server.consensus.state_age().is_none() {
+            return Err(Error::NoLeader);
+        }
+        self.fetch_primary_token().await;
+        let store = server.shared.load();
+        let holder = server.holder(&store, &self.caller)?;
+        if store.is_large(&Query::NodeInfos { node: None }) {
+            agent_env::move_to_pool().await;
+        }
+        let members = self.members();
+        let alive = members
+            .iter()
+            .filter(|member| member.status == Status::Alive);
+        let reports: Vec<_> = {
+            let reports = lock(&self.inner.proxies.reports);
+            let reports = alive.filter_map(|member| reports.get(&member.name));
+            let current = reports.filter(|(arrived, _)| arrived.elapsed() < REPORT_AGE_MAX);
+            current.map(|(_, proxies)| proxies.clone()).collect()
+        };
+        let own = self.with_report_time(self.own_proxies());
+        let reported = own.iter().chain(reports.iter().flat_map(|all| all.iter()));
+        Ok(list::join(store.proxies(), reported, holder.as_deref()))
+    }
+
+    async fn gather_proxies(&self, server: &Server) -> Result<ProxyList, Error> {
+        let servers = self.servers();
+        let others = servers.iter();
+        let others = others.filter(|one| one.status == Status::Alive && one.id != self.id());
+        let (request, deadline) = (
+            Request::Proxies { all_servers: false },
+            Instant::now() + ASK_TIMEOUT,
+        );
+        let asked = others.filter_map(|member| server_addr(member));
+        let asked = asked.map(
+            async |other| match self.ask(other, &request, deadline).await.0 {
+                Ok(Answer::Proxies(list)) => Some(list.proxies),
+                _ => None,
+            },
+        );
+        let asked: Vec<_> = asked.collect();
+        let own = self.known_proxies(server).await?;
+        let others = match own.proxies.is_empty() {
+            true => Vec::new(),
+            false => join_all(asked).await,
+        };
+        let members = self.members();
+        let agents = members.iter().map(|member| member.name.as_str());
+        Ok(list::merge(own, others, &agents.collect::<BTreeSet<_>>()))
+    }
+
+    /// Asks the servers in turn. Those of 0.3.0 refuse a request that they do not know.
+    pub(super) async fn ask_until_accepted(
+        &self,
+        request: &Request,
+        limit: Duration,
+    ) -> Result<Answer, Error> {
+        let mut servers: Vec<SocketAddr> = self.alive_servers();
+        let first = self.env().random.below(servers.len().max(1) as u64);
+        servers.rotate_left(first as usize);
+        let mut answer = Err(Error::NoServers);
+        for server in servers {
+            answer = self.ask(server, request, Instant::now() + limit).await.0;
+            if matches!(answer, Ok(_) | Err(Error::Denied(_))) {
+                break;
+            }
+        }
+        answer
+    }
+}
+
+/// Reports the proxies of a client to a server: at each change of them or of the servers, and at an interval.
+pub(super) async fn report_proxies(node: Node) {
+    let mut registrations = node.local().watch();
+    let (mut reported, mut due) = (None, Instant::now());
+    loop {
+        let current = (node.own_proxies(), node.alive());
+        if current.0.is_empty() {
+            // Servers list only what the catalog has, so nothing needs to be withdrawn.
+            reported = None;
+            tokio::select! {
+                () = node.inner.proxies.changed.notified() => {}
+                Ok(()) = registrations.changed() => {}
+            }
+        } else if reported.as_ref() != Some(&current) || due <= Instant::now() {
+            let request = Request::ReportProxies {
+                agent: node.config().node_name.clone(),
+                proxies: node.with_report_time(current.0.clone()),
+            };
+            let agent = node.with_agent_token();
+            match agent.ask_until_accepted(&request, ASK_TIMEOUT).await {
+                Ok(_) => (reported, due) = (Some(current), Instant::now() + REPORT_INTERVAL),
+                Err(error) => {
+                    tracing::debug!(target: "envoy", "failed to report the status of proxies: {error}");
+                    sleep(RETRY_PAUSE).await;
+                }
+            }
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}

@@ -1,0 +1,207 @@
+//! The list of proxies, from the catalog and from what agents report. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use agent_acl::{Access, ResolvedToken, Resource};
+use agent_rpc::{ProxyList, ProxyState, ProxyStatus};
+use agent_state::RegisteredProxy;
+
+const NO_REPORT: &str =
+    "its agent has not reported: it is down, older than 0.4.0, or its agent token lacks node:write";
+const NO_RESPONSE: &str = "a server that may serve it does not respond, or is older than 0.4.0";
+const NO_STREAM: &str = "its checks pass, but it has had no stream since its agent started";
+const HIDDEN: &str =
+    "hidden: needs service:write on this service, or read access to all services and nodes";
+
+/// The status of a proxy of which no stream is known. One that runs has got its configuration from an earlier process.
+pub(super) fn without_stream(is_running: bool) -> ProxyStatus {
+    let (state, reason) = match is_running {
+        true => (ProxyState::Disconnected, NO_STREAM),
+        false => (ProxyState::NeverConnected, ""),
+    };
+    ProxyStatus {
+        state,
+        reason: reason.to_owned(),
+        ..ProxyStatus::default()
+    }
+}
+
+/// Whether one status of a proxy replaces another.
+pub(super) fn is_more_current(one: &ProxyStatus, other: &ProxyStatus) -> bool {
+    if one.agent == other.agent && one.reported_at != other.reported_at {
+        return one.reported_at > other.reported_at;
+    }
+    let rank = |of: &ProxyStatus| (of.state.is_connected(), of.since, of.reported_at.is_some());
+    rank(one) > rank(other)
+}
+
+/// A row for each registered proxy that the token may read, with the most current report.
+pub(super) fn join<'a>(
+    registered: impl Iterator<Item = RegisteredProxy<'a>>,
+    reported: impl Iterator<Item = &'a ProxyStatus>,
+    token: Option<&ResolvedToken>,
+) -> ProxyList {
+    let mut reports: BTreeMap<_, &ProxyStatus> = BTreeMap::new();
+    for report in reported {
+        let best = reports
+            .entry(key(&report.node, &report.id))
+            .or_insert(report);
+        if is_more_current(report, best) {
+            *best = report;
+        }
+    }
+    let may =
+        |resource, name: &str, access| token.is_none_or(|one| one.may(resource, name, access));
+    let sees_catalog = token.is_none_or(ResolvedToken::sees_catalog);
+    let mut list = ProxyList::default();
+    for proxy in registered {
+        let (node, service) = (proxy.node, proxy.service);
+        if !may(Resource::Node, node, Access::Read)
+            || !may(Resource::Service, &service.service, Access::Read)
+        {
+            list.is_filtered = true;
+            continue;
+        }
+        let status = match reports.get(&key(node, &service.id)) {
+            Some(report) => ProxyStatus::clone(report),
+            None if proxy.has_agent => unknown(NO_REPORT),
+            None => without_stream(proxy.is_running),
+        };
+        let identity = agent_xds::identity(service).unwrap_or(&service.service);
+        let mut status = ProxyStatus {
+            node: node.to_owned(),
+            id: service.id.clone(),
+            kind: service.kind.clone(),
+            service: identity.to_owned(),
+            ..status
+        };
+        if !sees_catalog && !may(Resource::Service, identity, Access::Write) {
+            hide_details(&mut status);
+        }
+        list.proxies.push(status);
+    }
+    list
+}
+
+/// Adds what the other servers know. `None` stands for one that has not responded. `agents` are the gossip members.
+pub(super) fn merge(
+    mut own: ProxyList,
+    others: Vec<Option<Vec<ProxyStatus>>>,
+    agents: &BTreeSet<&str>,
+) -> ProxyList {
+    let is_complete = others.iter().all(Option::is_some);
+    let rows = own.proxies.iter_mut();
+    let mut rows: BTreeMap<_, _> = rows.map(|row| (key(&row.node, &row.id), row)).collect();
+    for other in others.into_iter().flatten().flatten() {
+        if let Some(row) = rows.get_mut(&key(&other.node, &other.id))
+            && is_more_current(&other, row)
+        {
+            **row = other;
+        }
+    }
+    for row in rows.into_values().filter(|_| !is_complete) {
+        if !row.state.is_connected() && !agents.contains(&*row.node) {
+            (row.state, row.reason) = (ProxyState::Unknown, NO_RESPONSE.to_owned());
+        }
+    }
+    own
+}
+
+fn key(node: &str, id: &str) -> (String, String) {
+    (node.to_lowercase(), id.to_owned())
+}
+
+fn unknown(reason: &str) -> ProxyStatus {
+    ProxyStatus {
+        reason: reason.to_owned(),
+        ..ProxyStatus::default()
+    }
+}
+
+/// Removes the texts that may name other services, or quote the proxy's configuration.
+fn hide_details(status: &mut ProxyStatus) {
+    let hide = |text: &mut String| HIDDEN.clone_into(text);
+    if status.since.is_some() && !status.reason.is_empty() {
+        hide(&mut status.reason);
+    }
+    status.missing_permissions.truncate(1);
+    status.missing_permissions.iter_mut().for_each(hide);
+    status.accessor_id = None;
+    if let Some(rejection) = &mut status.last_rejection {
+        "a resource".clone_into(&mut rejection.resource);
+        hide(&mut rejection.message);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::Timestamp;
+
+    use super::*;
+    use ProxyState::{Disconnected, InSync, NeverConnected, Unknown};
+
+    fn row(node: &str, agent: &str, state: ProxyState, second: i64) -> ProxyStatus {
+        let time = Timestamp::from_second(second).ok().filter(|_| second > 0);
+        ProxyStatus {
+            node: node.to_owned(),
+            agent: agent.to_owned(),
+            state,
+            since: time,
+            reported_at: time,
+            ..ProxyStatus::default()
+        }
+    }
+
+    fn merged(own: ProxyStatus, other: Option<ProxyStatus>) -> ProxyState {
+        let own = ProxyList {
+            proxies: vec![own],
+            is_filtered: false,
+        };
+        let others = vec![other.map(|row| vec![row])];
+        merge(own, others, &BTreeSet::from(["client"])).proxies[0].state
+    }
+
+    #[test]
+    fn the_newest_report_of_an_agent_counts_and_among_agents_the_open_stream() {
+        let of_client = |state, second| row("client", "client", state, second);
+        assert_eq!(
+            merged(of_client(InSync, 1), Some(of_client(Disconnected, 2))),
+            Disconnected
+        );
+        assert_eq!(
+            merged(of_client(InSync, 2), Some(of_client(Disconnected, 1))),
+            InSync
+        );
+        let moved = Some(row("pod", "s2", InSync, 1));
+        assert_eq!(
+            merged(row("pod", "s1", Disconnected, 2), moved.clone()),
+            InSync
+        );
+        assert_eq!(merged(row("pod", "", NeverConnected, 0), moved), InSync);
+    }
+
+    #[test]
+    fn a_proxy_is_unknown_until_its_agent_reports() {
+        let service = agent_state::Service::default();
+        let registered = ["silent", "n"].map(|node| RegisteredProxy {
+            node,
+            has_agent: true,
+            service: &service,
+            is_running: true,
+        });
+        let reports = [row("n", "n", InSync, 1)];
+        let proxies = join(registered.into_iter(), reports.iter(), None).proxies;
+        assert_eq!([proxies[0].state, proxies[1].state], [Unknown, InSync]);
+        assert_eq!(proxies[0].reason, NO_REPORT);
+    }
+
+    #[test]
+    fn a_silent_server_may_serve_any_proxy_without_an_agent() {
+        assert_eq!(merged(row("pod", "s1", Disconnected, 1), None), Unknown);
+        assert_eq!(merged(row("pod", "s1", InSync, 1), None), InSync);
+        assert_eq!(
+            merged(row("client", "client", Disconnected, 1), None),
+            Disconnected
+        );
+    }
+}

@@ -1,0 +1,237 @@
+//! Answers requests of other nodes.
+
+use std::future::ready;
+
+use futures::future::{BoxFuture, FutureExt as _};
+use tokio::time::Instant;
+
+use super::super::{Error, Node, Server};
+use super::read::read_answer;
+use crate::limits::ReplyShare;
+use crate::security::access::Caller;
+use agent_config::Bootstrap;
+use agent_rpc::{self as rpc, Answer, Request, Response};
+use agent_state::{Query, Stamped};
+
+impl Node {
+    /// Answers a request that arrived over RPC, until `deadline`. It is never forwarded: the sender finds the leader
+    /// itself. A large reply puts its memory into `share`.
+    pub(crate) async fn answer(
+        &self,
+        request: Request,
+        deadline: Instant,
+        share: &ReplyShare,
+    ) -> Response {
+        if self.inner.config.is_secondary()
+            && let Some(secret) = request.token_to_resolve()
+        {
+            let node = self.with_caller(Caller::Token(secret.into()));
+            if let Request::WithToken { request, .. } = &request
+                && let Request::Propose(command) = &**request
+            {
+                node.fetch_primary_token_for(command).await;
+            } else {
+                node.fetch_primary_token().await;
+            }
+        }
+        let (caller, request) = match request {
+            Request::WithToken { token, request } => (Caller::Token(token.0.into()), *request),
+            // A leaving server checks whether it was removed. The configuration is no secret: gossip shows the servers
+            // to everybody.
+            request @ Request::RaftConfiguration(_) => (Caller::Agent, request),
+            request => (Caller::Token("".into()), request),
+        };
+        let node = self.with_caller(caller).without_rate_limits();
+        node.answer_caller(request, deadline, share).await
+    }
+
+    /// Answers with the permissions of this handle's caller. Each future is boxed separately, or all would have the
+    /// size of the largest one.
+    fn answer_caller<'a>(
+        &'a self,
+        request: Request,
+        deadline: Instant,
+        share: &'a ReplyShare,
+    ) -> BoxFuture<'a, Response> {
+        let Some(server) = &self.inner.server else {
+            return at_once(Err(Error::Refused("this node is a client".to_owned())));
+        };
+        if let Err(error) = server
+            .check_request(&self.caller, &request)
+            .and_then(|()| check_command(&request, &self.inner.config.datacenter))
+        {
+            return at_once(Err(error));
+        }
+        match request {
+            Request::WithToken { .. } => at_once(Err(Error::Refused(
+                "a request cannot have two tokens".to_owned(),
+            ))),
+            Request::TokenRules(secret) => at_once(server.token_rules(&secret.0)),
+            Request::Keyring { op, own_only } => self
+                .keyring(op, own_only)
+                .map(|keys| Response(keys.map(Answer::Keyring)))
+                .boxed(),
+            Request::Propose(bytes) => Box::pin(async move {
+                let proposed = server.propose(&self.caller, bytes, deadline).await;
+                Response(proposed.map(Answer::Applied))
+            }),
+            Request::Read(Query::PreparedSearch(search), options) => Box::pin(async move {
+                Response(
+                    self.search_prepared(server, &search, &options)
+                        .await
+                        .map(read_answer),
+                )
+            }),
+            Request::Read(query, options) => Box::pin(async move {
+                match server.read_for(&self.caller, &query, &options).await {
+                    Ok(found) => {
+                        if found.is_large(&query) {
+                            // Counting keys takes time, too.
+                            agent_env::move_to_pool().await;
+                            Box::pin(server.reply_memory.reserve(found.rows(&query), share)).await;
+                        }
+                        Response(Ok(read_answer(found.reply(&query).await)))
+                    }
+                    Err(error) => Response(Err(error)),
+                }
+            }),
+            Request::Peers => at_once(Ok(Answer::Peers {
+                leader: server.active_leader_address(),
+                voters: server.voter_addresses(),
+            })),
+            Request::RaftConfiguration(true) if !server.leads() => at_once(Err(Error::NoLeader)),
+            Request::RaftConfiguration(_) => {
+                let (servers, index) = server.configuration();
+                at_once(Ok(Answer::RaftConfiguration(servers, index)))
+            }
+            request @ (Request::RemovePeer(_)
+            | Request::TransferLeader(_)
+            | Request::RenewSession(_)
+            | Request::Health
+            | Request::UpdateCoordinate(..)
+            | Request::SignLeaf(_)
+            | Request::SignIntermediate(_)
+            | Request::SetCa(_)
+            | Request::Login(_)
+            | Request::Oidc(_)
+            | Request::Logout
+            | Request::VerifyState
+            | Request::StateUsage { .. }
+            | Request::ReplicationStatus) => {
+                Box::pin(async move { server.answer_as_leader(&request, self, deadline).await })
+            }
+            Request::StateCheck { to, request } => server
+                .answer_state_request(to, request, self)
+                .map(Response)
+                .boxed(),
+            Request::ReadIndex { quorum } => {
+                server.read_index(quorum, deadline).map(Response).boxed()
+            }
+            request @ (Request::Save { .. } | Request::SnapshotPiece { .. }) => {
+                Box::pin(async move { self.answer_save(server, &request).await })
+            }
+            Request::InDatacenter {
+                datacenter,
+                forwarded,
+                request,
+            } => Box::pin(async move { self.answer_in(&datacenter, forwarded, *request).await }),
+            Request::Datacenters => self
+                .datacenters()
+                .map(|found| Response(found.map(Answer::Datacenters)))
+                .boxed(),
+            Request::Status { catalog } => self.answer_status(catalog).map(Response).boxed(),
+            Request::Proxies { all_servers } => self
+                .answer_proxies(server, all_servers)
+                .map(Response)
+                .boxed(),
+            Request::Traffic { all_servers } => self
+                .traffic(all_servers)
+                .map(|report| Response(report.map(Box::new).map(Answer::Traffic)))
+                .boxed(),
+            Request::ServerLimits => at_once(Ok(Answer::ServerLimits(self.server_limits()))),
+            Request::ReportProxies { agent, proxies } => {
+                self.keep_proxy_report(agent, proxies);
+                at_once(Ok(Answer::Done))
+            }
+            Request::Fire(_) => at_once(Err(Error::Refused(
+                "agents fire events themselves within a datacenter".to_owned(),
+            ))),
+            Request::HasRoom => at_once(match server.consensus.disk_space().borrow().lacking() {
+                None => Ok(Answer::Done),
+                Some(why) => Err(Error::NoRoom(why.to_string())),
+            }),
+            Request::Promise(promise) => {
+                Box::pin(async move { Response(self.promise(server, &promise).await) })
+            }
+            Request::Release(promise) => server.release(promise).map(Response).boxed(),
+            Request::Confirm(promise) => at_once(server.confirm(promise)),
+        }
+    }
+
+    async fn promise(&self, server: &Server, promise: &rpc::Promise) -> Result<Answer, Error> {
+        let refuse = |why: String| Err(Error::Refused(why));
+        let own = self.inner.config.bootstrap;
+        if !matches!(own, Bootstrap::Expect(n) if n.get() == promise.expect) {
+            return refuse(format!(
+                "this server does not expect {} servers",
+                promise.expect
+            ));
+        }
+        if server.consensus.is_initialized().await? {
+            return refuse("this server has raft data".to_owned());
+        }
+        let (cluster, initiator) = (promise.cluster, promise.initiator);
+        let identity = server.consensus.identity();
+        let promised =
+            identity.in_background(move |identity| identity.promise_to(cluster, initiator));
+        match promised.await {
+            Ok(()) => Ok(Answer::Done),
+            Err(error) => refuse(error.to_string()),
+        }
+    }
+}
+
+impl Server {
+    async fn release(&self, promise: rpc::Promise) -> Result<Answer, Error> {
+        let identity = self.consensus.identity();
+        let released = identity
+            .in_background(move |identity| identity.release(promise.cluster, promise.initiator));
+        released
+            .await
+            .map(|()| Answer::Done)
+            .map_err(|e| Error::Refused(e.to_string()))
+    }
+
+    fn confirm(&self, promise: rpc::Promise) -> Result<Answer, Error> {
+        let identity = self.consensus.identity();
+        let holds = identity.cluster() == Some(promise.cluster)
+            || identity.promise() == Some((promise.cluster, promise.initiator));
+        match holds {
+            true => Ok(Answer::Done),
+            false => Err(Error::Refused("not forming that cluster".to_owned())),
+        }
+    }
+}
+
+/// A response that is ready.
+fn at_once<'a>(answer: Result<Answer, Error>) -> BoxFuture<'a, Response> {
+    ready(Response(answer)).boxed()
+}
+
+/// Refuses a command for this datacenter that cannot be decoded, such as one of a newer client. In the log, it would stop
+/// every server.
+fn check_command(request: &Request, own_datacenter: &str) -> Result<(), Error> {
+    match request {
+        Request::InDatacenter {
+            datacenter,
+            request,
+            ..
+        } if datacenter == own_datacenter => check_command(request, own_datacenter),
+        Request::Propose(bytes) => Stamped::decode_shared(bytes).map(drop).map_err(|error| {
+            Error::Refused(format!(
+                "this server cannot decode the command ({error}): upgrade the servers first"
+            ))
+        }),
+        _ => Ok(()),
+    }
+}

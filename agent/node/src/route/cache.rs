@@ -1,0 +1,272 @@
+//! The agent cache, for `?cached` and `dns_config.use_cache`.
+//!
+//! Each entry has a task that keeps it up to date with a blocking query. While no server with a leader answers, the
+//! entry keeps its last result, and its age grows.
+
+mod entries;
+mod known;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::CALL_TIMEOUT;
+use super::forwarded::Key;
+use super::stale::{is_current, only_current};
+use crate::limits::Operation;
+use crate::{Error, Found, Node, ReadOptions, Reply};
+use agent_env::Backoff;
+use agent_state::Query;
+use entries::Entries;
+use known::Known;
+
+/// Longest query that is cached, with its token. A server, too, keeps copies of it for as long as the entry exists.
+const KEY_BYTES_MAX: usize = 2048;
+
+/// Time without a read after which an entry is dropped. Consul's value.
+const UNUSED_TIME_MAX: Duration = Duration::from_secs(72 * 3600);
+
+/// Time limit of the blocking queries that refresh an entry. Consul's value.
+const REFRESH_WAIT: Duration = Duration::from_secs(600);
+
+/// Interval at which an entry is read again while no server has a leader. One of them may still know more than the entry.
+const OUTAGE_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Pauses after a refresh that has failed, or has returned without a change.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
+
+/// Which cached results a read accepts. Times are in seconds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct CacheControl {
+    /// The age from which the servers are asked instead.
+    pub max_age: Option<u32>,
+    /// The age up to which the cached result is used if that fails.
+    pub stale_if_error: Option<u32>,
+}
+
+/// The agent cache.
+#[derive(Default)]
+pub(crate) struct Cache(Mutex<Entries<Key, Arc<Entry>>>);
+
+struct Entry {
+    state: watch::Receiver<State>,
+    _refresh: AbortOnDropHandle<()>,
+}
+
+#[derive(Clone)]
+enum State {
+    Loading,
+    Known(Known),
+    /// There is no result, or the token may no longer read it. The entry is gone from the cache.
+    Failed(Error),
+}
+
+impl Entry {
+    /// Whether `state` is that of this entry, and not of an earlier one with the same key.
+    fn has(&self, state: &watch::Sender<State>) -> bool {
+        self.state.same_channel(&state.subscribe())
+    }
+}
+
+impl Cache {
+    /// Drops all entries, and ends their tasks.
+    pub(crate) fn clear(&self) {
+        *self.entries() = Entries::default();
+    }
+
+    fn entries(&self) -> MutexGuard<'_, Entries<Key, Arc<Entry>>> {
+        // A panic leaves no change half done.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Node {
+    /// Reads through the agent cache. A blocking query waits for the entry to change.
+    pub(super) async fn read_cached(
+        &self,
+        query: &Query,
+        options: &ReadOptions,
+        control: CacheControl,
+    ) -> Result<Found, Error> {
+        let Some(entry) = self.cache_entry(query)? else {
+            return Box::pin(self.read_forwarded(query, options)).await;
+        };
+        let mut changes = entry.state.clone();
+        let refilterings = match &*changes.borrow() {
+            State::Known(known) => known.refilterings,
+            State::Loading | State::Failed(_) => 0,
+        };
+        let has_result = |state: &State| match state {
+            State::Loading => false,
+            State::Known(known) => {
+                known.reply.index > options.min_index || known.refilterings > refilterings
+            }
+            State::Failed(_) => true,
+        };
+        let is_hit = has_result(&changes.borrow());
+        // These fail only when the node shuts down.
+        let _ = timeout(options.wait, changes.wait_for(has_result))
+            .await
+            .map(drop);
+        let loaded = changes
+            .wait_for(|state| !matches!(state, State::Loading))
+            .await
+            .map(|state| state.clone());
+        let known = match loaded {
+            Ok(State::Known(known)) => known,
+            Ok(State::Failed(error)) => return Err(error),
+            Ok(State::Loading) | Err(_) => return Err(Error::ShuttingDown),
+        };
+        let age = known.age(Instant::now());
+        if options.max_stale.is_some_and(|max| age > max) {
+            let options = ReadOptions {
+                min_index: 0,
+                wait: Duration::ZERO,
+                ..options.clone()
+            };
+            return Box::pin(self.read_from_servers(query, &options))
+                .await
+                .map(Found::from);
+        }
+        let is_below = |seconds: u32| age < Duration::from_secs(seconds.into());
+        // The refresh has failed already. Another attempt would hold each request for `rpc_hold_timeout`.
+        let is_excused = !known.is_current() && control.stale_if_error.is_some_and(is_below);
+        if is_hit && !is_excused && !control.max_age.is_none_or(is_below) {
+            match Box::pin(self.read_from_servers(query, options)).await {
+                Ok(fresh) => return Ok(fresh.into()),
+                Err(error @ Error::Denied(_)) => return Err(error),
+                Err(error) if !control.stale_if_error.is_some_and(is_below) => return Err(error),
+                Err(_) => {}
+            }
+        }
+        let mut found = Found::from(known.reply.clone());
+        if !known.is_current() {
+            (found.known_leader, found.last_contact) = (false, age);
+        }
+        found.cache_age = is_hit.then_some(age);
+        Ok(found)
+    }
+
+    /// The entry for a query, which is created if necessary; `None` if the query is too long.
+    fn cache_entry(&self, query: &Query) -> Result<Option<Arc<Entry>>, Error> {
+        let key = self.key_of(query, &ReadOptions::default());
+        let mut entries = self.inner.forwarded.cache.entries();
+        if let Some(entry) = entries.read(&key, Instant::now()) {
+            return Ok(Some(entry.clone()));
+        }
+        self.check_rate_limit(|| Operation::of_query(query))?;
+        if key.bytes() > KEY_BYTES_MAX {
+            return Ok(None);
+        }
+        let (sender, state) = watch::channel(State::Loading);
+        let refresh = self.clone().refresh(key.clone(), query.clone(), sender);
+        let entry = Arc::new(Entry {
+            state,
+            _refresh: AbortOnDropHandle::new(tokio::spawn(self.env().threads.pooled(refresh))),
+        });
+        entries.insert(key, entry.clone(), Instant::now());
+        Ok(Some(entry))
+    }
+
+    /// Keeps an entry up to date until it is of no more use.
+    async fn refresh(self, key: Key, query: Query, state: watch::Sender<State>) {
+        let mut pauses = PAUSES;
+        let mut known: Option<Known> = None;
+        // A refused refresh would keep a failed instance or a withdrawn intention in the cache.
+        let unlimited = self.clone().unlimited();
+        loop {
+            let node = if known.is_some() { &unlimited } else { &self };
+            let read = node.read_for_entry(&query, known.as_ref()).await;
+            let now = Instant::now();
+            let next = match (read, &known) {
+                (Ok(reply), known) => Known::after_reply(known.as_ref(), reply, now),
+                (Err(error @ Error::Denied(_)), _) | (Err(error), None) => {
+                    self.forget_entry(&key, &state, |_| true);
+                    state.send_replace(State::Failed(error));
+                    return;
+                }
+                (Err(_), Some(known)) => known.after_failure(now),
+            };
+            let (was_current, is_current) = (
+                known.as_ref().is_some_and(Known::is_current),
+                next.is_current(),
+            );
+            let has_changed = known.is_none_or(|known| {
+                known.reply.index != next.reply.index || known.refilterings != next.refilterings
+            });
+            if has_changed {
+                self.resize_entry(&key, &state, next.bytes());
+            }
+            state.send_replace(State::Known(next.clone()));
+            known = Some(next);
+            self.forget_entry(&key, &state, |used| used.elapsed() > UNUSED_TIME_MAX);
+            if is_current && has_changed {
+                pauses.reset();
+            } else if is_current || was_current || self.remote_datacenter.is_some() {
+                sleep(pauses.next_pause(&*self.env().random)).await;
+            } else {
+                let _ = timeout(OUTAGE_REFRESH_INTERVAL, self.wait_for_current_server()).await;
+            }
+        }
+    }
+
+    /// The next reply for an entry. One that is current waits for a change, on a server that is current too.
+    async fn read_for_entry(
+        &self,
+        query: &Query,
+        known: Option<&Known>,
+    ) -> Result<Arc<Reply>, Error> {
+        let min_index = known.filter(|known| known.is_current());
+        let min_index = min_index.map_or(0, |known| known.reply.index);
+        // Any server will do, as in Consul: the result is used for a while anyway.
+        let options = ReadOptions::stale_after(min_index, REFRESH_WAIT);
+        let reply = match (min_index, &self.remote_datacenter) {
+            (0, None) => self.read_from_servers(query, &options).await?,
+            (0, Some(_)) if known.is_none() => self.read_from_servers(query, &options).await?,
+            (_, Some(_)) => {
+                self.read_from_servers(query, &only_current(&options))
+                    .await?
+            }
+            (_, None) => {
+                let (options, until) = (only_current(&options), Instant::now() + options.wait);
+                let read = self.read_from_any(query, &options, until, until + CALL_TIMEOUT);
+                Arc::new(read.await?)
+            }
+        };
+        // Only the leader can tell a cluster that was rolled back from a server that lacks the state.
+        match known {
+            Some(known) if is_current(&reply) && reply.index < known.reply.index => {
+                self.read_from_servers(query, &ReadOptions::default()).await
+            }
+            _ => Ok(reply),
+        }
+    }
+
+    /// Sets the size of the entry that `state` belongs to.
+    fn resize_entry(&self, key: &Key, state: &watch::Sender<State>, bytes: usize) {
+        let mut entries = self.inner.forwarded.cache.entries();
+        if entries.peek(key).is_some_and(|slot| slot.value.has(state)) {
+            entries.resize(key, bytes);
+        }
+    }
+
+    /// Removes the entry that `state` belongs to, if the time of its last read meets a condition. Its task ends with its
+    /// last reader.
+    fn forget_entry(
+        &self,
+        key: &Key,
+        state: &watch::Sender<State>,
+        is_due: impl Fn(Instant) -> bool,
+    ) {
+        let mut entries = self.inner.forwarded.cache.entries();
+        if entries
+            .peek(key)
+            .is_some_and(|slot| is_due(slot.used) && slot.value.has(state))
+        {
+            entries.remove(key);
+        }
+    }
+}

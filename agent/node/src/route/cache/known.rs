@@ -1,0 +1,117 @@
+//! The result in an entry of the agent cache, and its age. Pure.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::super::cut_off::LEADERLESS_TIME_MAX;
+use super::super::found::REPLY_ROW_BYTES;
+use super::super::stale::is_current;
+use crate::Reply;
+
+/// The newest result that a server has given.
+#[derive(Clone)]
+pub(super) struct Known {
+    pub(super) reply: Arc<Reply>,
+    /// When the result was last known to be the leader's; `None` while a server with a leader confirms it.
+    confirmed: Option<Instant>,
+    /// How often the result has changed under the same index, because the token's permissions have.
+    pub(super) refilterings: u64,
+}
+
+impl Known {
+    /// What is known after a reply. That of a server without a leader never replaces a newer result.
+    pub(super) fn after_reply(before: Option<&Self>, reply: Arc<Reply>, now: Instant) -> Self {
+        let refilterings = before.map_or(0, |before| {
+            let is_refiltered =
+                reply.index == before.reply.index && reply.answer != before.reply.answer;
+            before.refilterings + u64::from(is_refiltered)
+        });
+        if is_current(&reply) {
+            return Self {
+                reply,
+                confirmed: None,
+                refilterings,
+            };
+        }
+        let confirmed = Some(earlier(now, reply.last_contact));
+        match before.map(|before| before.after_failure(now)) {
+            Some(before) if reply.index <= before.reply.index => before,
+            before => {
+                let confirmed = confirmed.max(before.and_then(|before| before.confirmed));
+                Self {
+                    reply,
+                    confirmed,
+                    refilterings,
+                }
+            }
+        }
+    }
+
+    /// What is known after a refresh has failed. The server on which it waited may have lost its leader that long ago.
+    pub(super) fn after_failure(&self, now: Instant) -> Self {
+        Self {
+            reply: self.reply.clone(),
+            confirmed: self.confirmed.or(Some(earlier(now, LEADERLESS_TIME_MAX))),
+            refilterings: self.refilterings,
+        }
+    }
+
+    /// About how much memory the result takes: its rows, and their texts, which may have any length.
+    pub(super) fn bytes(&self) -> usize {
+        let answer = &self.reply.answer;
+        let encoded =
+            postcard::serialize_with_flavor(answer, postcard::ser_flavors::Size::default());
+        answer.rows() * REPLY_ROW_BYTES + encoded.unwrap_or(0)
+    }
+
+    pub(super) fn is_current(&self) -> bool {
+        self.confirmed.is_none()
+    }
+
+    /// For how long the result may have been out of date.
+    pub(super) fn age(&self, now: Instant) -> Duration {
+        self.confirmed
+            .map_or(Duration::ZERO, |at| now.saturating_duration_since(at))
+    }
+}
+
+fn earlier(now: Instant, by: Duration) -> Instant {
+    now.checked_sub(by).unwrap_or(now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use agent_state::Answer;
+
+    /// The reply of a server that has had no leader for so many seconds.
+    fn reply(index: u64, silence: u64) -> Arc<Reply> {
+        Arc::new(Reply {
+            answer: Answer::Nothing,
+            index,
+            known_leader: silence == 0,
+            last_contact: Duration::from_secs(silence),
+            filtered: false,
+        })
+    }
+
+    #[test]
+    fn a_server_without_a_leader_makes_a_result_neither_older_nor_current() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let seen = |known: &Known, now| (known.reply.index, known.age(at(now)).as_secs());
+        let first = Known::after_reply(None, reply(9, 20), at(100));
+        assert_eq!(seen(&first, 105), (9, 25));
+
+        let current = Known::after_reply(Some(&first), reply(9, 0), at(110));
+        assert_eq!(seen(&current, 200), (9, 0));
+        let failed = current.after_failure(at(203)).after_failure(at(210));
+        assert_eq!(seen(&failed, 230), (9, 30));
+        for (index, silence, wanted) in [(1, 5, (9, 30)), (9, 5, (9, 30)), (10, 5, (10, 5))] {
+            let next = Known::after_reply(Some(&failed), reply(index, silence), at(230));
+            assert_eq!(seen(&next, 230), wanted);
+        }
+    }
+}

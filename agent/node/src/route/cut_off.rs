@@ -1,0 +1,92 @@
+//! Ends blocking queries on a server that has lost its leader or its quorum.
+//!
+//! Its state no longer changes, while the other servers may go on. An agent that waits there would see nothing until its
+//! wait ends.
+
+use std::time::Duration;
+
+use futures::future::Either;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use crate::{Consistency, Error, Node, ReadOptions, Server};
+
+/// Time without a leader from which a server counts as cut off. An election takes less.
+pub(super) const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// Interval at which a server looks whether it has a leader. One task does that for all queries, which so need no timer.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Since when a server has not kept up with a leader that has a quorum. It is sent again at each check while that lasts.
+#[derive(Default)]
+pub(crate) struct LeaderlessSince(watch::Sender<Option<Instant>>);
+
+/// Keeps [`LeaderlessSince`] current for as long as the server runs.
+pub(crate) async fn watch_leader_contact(node: Node) {
+    let Some(server) = &node.inner.server else {
+        return;
+    };
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let has_leader = server.keeps_up_with_leader();
+        let silence = server.consensus.state_age().unwrap_or_default();
+        let now = Instant::now();
+        server.leaderless_since.0.send_if_modified(|since| {
+            let last_contact = now.checked_sub(silence).unwrap_or(now);
+            *since = (!has_leader).then(|| since.unwrap_or(last_contact));
+            !has_leader
+        });
+    }
+}
+
+impl Server {
+    /// Runs a read until this server has been without a leader for longer than `limit`.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`] then, after which an agent asks another server.
+    pub(super) fn unless_cut_off<T>(
+        &self,
+        limit: Option<Duration>,
+        read: impl Future<Output = Result<T, Error>>,
+    ) -> impl Future<Output = Result<T, Error>> {
+        let Some(limit) = limit else {
+            return Either::Left(read);
+        };
+        // Boxed, to keep the future of other reads small.
+        Either::Right(Box::pin(async move {
+            tokio::select! {
+                biased;
+                result = read => result,
+                () = self.until_cut_off(limit) => Err(Error::NoLeader),
+            }
+        }))
+    }
+
+    /// Heartbeats alone do not show that: a follower with a stalled disk gets them too.
+    fn keeps_up_with_leader(&self) -> bool {
+        let age = self.consensus.state_age();
+        self.consensus.has_active_leader() && age.is_some_and(|age| age <= LEADERLESS_TIME_MAX)
+    }
+
+    async fn until_cut_off(&self, limit: Duration) {
+        let is_cut_off = |since: &Option<Instant>| {
+            since.is_some_and(|since| since.elapsed() > limit) && !self.keeps_up_with_leader()
+        };
+        // The sender is part of `self`, so this cannot fail.
+        let _ = self
+            .leaderless_since
+            .0
+            .subscribe()
+            .wait_for(is_cut_off)
+            .await;
+    }
+}
+
+/// For how long a server may be without a leader while a read waits there; `None` for no limit.
+pub(super) fn leaderless_time_max(options: &ReadOptions) -> Option<Duration> {
+    match options.consistency {
+        _ if options.min_index == 0 => None,
+        Consistency::Stale => options.max_stale,
+        Consistency::Default | Consistency::Consistent => Some(LEADERLESS_TIME_MAX),
+    }
+}

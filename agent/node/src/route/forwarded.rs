@@ -1,0 +1,222 @@
+//! Reads that another agent answers: all reads of a client, and those of a server in another datacenter.
+//!
+//! Identical blocking queries share one request, so that any number of watchers costs the servers what one does.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Shared, WeakShared};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::CALL_TIMEOUT;
+use super::cache::Cache;
+use super::stale::LastFound;
+use crate::security::access::Caller;
+use crate::{Consistency, Error, Found, Node, ReadOptions, Reply};
+use agent_rpc::Request;
+use agent_state::Query;
+
+/// A blocking query may end earlier or later by one part in this many of its time, as with Consul's jitter.
+const TOLERANCE_FRACTION: u32 = 16;
+
+/// Most reads of the whole catalog that a client sends at once, and how long further ones wait. Each reply is one frame,
+/// which takes memory on both sides, and which session renewals on the same connection wait for.
+const WHOLE_CATALOG_READS_MAX: usize = 2;
+const WHOLE_CATALOG_WAIT_MAX: Duration = Duration::from_secs(30);
+
+type Asking = BoxFuture<'static, Result<Arc<Reply>, Error>>;
+
+/// What an agent keeps of the reads that it forwards.
+pub(crate) struct ForwardedReads {
+    /// The latest request for each blocking query, with the time at which it ends without a change.
+    in_flight: Mutex<BTreeMap<Key, (Instant, WeakShared<Asking>)>>,
+    pub(crate) cache: Cache,
+    pub(super) last_found: LastFound,
+    whole_catalog_reads: Arc<Semaphore>,
+}
+
+impl Default for ForwardedReads {
+    fn default() -> Self {
+        Self {
+            in_flight: Mutex::default(),
+            cache: Cache::default(),
+            last_found: LastFound::default(),
+            whole_catalog_reads: Arc::new(Semaphore::new(WHOLE_CATALOG_READS_MAX)),
+        }
+    }
+}
+
+/// Everything that decides on the reply to a read: datacenter, token, query, and all options but the time.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key(Option<Arc<str>>, Caller, Bytes);
+
+impl Key {
+    /// The length of what the caller has chosen.
+    pub(super) fn bytes(&self) -> usize {
+        let Self(datacenter, caller, read) = self;
+        let secret = match caller {
+            Caller::Agent => "",
+            Caller::Token(secret) => secret,
+        };
+        datacenter.as_deref().map_or(0, str::len) + secret.len() + read.len()
+    }
+}
+
+/// Removes the entry of a request when that has ended, or when nobody waits for it any more.
+struct InFlight {
+    node: Node,
+    key: Key,
+    ends: Instant,
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        let mut all = self.node.in_flight();
+        if all
+            .get(&self.key)
+            .is_some_and(|(ends, _)| *ends == self.ends)
+        {
+            all.remove(&self.key);
+        }
+    }
+}
+
+impl Node {
+    /// Whether another agent answers the reads of this handle.
+    pub(super) fn forwards_reads(&self) -> bool {
+        self.inner.server.is_none() || self.remote_datacenter.is_some()
+    }
+
+    pub(super) fn key_of(&self, query: &Query, options: &ReadOptions) -> Key {
+        let options = ReadOptions {
+            wait: Duration::ZERO,
+            ..options.clone()
+        };
+        let read = Request::Read(query.clone(), options).encode();
+        Key(self.remote_datacenter.clone(), self.caller.clone(), read)
+    }
+
+    /// Sends a read to the servers by itself.
+    pub(super) async fn read_from_servers(
+        &self,
+        query: &Query,
+        options: &ReadOptions,
+    ) -> Result<Arc<Reply>, Error> {
+        // The deadline applies to all attempts together.
+        let until = Instant::now() + options.wait;
+        let reply = match &self.remote_datacenter {
+            Some(datacenter) => {
+                Box::pin(self.read_in_datacenter(datacenter, query, options, until)).await
+            }
+            None => {
+                let attempt = || self.forward_read(query, options, until);
+                self.retry_while_leaderless(until + CALL_TIMEOUT, attempt)
+                    .await
+            }
+        };
+        reply.map(Arc::new)
+    }
+
+    /// Sends a read to the servers. A blocking query shares the request of an identical one, unless it is `consistent`:
+    /// the reply to that request may have left the server before this read began.
+    pub(super) async fn read_forwarded(
+        &self,
+        query: &Query,
+        options: &ReadOptions,
+    ) -> Result<Found, Error> {
+        if options.min_index > 0 && options.consistency != Consistency::Consistent {
+            return self.read_shared(query, options).await.map(Found::from);
+        }
+        let mut permit = None;
+        if options.min_index == 0 && self.remote_datacenter.is_none() && is_of_whole_catalog(query)
+        {
+            let turn = self
+                .inner
+                .forwarded
+                .whole_catalog_reads
+                .clone()
+                .acquire_owned();
+            permit = Box::pin(timeout(WHOLE_CATALOG_WAIT_MAX, turn))
+                .await
+                .map_err(|_| Error::Busy)?
+                .ok();
+        }
+        let mut found = Found::from(Box::pin(self.read_from_servers(query, options)).await?);
+        found.permit = permit;
+        Ok(found)
+    }
+
+    async fn read_shared(&self, query: &Query, options: &ReadOptions) -> Result<Arc<Reply>, Error> {
+        let until = Instant::now() + options.wait;
+        let tolerance = options.wait / TOLERANCE_FRACTION;
+        // The reply of a request that ended without a change. It is still right while the next one waits.
+        let mut unchanged = None;
+        loop {
+            let latest_end = unchanged.is_none().then_some(until + tolerance);
+            let (ends, request) = self.share_request(query, options, latest_end);
+            let reply = match unchanged {
+                None => request.await?,
+                Some(unchanged) => timeout_at(until, request).await.unwrap_or(Ok(unchanged))?,
+            };
+            let now = Instant::now();
+            // Servers count whole milliseconds.
+            let has_timed_out =
+                reply.index == options.min_index && now + Duration::from_millis(2) >= ends;
+            if !has_timed_out || now + tolerance >= until {
+                return Ok(reply);
+            }
+            unchanged = Some(reply);
+        }
+    }
+
+    /// The request that is in flight for a query and ends in time, or else a new one; with the time of its end.
+    fn share_request(
+        &self,
+        query: &Query,
+        options: &ReadOptions,
+        latest_end: Option<Instant>,
+    ) -> (Instant, Shared<Asking>) {
+        let key = self.key_of(query, options);
+        let mut all = self.in_flight();
+        if let Some((ends, request)) = all.get(&key)
+            && latest_end.is_none_or(|latest| *ends <= latest)
+            && let Some(request) = request.upgrade()
+        {
+            return (*ends, request);
+        }
+        let ends = Instant::now() + options.wait;
+        let entry = InFlight {
+            node: self.clone(),
+            key: key.clone(),
+            ends,
+        };
+        let (query, options) = (query.clone(), options.clone());
+        let request = async move {
+            let reply = entry.node.read_from_servers(&query, &options).await;
+            drop(entry);
+            reply
+        };
+        let request = request.boxed().shared();
+        all.extend(request.downgrade().map(|weak| (key, (ends, weak))));
+        (ends, request)
+    }
+
+    fn in_flight(&self) -> MutexGuard<'_, BTreeMap<Key, (Instant, WeakShared<Asking>)>> {
+        // A panic leaves no change half done.
+        let all = self.inner.forwarded.in_flight.lock();
+        all.unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether the answer has a row for about every instance.
+fn is_of_whole_catalog(query: &Query) -> bool {
+    match query {
+        Query::Instances { .. } | Query::NodeInfos { node: None } => true,
+        Query::StateChecks { state } => ["any", "passing"].contains(&state.as_str()),
+        _ => false,
+    }
+}

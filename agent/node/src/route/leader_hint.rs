@@ -1,0 +1,239 @@
+//! Where a client sends requests for the leader.
+//!
+//! A leader that is cut off or frozen closes no connection, and gossip takes seconds to declare it failed. So a client whose
+//! request is slow asks another server whether there is a new leader. If the others keep naming a leader to which the client
+//! cannot connect, they relay its requests.
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::CALL_TIMEOUT;
+use super::remote_datacenter::is_repeatable;
+use crate::{Error, Node};
+use agent_rpc::{Answer, Request, Response};
+
+/// Time without a response after which another server is asked, and between two such questions. It is at least this long
+/// for each agent, so that a leader that is only slow causes 2,000 of them a second at most.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+const SEARCH_INTERVAL_PER_AGENT: Duration = Duration::from_micros(500);
+
+/// How long connections to a leader must fail before requests are relayed. Longer than the others need to notice its death.
+const UNREACHABLE_TIME: Duration = Duration::from_secs(2);
+
+/// How long requests are relayed before the next direct attempt, which may delay them by a second.
+const RELAY_TIME: Duration = Duration::from_secs(30);
+
+/// What a client knows about the leader.
+#[derive(Default)]
+pub(crate) struct LeaderHint(Mutex<Known>);
+
+#[derive(Default)]
+struct Known {
+    address: Option<SocketAddr>,
+    /// When another server was last asked for a new leader.
+    searched_at: Option<Instant>,
+    failures: Option<Failures>,
+}
+
+/// Attempts to reach one leader that have failed in a row.
+#[derive(Clone, Copy)]
+struct Failures {
+    leader: SocketAddr,
+    first: Instant,
+    last: Instant,
+}
+
+impl Failures {
+    fn is_unreachable(self) -> bool {
+        self.last >= self.first + UNREACHABLE_TIME
+    }
+}
+
+impl LeaderHint {
+    pub(crate) fn address(&self) -> Option<SocketAddr> {
+        self.lock().address
+    }
+
+    pub(super) fn set(&self, address: SocketAddr) {
+        self.lock().address = Some(address);
+    }
+
+    /// Stops sending requests to a leader at `address`.
+    pub(crate) fn forget(&self, address: SocketAddr) {
+        self.lock().address.take_if(|leader| *leader == address);
+    }
+
+    /// Records that a request did not get to `leader`. Returns whether it has become unreachable by that.
+    fn record_failure(&self, leader: SocketAddr, now: Instant) -> bool {
+        let failures = &mut self.lock().failures;
+        let before = failures.filter(|of| of.leader == leader && now < of.last + RELAY_TIME * 2);
+        let first = before.map_or(now, |of| of.first);
+        let after = *failures.insert(Failures {
+            leader,
+            first,
+            last: now,
+        });
+        after.is_unreachable() && !before.is_some_and(Failures::is_unreachable)
+    }
+
+    fn record_response(&self, leader: SocketAddr) {
+        self.lock().failures.take_if(|of| of.leader == leader);
+    }
+
+    fn needs_relay(&self, leader: SocketAddr, now: Instant) -> bool {
+        let failures = self.lock().failures;
+        failures.is_some_and(|of| {
+            of.leader == leader && of.is_unreachable() && now < of.last + RELAY_TIME
+        })
+    }
+
+    /// Whether the caller is the one request that searches in this interval.
+    fn takes_turn(&self, now: Instant, interval: Duration) -> bool {
+        let mut known = self.lock();
+        let is_due = known.searched_at.is_none_or(|at| now >= at + interval);
+        if is_due {
+            known.searched_at = Some(now);
+        }
+        is_due
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Known> {
+        let known = self.0.lock();
+        known.expect("no code panics while it holds this lock")
+    }
+}
+
+impl Node {
+    /// Sends a client's request to the leader. If that is replaced meanwhile, a request that can be repeated ends with
+    /// [`Error::NoLeader`]. Any other one waits on, because it may have been committed.
+    pub(super) async fn ask_leader_as_client(
+        &self,
+        request: &Request,
+        deadline: Instant,
+    ) -> Response {
+        let hint = &self.inner.leader_hint;
+        let leader = match hint.address() {
+            Some(leader) => Some(leader),
+            None => {
+                let by = deadline.min(Instant::now() + CALL_TIMEOUT);
+                self.leader_address_by(by).await
+            }
+        };
+        let Some(leader) = leader else {
+            return Response(Err(self.no_server_error()));
+        };
+        hint.lock().address.get_or_insert(leader);
+        let mut asked = pin!(self.ask_or_relay(leader, request, deadline));
+        let answered = tokio::select! {
+            biased;
+            answered = &mut asked => answered,
+            () = self.until_replaced(leader), if !request.is_blocking() => {
+                if is_repeatable(request) {
+                    return Response(Err(Error::NoLeader));
+                }
+                return asked.await;
+            }
+        };
+        match answered.0 {
+            Err(Error::NoLeader | Error::Unknown) => hint.forget(leader),
+            _ => hint.set(leader),
+        }
+        answered
+    }
+
+    async fn ask_or_relay(
+        &self,
+        leader: SocketAddr,
+        request: &Request,
+        deadline: Instant,
+    ) -> Response {
+        let hint = &self.inner.leader_hint;
+        if hint.needs_relay(leader, Instant::now())
+            && let Some(follower) = self.server_other_than(leader)
+        {
+            // Boxed, to keep the future of every request small.
+            return Box::pin(self.relay(follower, request, deadline)).await;
+        }
+        if let Some(answered) = self.try_ask(leader, request, deadline).await {
+            hint.record_response(leader);
+            return answered;
+        }
+        if hint.record_failure(leader, Instant::now()) {
+            tracing::warn!(target: "agent", "cannot reach the leader at {leader}, sending requests through the other servers: allow TCP from this agent to that address");
+        }
+        Response(Err(Error::NoLeader))
+    }
+
+    /// Has `follower` forward a request to its leader.
+    async fn relay(&self, follower: SocketAddr, request: &Request, deadline: Instant) -> Response {
+        let request = Request::InDatacenter {
+            datacenter: self.inner.config.datacenter.clone(),
+            forwarded: false,
+            request: Box::new(request.clone()),
+        };
+        self.ask(follower, &request, deadline).await
+    }
+
+    /// Returns when another leader than `old` is known.
+    async fn until_replaced(&self, old: SocketAddr) {
+        let hint = &self.inner.leader_hint;
+        let interval = SEARCH_INTERVAL.max(SEARCH_INTERVAL_PER_AGENT * self.alive_count() as u32);
+        loop {
+            sleep(interval).await;
+            // Boxed, to keep the future of every request small.
+            if hint.takes_turn(Instant::now(), interval)
+                && let Some(new) = Box::pin(self.leader_other_than(old)).await
+            {
+                hint.set(new);
+            }
+            if hint.address().is_some_and(|leader| leader != old) {
+                return;
+            }
+        }
+    }
+
+    /// The leader that a server other than `old` knows, unless that is `old`.
+    async fn leader_other_than(&self, old: SocketAddr) -> Option<SocketAddr> {
+        let (other, deadline) = (self.server_other_than(old)?, Instant::now() + CALL_TIMEOUT);
+        match self.ask(other, &Request::Peers, deadline).await {
+            Response(Ok(Answer::Peers { leader, .. })) => leader.filter(|new| *new != old),
+            _ => None,
+        }
+    }
+
+    /// A random one of the other servers that are alive.
+    fn server_other_than(&self, excluded: SocketAddr) -> Option<SocketAddr> {
+        let mut others = self.alive_servers();
+        others.retain(|server| *server != excluded);
+        let pick = self.inner.env.random.below(others.len().max(1) as u64);
+        others.get(pick as usize).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_are_relayed_only_while_one_leader_keeps_failing() {
+        let (hint, start) = (LeaderHint::default(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let [a, b] = [1, 2].map(|host| SocketAddr::from(([127, 0, 0, host], 8300)));
+        let fail = |leader, time| {
+            (
+                hint.record_failure(leader, at(time)),
+                hint.needs_relay(leader, at(time)),
+            )
+        };
+        assert_eq!([fail(b, 0), fail(a, 2), fail(a, 3)], [(false, false); 3]);
+        assert_eq!(fail(a, 4), (true, true));
+        assert!(!hint.needs_relay(b, at(4)) && !hint.needs_relay(a, at(34)));
+        assert_eq!(fail(a, 35), (false, true));
+        hint.record_response(a);
+        assert_eq!([fail(a, 36), fail(a, 100)], [(false, false); 2]);
+    }
+}

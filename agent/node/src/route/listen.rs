@@ -1,0 +1,488 @@
+//! Accepts connections on the server port, and dispatches each by the purpose in its preamble.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
+
+use crate::Node;
+use crate::limits::ReplyShare;
+use crate::security::certificates::certify::CertificateRequests;
+use agent_env::connection_limit::{ConnectionLimit, HandshakeSlot, ServerPort};
+use agent_env::{BoxStream, Listener};
+use agent_leader::peers::server_addr;
+use agent_raft::Service;
+use agent_raft::transport::{self, Handler, IncomingCall, MAX_FRAME, Purpose, REPLACED_TIME_MAX};
+use agent_rpc::{Mark, Request, Response};
+use agent_tls::{Peer, Tls};
+use agent_types::ReportedErrors;
+
+/// Most open connections of clients without a certificate, which are unauthenticated, and the time limit of each.
+/// Clients over the limit retry after a random pause.
+const CERTIFICATE_CONNECTIONS_MAX: usize = 256;
+const CERTIFICATE_CONNECTION_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// Longest time until a connection that no longer meets the settings of TLS is replaced. Each takes a random part of
+/// it, so that a server does not make thousands of handshakes at once. With [`REPLACED_TIME_MAX`], less than a minute.
+const REPLACEMENT_DELAY_MAX: Duration = Duration::from_secs(15);
+
+/// Counters of dropped connections, by reason.
+#[derive(Debug, Default)]
+pub(crate) struct DroppedConnections {
+    /// Errors that were logged: an agent of another version reconnects again and again.
+    reported: ReportedErrors,
+    /// Connections without the expected preamble, or with a protocol error later.
+    garbage: AtomicU64,
+    /// Connections with another protocol version.
+    version: AtomicU64,
+    /// Connections over a limit.
+    too_many: AtomicU64,
+    /// Number of open connections of clients without a certificate.
+    certificate_connections: AtomicUsize,
+}
+
+impl DroppedConnections {
+    /// Counts a connection that ended with an error, and logs the error.
+    fn note(&self, from: SocketAddr, error: &transport::Error) {
+        if error.is_other_version() {
+            self.version.fetch_add(1, Ordering::Relaxed);
+            if self.reported.is_new(from.ip(), &error.to_string()) {
+                tracing::error!(target: "rpc", "dropped a connection from {from}: {error}");
+            }
+        } else if matches!(
+            error,
+            transport::Error::Protocol(_) | transport::Error::Timeout(_)
+        ) {
+            self.garbage.fetch_add(1, Ordering::Relaxed);
+            tracing::debug!(target: "rpc", "dropped a connection from {from}: {error}");
+        }
+    }
+
+    /// Counts a connection over the limit, and logs it once per address.
+    fn note_over_limit(&self, from: SocketAddr, max: u32) {
+        self.too_many.fetch_add(1, Ordering::Relaxed);
+        let why = format!(
+            "too many open connections: the limits are {max} from one address (limits.rpc_max_conns_per_client) and {} in total",
+            ServerPort::CONNECTIONS_MAX
+        );
+        if self.reported.is_new(from.ip(), &why) {
+            tracing::warn!(target: "rpc", "dropped a connection from {from}: {why}");
+        }
+    }
+
+    pub(crate) fn counts(&self) -> BTreeMap<String, String> {
+        [
+            ("rpc_garbage", &self.garbage),
+            ("rpc_other_version", &self.version),
+            ("rpc_over_limit", &self.too_many),
+        ]
+        .map(|(name, count)| (name.to_owned(), count.load(Ordering::Relaxed).to_string()))
+        .into()
+    }
+}
+
+/// Increments a counter until it is dropped.
+struct CountGuard<'a>(&'a AtomicUsize);
+
+impl<'a> CountGuard<'a> {
+    fn new(count: &'a AtomicUsize) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for CountGuard<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Answers requests on one connection of another node.
+#[derive(Clone)]
+struct Calls {
+    node: Node,
+    /// The other node's address.
+    from: SocketAddr,
+    /// The cluster that this server had when the connection began. The other node has checked that one only.
+    named: Option<Uuid>,
+}
+
+impl Handler for Calls {
+    async fn handle(&self, call: IncomingCall) -> Result<Option<Bytes>, transport::Error> {
+        let IncomingCall {
+            method,
+            body,
+            deadline,
+            ..
+        } = call;
+        if method != Request::METHOD {
+            return Err(transport::Error::Protocol(format!(
+                "unknown method {method}"
+            )));
+        }
+        let (mut sample, mut is_admitted) = (None, true);
+        let mut unlimited = None;
+        let request = Request::decode_marked(&body).map(|(request, mark)| {
+            match mark {
+                None => is_admitted = self.node.admits_call(&request, self.from.ip()),
+                Some(Mark::Counted) => {}
+                Some(Mark::Unlimited) => {
+                    let node = self.node.clone().unlimited();
+                    unlimited = Some(Box::new(Self { node, ..*self }));
+                }
+            }
+            if mark != Some(Mark::Counted) {
+                sample = self.node.sample_call(&request, self.from.ip());
+            }
+            request
+        });
+        let calls = unlimited.as_deref().unwrap_or(self);
+        let mut count = |response: Bytes| {
+            if let Some(sample) = &mut sample {
+                (sample.bytes, sample.is_refused) =
+                    ((body.len() + response.len()) as u64, !is_admitted);
+            }
+            response
+        };
+        let answered = match request {
+            Ok(_) if !is_admitted => Response(Err(crate::Error::RateExceeded)),
+            // The sender tries again, on a connection whose start names the cluster.
+            Ok(request) if self.is_unchecked() && request.needs_cluster() => {
+                Response(Err(crate::Error::NoLeader))
+            }
+            Ok(request) if request.is_read_of_many() => {
+                let calls = calls.clone();
+                let answer = async move {
+                    let share = ReplyShare::default();
+                    let response = calls.answer(request, deadline, &share).await?;
+                    Some(share.attach(encode_read(response)))
+                };
+                return Ok(self.node.env().threads.spread(answer).await.map(count));
+            }
+            Ok(request) => match calls
+                .answer(request, deadline, &ReplyShare::default())
+                .await
+            {
+                Some(answered) => answered,
+                None => return Ok(None),
+            },
+            Err(error) if error.is_other_version() => return Err(error),
+            // A request that a later version added. The sender falls back to an older one.
+            Err(error) => Response(Err(crate::Error::Refused(error.to_string()))),
+        };
+        Ok(Some(count(answered.encode())))
+    }
+}
+
+/// Encodes the response to a read, or a refusal if it does not fit into a frame: that would end the connection.
+fn encode_read(response: Response) -> Bytes {
+    let bytes = response.encode();
+    if bytes.len() + size_of::<u64>() <= MAX_FRAME {
+        return bytes;
+    }
+    let why = format!(
+        "the result has {} MiB, and at most {} MiB can be sent between agents: query a server directly, or request less data",
+        bytes.len().div_ceil(1 << 20),
+        MAX_FRAME >> 20
+    );
+    Response(Err(crate::Error::Refused(why))).encode()
+}
+
+impl Calls {
+    /// Whether this server belongs to a cluster by now that the other node could not check (safety rule 10).
+    fn is_unchecked(&self) -> bool {
+        self.named.is_none() && self.node.own_cluster().is_some()
+    }
+
+    /// Waits until [`Self::is_unchecked`].
+    async fn until_unchecked(self: Arc<Self>) {
+        if let (None, Some(server)) = (self.named, &self.node.inner.server) {
+            let mut cluster = server.consensus.identity().watch_cluster();
+            if cluster.wait_for(Option::is_some).await.is_ok() {
+                return;
+            }
+        }
+        pending().await
+    }
+
+    /// The response; `None` after the deadline, when the sender has given up.
+    async fn answer(
+        &self,
+        request: Request,
+        deadline: Instant,
+        share: &ReplyShare,
+    ) -> Option<Response> {
+        let inner = &self.node.inner;
+        if let Err(refused) = self.node.check_rate_limit_of(self.from, &request) {
+            return Some(Response(Err(refused)));
+        }
+        let server = inner.server.as_ref();
+        let _counted = server.map(|server| CountGuard::new(&server.in_flight));
+        let permit = match &request {
+            Request::Propose(command) => inner.request_limit.proposal(command.len()),
+            _ => inner.request_limit.request(),
+        };
+        let Some(_permit) = permit else {
+            return Some(Response(Err(crate::Error::Busy)));
+        };
+        // What has been proposed by the deadline may still be committed.
+        let answer = self.node.answer(request, deadline, share);
+        tokio::time::timeout_at(deadline, answer).await.ok()
+    }
+}
+
+/// Serves until it is dropped. Requests of agents run on the runtime `requests`, Raft messages on the current one.
+pub(crate) async fn serve(
+    node: Node,
+    service: Arc<Service>,
+    mut listener: Box<dyn Listener>,
+    requests: Handle,
+) {
+    let dropped = node.inner.dropped.clone();
+    let limit = ConnectionLimit::new(ServerPort::CONNECTIONS_MAX);
+    let port = ServerPort::new(node.env().net.descriptors());
+    let mut connections = tokio::task::JoinSet::new();
+    loop {
+        let (stream, from) = tokio::select! {
+            accepted = listener.accept() => match accepted {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    // Mostly "too many open files", so wait for others to be closed.
+                    tracing::warn!(target: "rpc", "failed to accept a connection: {error}");
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                    continue;
+                }
+            },
+            Some(_) = connections.join_next() => continue,
+        };
+        let max = node.inner.config.limits.rpc_max_conns_per_client;
+        let Some(permit) = limit.take(from.ip(), max) else {
+            dropped.note_over_limit(from, max);
+            continue;
+        };
+        let requests = requests.clone();
+        let calls = Arc::new(Calls {
+            node: node.clone(),
+            from,
+            named: node.own_cluster(),
+        });
+        let (service, dropped) = (service.clone(), dropped.clone());
+        let (slot, port) = (port.begin_handshake().await, port.clone());
+        connections.spawn(async move {
+            if let Err(error) = connection(stream, slot, &port, &calls, &service, &requests).await {
+                dropped.note(from, &error);
+            }
+            drop(permit);
+        });
+    }
+}
+
+async fn connection(
+    stream: BoxStream,
+    slot: HandshakeSlot,
+    port: &ServerPort,
+    calls: &Arc<Calls>,
+    service: &Arc<Service>,
+    requests: &Handle,
+) -> Result<(), transport::Error> {
+    let Some(stream) = Box::pin(unless_takeover_probe(stream, calls)).await else {
+        return Ok(());
+    };
+    let tls = &calls.node.inner.tls;
+    let handshake_timeout = calls.node.inner.config.limits.rpc_handshake_timeout;
+    let settings = TlsChanges::new(tls);
+    let versions = calls.node.inner.versions.own();
+    let handshake = async {
+        let accepted = if tls.accepts_rpc() && !is_peer(&calls.node, calls.from) {
+            // Thousands of clients connect at once when a server returns, and each takes a millisecond.
+            let (tls, threads) = (tls.clone(), calls.node.env().threads.clone());
+            let accept = async move {
+                threads
+                    .spread(async move { tls.accept_rpc(stream).await })
+                    .await
+            };
+            let accepted = AbortOnDropHandle::new(requests.spawn(accept)).await;
+            accepted.unwrap_or_else(|error| Err(std::io::Error::other(error)))
+        } else {
+            tls.accept_rpc(stream).await
+        };
+        let (stream, peer) = accepted.map_err(|e| {
+            let from = calls.from.ip();
+            tls.report_expired(from, &from.to_string(), &e);
+            transport::Error::Protocol(format!("no TLS handshake: {e}"))
+        })?;
+        let (connection, purpose) = transport::accept(stream, versions, calls.named).await?;
+        Ok((connection, purpose, peer))
+    };
+    // Boxed, like the purposes of servers below: the task of each of thousands of clients would keep room for them.
+    let handshake = Box::pin(slot.run(handshake));
+    let (connection, purpose, peer) = tokio::time::timeout(handshake_timeout, handshake)
+        .await
+        .unwrap_or(None)
+        .unwrap_or(Err(transport::Error::Timeout(handshake_timeout)))?;
+    if let Some(why) = refusal(tls, peer, purpose) {
+        return Err(transport::Error::Protocol(why.to_owned()));
+    }
+    let is_server = || {
+        let members = calls.node.servers();
+        let mut servers = members.iter().filter_map(|member| server_addr(member));
+        servers.any(|server| server.ip() == calls.from.ip())
+    };
+    let is_call = matches!(purpose, Purpose::Call | Purpose::Certify);
+    let call_slot = is_call.then(|| port.admit_calls(is_server));
+    if matches!(call_slot, Some(None)) {
+        let dropped = &calls.node.inner.dropped;
+        dropped.too_many.fetch_add(1, Ordering::Relaxed);
+        return Ok(());
+    }
+    let outdated = settings.until_outdated(calls.clone(), peer, purpose);
+    let unchecked = calls.clone().until_unchecked();
+    match purpose {
+        Purpose::Call => {
+            let outdated = async {
+                tokio::select! {
+                    biased;
+                    () = unchecked => {}
+                    () = outdated => {}
+                }
+            };
+            // Aborted with this connection's task, because the node may shut down while a request waits.
+            let serving = transport::serve(connection, calls.clone(), outdated);
+            let serving = AbortOnDropHandle::new(requests.spawn(serving));
+            serving.await.unwrap_or(Ok(()))
+        }
+        Purpose::Certify => {
+            let dropped = &calls.node.inner.dropped;
+            let _counted = CountGuard::new(&dropped.certificate_connections);
+            if dropped.certificate_connections.load(Ordering::Relaxed) > CERTIFICATE_CONNECTIONS_MAX
+            {
+                dropped.too_many.fetch_add(1, Ordering::Relaxed);
+                return Ok(());
+            }
+            let certificate_requests = Arc::new(CertificateRequests {
+                node: calls.node.clone(),
+                from: calls.from,
+            });
+            let serving = transport::serve(connection, certificate_requests, pending());
+            let serving = AbortOnDropHandle::new(requests.spawn(serving));
+            tokio::select! {
+                biased;
+                () = unchecked => Ok(()),
+                served = serving => served.unwrap_or(Ok(())),
+                () = tokio::time::sleep(CERTIFICATE_CONNECTION_TIME_MAX) => Ok(()),
+            }
+        }
+        Purpose::Raft => Box::pin(transport::serve(connection, service.clone(), outdated)).await,
+        Purpose::Greeting => Box::pin(service.serve_greeting(connection)).await,
+        Purpose::Append => {
+            Box::pin(unless_replaced(service.serve_append(connection), outdated)).await
+        }
+        Purpose::Snapshot => {
+            Box::pin(unless_replaced(
+                service.serve_snapshot(connection),
+                outdated,
+            ))
+            .await
+        }
+    }
+}
+
+/// The connection, unless it is a probe of `agent takeover`. Only a server that waits for Consul's data looks for those.
+async fn unless_takeover_probe(stream: BoxStream, calls: &Calls) -> Option<BoxStream> {
+    let inner = &calls.node.inner;
+    let (Some(server), Some(plan)) = (&inner.server, calls.node.pending_takeover()) else {
+        return Some(stream);
+    };
+    let raft_id = server.consensus.identity().raft_id();
+    let other =
+        agent_data_dir::takeover::probe::intercept(stream, plan.cluster(), inner.node_id, raft_id);
+    let other = tokio::time::timeout(inner.config.limits.rpc_handshake_timeout, other);
+    other.await.ok()?.ok()?
+}
+
+/// Whether a connection comes from the address of a server in the Raft configuration.
+fn is_peer(node: &Node, from: SocketAddr) -> bool {
+    node.inner.server.as_ref().is_some_and(|server| {
+        let status = server.consensus.status();
+        let mut addresses = status
+            .peers
+            .keys()
+            .filter_map(|id| server.consensus.address(*id, &status));
+        addresses.any(|address| address.ip() == from.ip())
+    })
+}
+
+/// Why the settings of TLS do not allow a connection.
+fn refusal(tls: &Tls, peer: Peer, purpose: Purpose) -> Option<&'static str> {
+    if peer == Peer::Applicant && purpose != Purpose::Certify {
+        return Some("the client has no certificate, which verify_incoming requires");
+    }
+    let is_open_to_clients = matches!(purpose, Purpose::Call | Purpose::Certify);
+    if !is_open_to_clients && peer != Peer::Server && tls.only_servers_speak_raft() {
+        return Some(
+            "Raft connections need a server's certificate, because verify_server_hostname is set",
+        );
+    }
+    None
+}
+
+/// Changes of the settings of TLS since a connection was accepted.
+struct TlsChanges {
+    changes: watch::Receiver<u64>,
+    /// Tells whether an authority has been removed since.
+    removals: u64,
+}
+
+impl TlsChanges {
+    fn new(tls: &Tls) -> Self {
+        let mut changes = tls.watch();
+        let removals = *changes.borrow_and_update();
+        Self { changes, removals }
+    }
+
+    /// Waits until the connection must be replaced, because a new one like it would be refused.
+    async fn until_outdated(mut self, calls: Arc<Calls>, peer: Peer, purpose: Purpose) {
+        while self.changes.changed().await.is_ok() {
+            let has_removed = *self.changes.borrow_and_update() != self.removals;
+            let tls = &calls.node.inner.tls;
+            let lacks_certificate =
+                tls.requires_certificates() && (peer == Peer::Unidentified || has_removed);
+            if lacks_certificate || refusal(tls, peer, purpose).is_some() {
+                break;
+            }
+        }
+        let delay = calls
+            .node
+            .inner
+            .env
+            .random
+            .time_below(REPLACEMENT_DELAY_MAX);
+        tokio::time::sleep(delay).await;
+    }
+}
+
+/// Serves a connection of a leader, which opens another one by itself if this one is closed.
+async fn unless_replaced(
+    serving: impl Future<Output = Result<(), transport::Error>>,
+    outdated: impl Future<Output = ()>,
+) -> Result<(), transport::Error> {
+    let replaced = async {
+        outdated.await;
+        // The leader's settings may change a little later than those of this server.
+        tokio::time::sleep(REPLACED_TIME_MAX).await;
+    };
+    tokio::select! {
+        biased;
+        served = serving => served,
+        () = replaced => Ok(()),
+    }
+}

@@ -1,0 +1,75 @@
+//! Searches with the token of a prepared query, for agents that may not know it.
+
+use futures::future::BoxFuture;
+
+use crate::prepared::{health_query, matches, near, render};
+use crate::security::access::Caller;
+use crate::{Error, Node, ReadOptions, Reply, Server};
+use agent_state::{Answer, PreparedSearch, Query, SearchOrigin};
+
+impl Node {
+    /// Answers [`Query::PreparedSearch`]. The reply has only instances that an execution of the query may show.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`] if another server must answer.
+    pub(super) fn search_prepared<'a>(
+        &'a self,
+        server: &'a Server,
+        search: &'a PreparedSearch,
+        options: &'a ReadOptions,
+    ) -> BoxFuture<'a, Result<Reply, Error>> {
+        Box::pin(async move {
+            let lookup = Query::PreparedQuery {
+                id_or_name: search.name.clone(),
+            };
+            let at_once = ReadOptions {
+                min_index: 0,
+                ..options.clone()
+            };
+            let found = server.read_for(&Caller::Agent, &lookup, &at_once).await?;
+            if found.index(&lookup) < search.modify_index && !server.leads() {
+                return Err(Error::NoLeader);
+            }
+            let Answer::PreparedQuery(Some(query)) = found.reply_here(&lookup).answer else {
+                return Err(Error::Refused("Query not found".to_owned()));
+            };
+            let query = render(&query, &search.name).map_err(Error::Refused)?;
+            let mut node = match query.token.as_str() {
+                "" => self.clone(),
+                secret => self.with_token(secret),
+            };
+            if let Some(datacenter) = &search.failover {
+                // Servers may disagree on which datacenters are the nearest.
+                let failover = &query.service.failover;
+                if failover.nearest_n == 0 && !failover.datacenters.contains(datacenter) {
+                    return Err(Error::Refused(format!(
+                        "the query does not fail over to {datacenter}"
+                    )));
+                }
+                node = node.for_datacenter(datacenter);
+            }
+            let node = node.without_rate_limits();
+            let mut reply = node
+                .read(health_query(&query, search.connect), options.clone())
+                .await?;
+            if let Answer::ServiceHealth(instances) = &mut reply.answer {
+                instances.retain(|entry| matches(&query, entry));
+                if let Some(origin) = search.origin.clone() {
+                    let from = match origin {
+                        SearchOrigin::Node(name) => Some(name),
+                        SearchOrigin::Address(address) => near::owner(
+                            &node
+                                .read(Query::AddressOwners { address }, at_once.clone())
+                                .await?
+                                .answer,
+                        ),
+                    };
+                    let coordinates = node.read(Query::Coordinates, at_once.clone()).await?.answer;
+                    let ranking = from.map(|from| near::ranking(&from, &coordinates, instances));
+                    reply.answer = Answer::Keys(ranking.unwrap_or_default());
+                }
+            }
+            Ok(reply)
+        })
+    }
+}

@@ -1,0 +1,182 @@
+//! Routes a read: to this server's own state, to the leader, or to any server.
+
+use futures::future::{Either, ready};
+use tokio::time::Instant;
+
+use super::{CALL_TIMEOUT, CacheControl, read_index};
+use crate::limits::Operation;
+use crate::{Consistency, Error, Found, Node, ReadOptions, Reply, Server};
+use agent_rpc::{Answer, Request};
+use agent_state::Query;
+
+impl Node {
+    /// Runs a query, on this server or through another one.
+    pub fn read(
+        &self,
+        query: Query,
+        options: ReadOptions,
+    ) -> impl Future<Output = Result<Reply, Error>> + Send {
+        let found = match self.find_at_once(&query, &options) {
+            Some(Ok(found)) if !found.is_large(&query) => {
+                return Either::Left(ready(Ok(found.reply_here(&query))));
+            }
+            Some(Err(error)) => return Either::Left(ready(Err(error))),
+            Some(Ok(large)) => Some(Box::new(large)),
+            None => None,
+        };
+        // Boxed, to keep the future of an immediate read small.
+        Either::Right(Box::pin(async move {
+            let found = match found {
+                Some(found) => *found,
+                None => self.find_later(&query, &options).await?,
+            };
+            Ok(found.reply(&query).await)
+        }))
+    }
+
+    /// As [`Node::read`], but leaves it to the caller to build the answer. With `cache`, a read that another agent would
+    /// answer uses the agent cache.
+    pub fn find<'a>(
+        &'a self,
+        query: &'a Query,
+        options: &'a ReadOptions,
+        cache: Option<CacheControl>,
+    ) -> impl Future<Output = Result<Found, Error>> + Send + 'a {
+        if let Some(control) = cache.filter(|_| self.forwards_reads()) {
+            return Either::Left(Box::pin(self.read_cached(query, options, control)));
+        }
+        Either::Right(match self.find_at_once(query, options) {
+            Some(found) => Either::Left(ready(found)),
+            None => Either::Right(Box::pin(self.find_later(query, options))),
+        })
+    }
+
+    /// Whether [`Node::read`] would answer immediately from this node's own state, and with the same result as at this
+    /// index. Always false while rate limits are enabled, or cached responses would bypass them.
+    pub fn is_unchanged(&self, query: &Query, options: &ReadOptions, index: u64) -> bool {
+        if self.inner.rates.is_enabled() {
+            return false;
+        }
+        let server = self.inner.server.as_ref();
+        let server = server.filter(|_| !self.lacks_primary_token());
+        server.is_some_and(|server| server.is_unchanged(&self.caller, query, options, index))
+    }
+
+    /// The result of a read that is refused, or that needs neither a wait nor another agent.
+    fn find_at_once(&self, query: &Query, options: &ReadOptions) -> Option<Result<Found, Error>> {
+        if let Err(refused) = self.check_rate_limit(|| Operation::of_query(query)) {
+            return Some(Err(refused));
+        }
+        if matches!(query, Query::PreparedSearch(_)) {
+            return None;
+        }
+        let server = self.own_server().filter(|_| !self.lacks_primary_token())?;
+        server.read_at_once(&self.caller, query, options)
+    }
+
+    fn own_server(&self) -> Option<&Server> {
+        self.inner
+            .server
+            .as_ref()
+            .filter(|_| !self.forwards_reads())
+    }
+
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "it would keep its arguments twice, for as long as a blocking query waits"
+    )]
+    fn find_later<'a>(
+        &'a self,
+        query: &'a Query,
+        options: &'a ReadOptions,
+    ) -> impl Future<Output = Result<Found, Error>> + Send + 'a {
+        async move {
+            let Some(server) = self.own_server() else {
+                return Box::pin(self.read_forwarded(query, options)).await;
+            };
+            self.fetch_primary_token().await;
+            // The deadline applies to all attempts together.
+            let until = Instant::now() + options.wait;
+            if let Query::PreparedSearch(search) = query {
+                return Box::pin(self.retry_while_leaderless(
+                    until + CALL_TIMEOUT,
+                    move || async move {
+                        match self.search_prepared(server, search, options).await {
+                            Err(Error::NoLeader) if !server.leads() => {
+                                self.find_at_leader(query, options, until).await
+                            }
+                            reply => reply.map(|reply| Found::from(std::sync::Arc::new(reply))),
+                        }
+                    },
+                ))
+                .await;
+            }
+            if options.consistency == Consistency::Stale
+                && let Some(found) = server.read_stale(&self.caller, query, options, until).await
+            {
+                return found;
+            }
+            self.retry_while_leaderless(until + CALL_TIMEOUT, || async move {
+                if server.leads() {
+                    server.read(&self.caller, query, options, until).await
+                } else if read_index::is_worthwhile(query, options) {
+                    Box::pin(self.read_as_follower(server, query, options, until)).await
+                } else {
+                    Box::pin(self.find_at_leader(query, options, until)).await
+                }
+            })
+            .await
+        }
+    }
+
+    /// Forwards a read of this server to the leader.
+    pub(super) async fn find_at_leader(
+        &self,
+        query: &Query,
+        options: &ReadOptions,
+        until: Instant,
+    ) -> Result<Found, Error> {
+        let reply = self.forward_read(query, options, until).await?;
+        Ok(std::sync::Arc::new(reply).into())
+    }
+
+    /// Forwards a read to another server, which waits for a change until `until`.
+    pub(super) async fn forward_read(
+        &self,
+        query: &Query,
+        options: &ReadOptions,
+        until: Instant,
+    ) -> Result<Reply, Error> {
+        let any_server = options.consistency == Consistency::Stale && options.max_stale.is_none();
+        if self.inner.server.is_none() && any_server {
+            return Box::pin(self.read_preferring_current(query, options, until)).await;
+        }
+        let options = ReadOptions {
+            wait: until.saturating_duration_since(Instant::now()),
+            ..options.clone()
+        };
+        let request = Request::Read(query.clone(), options);
+        let response = self.ask_leader(&request, until + CALL_TIMEOUT).await;
+        into_reply(response.0?)
+    }
+}
+
+/// Wraps the reply to a read.
+pub(super) fn read_answer(reply: Reply) -> Answer {
+    match reply.filtered {
+        true => Answer::Filtered(Box::new(reply)),
+        false => Answer::Read(Box::new(reply)),
+    }
+}
+
+/// Unwraps the reply to a read.
+pub(super) fn into_reply(answer: Answer) -> Result<Reply, Error> {
+    match answer {
+        Answer::Read(reply) => Ok(*reply),
+        Answer::Filtered(reply) => Ok(Reply {
+            filtered: true,
+            ..*reply
+        }),
+        _ => Err(Error::Unknown),
+    }
+}

@@ -1,0 +1,136 @@
+//! Consistent reads on followers (Raft's ReadIndex, dissertation section 6.4).
+//!
+//! A follower asks the leader for the index up to which every acknowledged write is included, with one call for many
+//! reads. It waits until it has applied that index, and answers from its own state. So the server that was asked builds
+//! large answers and holds blocking queries, and the leader's memory and load do not grow with the number of queries on
+//! followers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::CALL_TIMEOUT;
+use crate::{Consistency, Error, Found, Node, ReadOptions, Server};
+use agent_raft::{BatchQueue, Batcher};
+use agent_rpc::{Answer, Request};
+use agent_state::Query;
+
+/// Time for which a read waits until this server has applied the leader's index. Usually 2 ms, until the next message
+/// with the commit index. If the server lags more, the leader answers.
+const CATCH_UP: Duration = Duration::from_millis(50);
+
+/// Most concurrent calls to the leader. A read may only share a call that is sent after the read arrived.
+const CONCURRENT_CALLS_MAX: usize = 1;
+
+type Caller = oneshot::Sender<Result<u64, Error>>;
+
+/// Reads that wait for an index from the leader.
+pub(crate) struct ReadIndexes {
+    leased: BatchQueue<Caller>,
+    /// Reads that need a confirmation by a quorum.
+    confirmed: BatchQueue<Caller>,
+}
+
+impl Default for ReadIndexes {
+    fn default() -> Self {
+        Self {
+            leased: BatchQueue::new(CONCURRENT_CALLS_MAX),
+            confirmed: BatchQueue::new(CONCURRENT_CALLS_MAX),
+        }
+    }
+}
+
+/// Asks the leader once for all waiting reads.
+struct ReadIndexBatcher {
+    node: Node,
+    queues: Arc<ReadIndexes>,
+    quorum: bool,
+}
+
+impl Batcher for ReadIndexBatcher {
+    type Request = Caller;
+
+    fn queue(&self) -> &BatchQueue<Caller> {
+        match self.quorum {
+            true => &self.queues.confirmed,
+            false => &self.queues.leased,
+        }
+    }
+
+    fn is_abandoned(reader: &Caller) -> bool {
+        reader.is_closed()
+    }
+
+    async fn run_batch(&self, readers: Vec<Caller>) {
+        let request = Request::ReadIndex {
+            quorum: self.quorum,
+        };
+        let deadline = Instant::now() + CALL_TIMEOUT;
+        let index = match self.node.ask_leader(&request, deadline).await.0 {
+            Ok(Answer::ReadIndex(index)) => Ok(index),
+            Ok(_) => Err(Error::Unknown),
+            Err(error) => Err(error),
+        };
+        for reader in readers {
+            // The read may have been cancelled.
+            let _ = reader.send(index.clone());
+        }
+    }
+}
+
+/// Whether a read should use a read index: for a short answer, forwarding the read to the leader costs the same.
+pub(super) fn is_worthwhile(query: &Query, options: &ReadOptions) -> bool {
+    options.min_index > 0 || query.is_of_many()
+}
+
+impl Node {
+    /// Answers a consistent read on a follower.
+    pub(super) async fn read_as_follower(
+        &self,
+        server: &Server,
+        query: &Query,
+        options: &ReadOptions,
+        until: Instant,
+    ) -> Result<Found, Error> {
+        let quorum = options.consistency == Consistency::Consistent;
+        // Boxed, so that steps before the wait take no memory during it: thousands of reads may wait.
+        let index = match Box::pin(self.leader_read_index(server, quorum, until)).await {
+            Ok(index) => index,
+            // A leader of an older version does not support ReadIndex.
+            Err(Error::Refused(_)) => {
+                return Box::pin(self.find_at_leader(query, options, until)).await;
+            }
+            Err(error) => return Err(error),
+        };
+        let applied = server.shared.changed(&Query::Noop, index.saturating_sub(1));
+        let _ = Box::pin(timeout(CATCH_UP, applied)).await;
+        // The wait also ends when a snapshot is installed, which may be older than the index.
+        if server.shared.load().last_index() < index {
+            return Box::pin(self.find_at_leader(query, options, until)).await;
+        }
+        server.wait(&self.caller, query, options, until).await?;
+        server.found(&self.caller, query, Duration::ZERO)
+    }
+
+    /// The index up to which the leader's state includes every write that was acknowledged before this call.
+    async fn leader_read_index(
+        &self,
+        server: &Server,
+        quorum: bool,
+        until: Instant,
+    ) -> Result<u64, Error> {
+        let (sender, receiver) = oneshot::channel();
+        let batcher = Arc::new(ReadIndexBatcher {
+            node: self.clone(),
+            queues: server.read_indexes.clone(),
+            quorum,
+        });
+        batcher.add(sender, 0);
+        match timeout_at(until + CALL_TIMEOUT, receiver).await {
+            Ok(Ok(index)) => index,
+            _ => Err(Error::NoLeader),
+        }
+    }
+}

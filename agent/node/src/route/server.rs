@@ -1,0 +1,497 @@
+//! Requests that this server executes itself: reads of its own state, and proposals and commands while it leads.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::Either;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::CALL_TIMEOUT;
+use super::cut_off::leaderless_time_max;
+use crate::security::access::{Admitted, Caller};
+use crate::{Consistency, Error, Found, Node, PeerRef, Phase, RaftServer, ReadOptions, Server};
+use agent_leader::autopilot::ClusterHealth;
+use agent_raft as raft;
+use agent_rpc::{Answer, Request, Response};
+use agent_state::{Command, ConfigEntryCommand, Outcome, Query, Stamped, Undo, UndoProposal};
+
+/// Longest time for which a write to a new leader waits for the initial management token.
+const INITIAL_TOKEN_TIME_MAX: Duration = Duration::from_secs(2);
+
+impl Server {
+    pub(crate) fn leads(&self) -> bool {
+        self.consensus.leads()
+    }
+
+    /// Address of the leader, if this server knows one.
+    pub(crate) fn leader_address(&self) -> Option<SocketAddr> {
+        self.consensus.leader_address()
+    }
+
+    /// As [`Server::leader_address`], but `None` if the leader has no quorum.
+    pub(crate) fn active_leader_address(&self) -> Option<SocketAddr> {
+        let is_active = self.consensus.has_active_leader();
+        self.leader_address().filter(|_| is_active)
+    }
+
+    pub(super) fn voter_addresses(&self) -> Vec<SocketAddr> {
+        let status = self.consensus.status();
+        status
+            .voters
+            .iter()
+            .filter_map(|id| self.consensus.address(*id, &status))
+            .collect()
+    }
+
+    pub(super) fn configuration(&self) -> (Vec<RaftServer>, u64) {
+        let status = self.consensus.status();
+        // Raft remembers the last leader, also across a restart.
+        let leader = status.leader.filter(|_| self.consensus.has_active_leader());
+        let servers = status.peers.iter().map(|(id, peer)| RaftServer {
+            id: peer.node_id,
+            node: peer.name.clone(),
+            address: peer.addr,
+            leader: leader == Some(*id),
+            voter: status.steady_voters.contains(id),
+            // A follower knows only its own log. The leader's is no shorter, and Consul's command line subtracts from it.
+            last_index: if *id == status.id || leader == Some(*id) {
+                status.last_index
+            } else {
+                status.matched.get(id).copied().unwrap_or(0)
+            },
+        });
+        let mut servers: Vec<_> = servers.collect();
+        // Sorted by name, because Raft ids are random and the order should not change between calls.
+        servers.sort_by(|a, b| a.node.cmp(&b.node).then(a.id.cmp(&b.id)));
+        (servers, status.membership_index)
+    }
+
+    /// Proposes a command of the server itself, without permission checks.
+    pub(crate) async fn propose_own(
+        &self,
+        command: Command,
+        node: &Node,
+        deadline: Instant,
+    ) -> Result<Outcome, Error> {
+        let stamped = Stamped {
+            unix_ms: node.inner.env.clock.unix_ms(),
+            command,
+        };
+        self.propose(&Caller::Agent, stamped.encode(), deadline)
+            .await
+    }
+
+    /// Proposes an encoded command after permission checks. At the deadline a command that still waits in the queue is
+    /// dropped; one that was proposed may still be committed.
+    pub(crate) async fn propose(
+        &self,
+        caller: &Caller,
+        command: Bytes,
+        deadline: Instant,
+    ) -> Result<Outcome, Error> {
+        if !self.acl_duty.is_settled() && *caller != Caller::Agent && self.leads() {
+            // Whoever sees the first node in the catalog may expect that this token works.
+            let limit = deadline.min(Instant::now() + INITIAL_TOKEN_TIME_MAX);
+            let _ = tokio::time::timeout_at(limit, self.acl_duty.settled()).await;
+        }
+        if *caller != Caller::Agent && Stamped::is_acl(&command) && self.leads() {
+            // A new leader may not have applied the rows yet that forbid a bootstrap.
+            Box::pin(self.up_to_date(deadline)).await?;
+        }
+        let (command, is_bootstrap) = match self.admit(caller, command)? {
+            Admitted::Command(command) => (command, false),
+            Admitted::Bootstrap(command) => (command, true),
+            Admitted::Refused(outcome) => return Ok(outcome),
+        };
+        // Its outcome would be unknown until the quorum is back.
+        if !self.consensus.has_active_leader() {
+            return Err(Error::NoLeader);
+        }
+        if let Some(change) = Stamped::config_entry_change(&command) {
+            // Boxed, to keep the future of other proposals small.
+            let refusal = Box::pin(self.refuse_entry(change, deadline)).await?;
+            if let Some(refusal) = refusal {
+                return Ok(refusal);
+            }
+        }
+        if let Some(undo) = Stamped::undo(&command)
+            && let Some(outcome) =
+                Box::pin(self.undo_around_ephemeral_keys(caller, undo, deadline)).await?
+        {
+            return Ok(outcome);
+        }
+        let proposed = if self.quota.note(&self.shared.load(), &command) {
+            // Boxed, to keep the future of a write below the quota small.
+            Box::pin(async move {
+                let Some(_pending) = self.admit_at_quota(&self.shared.load(), caller, &command)
+                else {
+                    return Err(self.quota_refusal(caller).await);
+                };
+                let command = self.prepare(caller, command)?;
+                Ok(tokio::time::timeout_at(deadline, self.consensus.propose(command)).await)
+            })
+            .await?
+        } else {
+            let command = self.prepare(caller, command)?;
+            tokio::time::timeout_at(deadline, self.consensus.propose(command)).await
+        };
+        match proposed {
+            Ok(Ok(Outcome::Done)) if is_bootstrap => {
+                self.after_acl_bootstrap();
+                Ok(Outcome::Done)
+            }
+            Ok(result) => Ok(result?),
+            Err(_) => Err(Error::Unknown),
+        }
+    }
+
+    /// Carries out an undo that has ephemeral keys, without them. `None` if it has none.
+    async fn undo_around_ephemeral_keys(
+        &self,
+        caller: &Caller,
+        undo: Box<Undo>,
+        deadline: Instant,
+    ) -> Result<Option<Outcome>, Error> {
+        self.up_to_date(deadline).await?;
+        let store = self.shared.load();
+        let proposal = self.threads.pooled(async move {
+            agent_env::move_to_pool().await;
+            store.undo_proposal(&undo)
+        });
+        let command = match proposal.await {
+            UndoProposal::Command => return Ok(None),
+            UndoProposal::Outdated => return Ok(Some(Outcome::Bool(false))),
+            UndoProposal::TooLarge(key) => {
+                return Err(Error::Refused(format!(
+                    "this undo is too large to leave out keys of sessions, such as {key:?}: undo its subfolders one by one, each with -index"
+                )));
+            }
+            UndoProposal::Txn(ops) => Command::Txn(ops),
+        };
+        let unix_ms = self.clock.unix_ms();
+        let command = self.prepare(caller, Stamped { unix_ms, command }.encode())?;
+        let proposed = tokio::time::timeout_at(deadline, self.consensus.propose(command)).await;
+        let outcome = proposed.map_err(|_| Error::Unknown)??;
+        Ok(Some(Outcome::Bool(matches!(outcome, Outcome::Txn(_)))))
+    }
+
+    /// The last step before the log: checks that all servers can apply a command, and gives it the leader's time, and its
+    /// writer if the history is on.
+    fn prepare(&self, caller: &Caller, command: Bytes) -> Result<Bytes, Error> {
+        let store = self.shared.load();
+        self.features
+            .check(&store, &command)
+            .map_err(|error| Error::Refused(error.to_string()))?;
+        let writer = match store.revision_settings() {
+            Some(_) => self.holder(&store, caller)?.map(|holder| holder.accessor()),
+            None => None,
+        };
+        Ok(Stamped::attribute(command, writer, self.clock.unix_ms()))
+    }
+
+    /// The refusal of a change that would break the discovery chain of another service, if so.
+    async fn refuse_entry(
+        &self,
+        change: ConfigEntryCommand,
+        deadline: Instant,
+    ) -> Result<Option<Outcome>, Error> {
+        // A new leader may not have applied the entries that the change builds on.
+        self.up_to_date(deadline).await?;
+        let store = self.shared.load();
+        let is_slow = store.is_slow(&Command::CheckedEntry(change.clone()));
+        let check = self.threads.pooled(async move {
+            if is_slow {
+                agent_env::move_to_pool().await;
+            }
+            store.refuse_entry(&change)
+        });
+        Ok(check.await)
+    }
+
+    /// The reply to a read that needs neither a wait nor another server; `None` for all others.
+    pub(super) fn read_at_once(
+        &self,
+        caller: &Caller,
+        query: &Query,
+        options: &ReadOptions,
+    ) -> Option<Result<Found, Error>> {
+        if options.min_index > 0 {
+            return None;
+        }
+        match options.consistency {
+            // The lease shows that the leader has a quorum.
+            Consistency::Default => self.consensus.leased(|| {
+                let known_leader = self.consensus.leader().is_some();
+                self.found_with(caller, query, Duration::ZERO, known_leader)
+            }),
+            Consistency::Consistent => None,
+            Consistency::Stale => {
+                let age = self.fresh_contact(options)?;
+                Some(self.found(caller, query, age))
+            }
+        }
+    }
+
+    /// Whether [`Server::read_at_once`] would return the same reply as at this index.
+    pub(super) fn is_unchanged(
+        &self,
+        caller: &Caller,
+        query: &Query,
+        options: &ReadOptions,
+        index: u64,
+    ) -> bool {
+        // The index does not cover the caller's permissions.
+        let same = || self.index(query) == index && self.sees_catalog(caller);
+        match options.consistency {
+            Consistency::Default => self.consensus.leased(same).unwrap_or(false),
+            Consistency::Consistent => false,
+            Consistency::Stale => self.fresh_contact(options).is_some() && same(),
+        }
+    }
+
+    /// The index in the reply to this query.
+    fn index(&self, query: &Query) -> u64 {
+        self.shared.load().index_of(query).max(1)
+    }
+
+    /// Reads as the leader, and waits for a change until `until`.
+    pub(super) async fn read(
+        &self,
+        caller: &Caller,
+        query: &Query,
+        options: &ReadOptions,
+        until: Instant,
+    ) -> Result<Found, Error> {
+        let quorum = options.consistency == Consistency::Consistent;
+        Box::pin(self.linearize(quorum, until + CALL_TIMEOUT)).await?;
+        self.wait(caller, query, options, until).await?;
+        self.found(caller, query, Duration::ZERO)
+    }
+
+    /// The index up to which this leader's state includes every acknowledged write.
+    pub(super) async fn read_index(
+        &self,
+        quorum: bool,
+        deadline: Instant,
+    ) -> Result<Answer, Error> {
+        self.linearize(quorum, deadline).await?;
+        let store = self.shared.load();
+        Ok(Answer::ReadIndex(store.index_of(&Query::Noop)))
+    }
+
+    /// Confirms the leadership. If that takes too long, this server is not treated as the leader.
+    async fn linearize(&self, quorum: bool, deadline: Instant) -> Result<(), Error> {
+        match tokio::time::timeout_at(deadline, self.consensus.linearize(quorum)).await {
+            Ok(result) => Ok(result?),
+            Err(_) => Err(Error::NoLeader),
+        }
+    }
+
+    /// Waits until this leader has applied every acknowledged write.
+    pub(crate) async fn up_to_date(&self, deadline: Instant) -> Result<(), Error> {
+        self.linearize(false, deadline).await
+    }
+
+    /// Answers another node's read, which waits at most `options.wait`.
+    pub(super) async fn read_for(
+        &self,
+        caller: &Caller,
+        query: &Query,
+        options: &ReadOptions,
+    ) -> Result<Found, Error> {
+        let until = Instant::now() + options.wait;
+        if options.consistency == Consistency::Stale {
+            let reply = self.read_stale(caller, query, options, until).await;
+            return reply.unwrap_or(Err(Error::NoLeader));
+        }
+        let read = self.read(caller, query, options, until);
+        self.unless_cut_off(leaderless_time_max(options), read)
+            .await
+    }
+
+    /// The age of this server's state, if it has caught up with a leader and is within the limit of this read.
+    fn fresh_contact(&self, options: &ReadOptions) -> Option<Duration> {
+        let fresh = |age: &Duration| options.max_stale.is_none_or(|max| *age <= max);
+        self.consensus.state_age().filter(fresh)
+    }
+
+    /// Answers a stale read; `None` if the leader must be asked, because this server has not caught up, or its state is too old.
+    pub(super) async fn read_stale(
+        &self,
+        caller: &Caller,
+        query: &Query,
+        options: &ReadOptions,
+        until: Instant,
+    ) -> Option<Result<Found, Error>> {
+        self.fresh_contact(options)?;
+        let wait = self.wait(caller, query, options, until);
+        match self
+            .unless_cut_off(leaderless_time_max(options), wait)
+            .await
+        {
+            Ok(()) => {}
+            Err(Error::NoLeader) => return None,
+            Err(error) => return Some(Err(error)),
+        }
+        let age = self.fresh_contact(options)?;
+        Some(self.found(caller, query, age))
+    }
+
+    /// Waits until the query's index is above `min_index`. An unchanged answer at the end of the wait is valid too,
+    /// also when the wait ends early because this server leaves.
+    ///
+    /// # Errors
+    /// Immediately, if the caller lacks the permission.
+    pub(super) async fn wait(
+        &self,
+        caller: &Caller,
+        query: &Query,
+        options: &ReadOptions,
+        until: Instant,
+    ) -> Result<(), Error> {
+        if options.min_index == 0 {
+            return Ok(());
+        }
+        let changed = if self.authorizer.is_none() || *caller == Caller::Agent {
+            Either::Left(self.shared.changed(query, options.min_index))
+        } else {
+            self.check_query(caller, query)?;
+            Either::Right(Box::pin(self.changed(caller, query, options.min_index)))
+        };
+        let mut phase = self.phase.clone();
+        tokio::select! {
+            biased;
+            () = changed => {}
+            () = tokio::time::sleep_until(until) => {}
+            _ = phase.wait_for(|phase| *phase != Phase::Running) => {}
+        }
+        Ok(())
+    }
+
+    pub(super) async fn answer_as_leader(
+        &self,
+        request: &Request,
+        node: &Node,
+        deadline: Instant,
+    ) -> Response {
+        let status = self.consensus.status();
+        if !status.is_leader() {
+            return Response(Err(Error::NoLeader));
+        }
+        if let Err(error) = self.check_request(&node.caller, request) {
+            return Response(Err(error));
+        }
+        Response(match request {
+            Request::RemovePeer(peer) => self.remove_peer(peer, &status).await,
+            Request::TransferLeader(to) => self.transfer_leader(*to, &status, deadline).await,
+            Request::RenewSession(id) => self.renew_session(*id, deadline).await,
+            Request::UpdateCoordinate(node, coordinate) => {
+                match self.coordinates.update(node, **coordinate) {
+                    true => Ok(Answer::Done),
+                    false => Err(Error::Busy),
+                }
+            }
+            Request::Health => Ok(Answer::Health(self.health(&status, node))),
+            Request::SignLeaf(csr) => self.sign_leaf(csr, node).await,
+            Request::SignIntermediate(csr) => self.sign_intermediate(csr, node).await,
+            Request::SetCa(update) => self.set_ca(update, node, deadline).await,
+            Request::Login(login) => Box::pin(self.login(login, node, deadline)).await,
+            Request::Oidc(request) => Box::pin(self.oidc(request, node, deadline)).await,
+            Request::VerifyState => Box::pin(self.compare_states(node, deadline))
+                .await
+                .map(Answer::StateReport),
+            Request::StateUsage { is_detailed } => {
+                let usage = self.quota.usage(&self.shared.load());
+                match *is_detailed || usage.is_near_quota() {
+                    true => Box::pin(self.detailed_usage(&node.caller)).await,
+                    false => Ok(usage),
+                }
+                .map(|usage| Answer::StateUsage(Box::new(usage)))
+            }
+            Request::Logout => self.logout(node, deadline).await,
+            Request::ReplicationStatus => Ok(Answer::ReplicationStatus(Box::new(
+                self.acl_replication_status(node),
+            ))),
+            _ => Err(Error::Refused("not a request to the leader".to_owned())),
+        })
+    }
+
+    pub(crate) fn health(&self, status: &raft::Status, node: &Node) -> ClusterHealth {
+        let store = self.shared.load();
+        let config = store.autopilot().cloned().unwrap_or_default();
+        self.stability
+            .lock()
+            .expect("no code panics while it holds this lock")
+            .update(
+                status,
+                &node.servers_and_peers(status),
+                &config,
+                node.env().clock.unix_ms(),
+            )
+    }
+
+    async fn renew_session(&self, id: Uuid, deadline: Instant) -> Result<Answer, Error> {
+        self.linearize(false, deadline).await?;
+        let were_running = self.timers.are_running();
+        let known = self.shared.load().session(&id);
+        let renewed = known.filter(|session| self.timers.renew(session, Instant::now()));
+        // The caller must try again, and not take its session for lost.
+        if renewed.is_none() && !(were_running && self.timers.are_running()) {
+            return Err(Error::NoLeader);
+        }
+        Ok(Answer::Session(renewed))
+    }
+
+    async fn remove_peer(&self, peer: &PeerRef, status: &raft::Status) -> Result<Answer, Error> {
+        let found = status.peers.iter().find(|(_, node)| match peer {
+            PeerRef::Address(address) => node.addr.to_string() == *address,
+            PeerRef::Id(id) => node.node_id.to_string() == *id,
+        });
+        let Some((&id, node)) = found else {
+            return Err(match peer {
+                PeerRef::Address(address) => Error::NoSuchPeer(address.clone()),
+                PeerRef::Id(id) => Error::Refused(format!(
+                    "id \"{id}\" was not found in the Raft configuration"
+                )),
+            });
+        };
+        self.consensus.remove(id).await?;
+        tracing::info!(target: "raft", "Removed peer {}", node.addr);
+        Ok(Answer::Done)
+    }
+
+    async fn transfer_leader(
+        &self,
+        to: Option<Uuid>,
+        status: &raft::Status,
+        deadline: Instant,
+    ) -> Result<Answer, Error> {
+        let is_wanted = |voter: &raft::RaftId| {
+            *voter != status.id && status.peers.get(voter).map(|peer| peer.node_id) == to
+        };
+        let candidates = match to {
+            Some(_) => status.voters.iter().copied().filter(is_wanted).collect(),
+            None => status.successors(),
+        };
+        if candidates.is_empty() {
+            return Err(Error::NoTransferTarget);
+        }
+        let deadline = deadline.min(Instant::now() + CALL_TIMEOUT);
+        let left = deadline.saturating_duration_since(Instant::now());
+        let target = self.consensus.transfer_leader(&candidates, left).await?;
+        let elected = self
+            .consensus
+            .wait_until(|now| now.leader.filter(|_| now.term > status.term));
+        let leader = tokio::time::timeout_at(deadline, elected).await.ok();
+        if !leader.is_some_and(|leader| leader == target || (to.is_none() && leader != status.id)) {
+            let leader = leader.map_or_else(|| "no server".to_owned(), |id| status.name_of(id));
+            let target = status.name_of(target);
+            return Err(Error::Refused(format!(
+                "{target} did not take over: {leader} is the leader"
+            )));
+        }
+        Ok(Answer::Done)
+    }
+}

@@ -1,0 +1,293 @@
+//! Snapshots for `/v1/snapshot`: one server encodes its state, and the agent that was asked fetches it in pieces.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep_until, timeout};
+use uuid::Uuid;
+
+use crate::limits::Operation;
+use crate::{Error, Node, Server};
+use agent_client::archive::About;
+use agent_gossip::Status;
+use agent_leader::peers::server_addr;
+use agent_rpc::{Answer, Request, Response};
+
+/// Timeout for a server to encode its state.
+const ENCODE_TIME_MAX: Duration = Duration::from_secs(300);
+
+/// Timeout for one piece.
+const PIECE_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// Most snapshots that a server holds for other nodes: each takes as much memory as the whole state.
+const HELD_MAX: usize = 2;
+
+/// Time without a request after which a snapshot is dropped.
+const HOLD_TIME: Duration = Duration::from_secs(60);
+
+/// Longest wait for one of the [`HELD_MAX`] slots. It outlasts an abandoned snapshot.
+const SLOT_WAIT_MAX: Duration = Duration::from_secs(120);
+
+/// A snapshot: the encoded state as of one index.
+#[derive(Debug, Clone)]
+pub struct Snapshot {
+    /// Its metadata.
+    pub about: About,
+    /// Its bytes, in order.
+    pub pieces: Vec<Bytes>,
+}
+
+/// Snapshots that other nodes are fetching.
+#[derive(Debug, Clone)]
+pub(crate) struct HeldSnapshots {
+    by_id: Arc<Mutex<BTreeMap<Uuid, Held>>>,
+    slots: Arc<Semaphore>,
+}
+
+#[derive(Debug)]
+struct Held {
+    pieces: Vec<Bytes>,
+    expiry: Instant,
+    _slot: OwnedSemaphorePermit,
+}
+
+impl Default for HeldSnapshots {
+    fn default() -> Self {
+        Self {
+            by_id: Arc::default(),
+            slots: Arc::new(Semaphore::new(HELD_MAX)),
+        }
+    }
+}
+
+impl HeldSnapshots {
+    /// Waits until there is room for another snapshot.
+    async fn slot(&self) -> Result<OwnedSemaphorePermit, Error> {
+        let slot = timeout(SLOT_WAIT_MAX, self.slots.clone().acquire_owned()).await;
+        slot.ok().and_then(Result::ok).ok_or(Error::Busy)
+    }
+
+    /// Holds a snapshot until it is fetched or abandoned.
+    fn add(&self, id: Uuid, pieces: Vec<Bytes>, slot: OwnedSemaphorePermit) {
+        let expiry = Instant::now() + HOLD_TIME;
+        self.lock().insert(
+            id,
+            Held {
+                pieces,
+                expiry,
+                _slot: slot,
+            },
+        );
+        let all = self.clone();
+        tokio::spawn(async move {
+            while let Some(expiry) = all.expiry(id).filter(|expiry| *expiry > Instant::now()) {
+                sleep_until(expiry).await;
+            }
+            all.lock().remove(&id);
+        });
+    }
+
+    fn expiry(&self, id: Uuid) -> Option<Instant> {
+        self.lock().get(&id).map(|held| held.expiry)
+    }
+
+    /// One piece. The snapshot is dropped with the last one.
+    fn piece(&self, id: Uuid, number: u32) -> Option<Bytes> {
+        let mut all = self.lock();
+        let held = all.get_mut(&id)?;
+        held.expiry = Instant::now() + HOLD_TIME;
+        let number = usize::try_from(number).ok()?;
+        let piece = held.pieces.get(number)?.clone();
+        if number + 1 == held.pieces.len() {
+            all.remove(&id);
+        }
+        Some(piece)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Uuid, Held>> {
+        self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Node {
+    /// Takes a snapshot: from the leader, or with `stale` from any server.
+    ///
+    /// # Errors
+    /// As for a read; and [`Error::Busy`] when the server holds too many snapshots.
+    pub async fn save(&self, stale: bool) -> Result<Snapshot, Error> {
+        self.check_rate_limit(|| Operation::SNAPSHOT)?;
+        if let Some(datacenter) = &self.remote_datacenter {
+            return self.save_in_datacenter(datacenter, stale).await;
+        }
+        self.fetch_primary_token().await;
+        if let Some(server) = &self.inner.server
+            && (server.leads() || stale && server.has_state())
+        {
+            server.check_request(&self.caller, &Request::Save { stale })?;
+            return server.take_snapshot(self, !stale).await;
+        }
+        let servers: Vec<SocketAddr> = if stale {
+            let members = self.servers();
+            let alive = members.iter().filter(|m| m.status == Status::Alive);
+            alive.filter_map(|member| server_addr(member)).collect()
+        } else {
+            let leader = self.clone().without_rate_limits().leader_address().await?;
+            leader.into_iter().collect()
+        };
+        let mut last = Error::NoLeader;
+        for server in servers {
+            match self.fetch(server, Request::Save { stale }).await {
+                Ok(saved) => return Ok(saved),
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+
+    /// Takes a snapshot of another datacenter. The server that is asked holds it, and this node fetches it in pieces.
+    async fn save_in_datacenter(&self, datacenter: &str, stale: bool) -> Result<Snapshot, Error> {
+        let (servers, forwarded) = self.next_servers(datacenter)?;
+        let mut last = Error::Unreachable;
+        for server in servers {
+            let request = Request::InDatacenter {
+                datacenter: datacenter.to_owned(),
+                forwarded,
+                request: Box::new(Request::Save { stale }),
+            };
+            match self.fetch(server, request).await {
+                Ok(saved) => return Ok(saved),
+                // The server is unreachable, or its datacenter has no leader.
+                Err(Error::NoLeader) => {}
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+
+    async fn fetch(&self, server: SocketAddr, request: Request) -> Result<Snapshot, Error> {
+        let opened = self
+            .ask(server, &request, Instant::now() + ENCODE_TIME_MAX)
+            .await
+            .0?;
+        let Answer::Saved { id, about, pieces } = opened else {
+            return Err(Error::Unknown);
+        };
+        let mut fetched = Vec::new();
+        for number in 0..pieces {
+            let request = Request::SnapshotPiece { id, number };
+            match self
+                .ask(server, &request, Instant::now() + PIECE_TIME_MAX)
+                .await
+                .0?
+            {
+                Answer::Bytes(piece) => fetched.push(piece),
+                _ => return Err(Error::Unknown),
+            }
+        }
+        Ok(Snapshot {
+            about,
+            pieces: fetched,
+        })
+    }
+
+    /// Answers [`Request::Save`] and [`Request::SnapshotPiece`].
+    pub(crate) async fn answer_save(&self, server: &Server, request: &Request) -> Response {
+        Response(match request {
+            Request::Save { stale } if !stale && !server.leads() => Err(Error::NoLeader),
+            Request::Save { stale: true } if !server.has_state() => Err(Error::NoLeader),
+            Request::Save { stale } => self.hold_snapshot(server.take_snapshot(self, !stale)).await,
+            Request::SnapshotPiece { id, number } => {
+                match server.held_snapshots.piece(*id, *number) {
+                    Some(piece) => Ok(Answer::Bytes(piece)),
+                    None => Err(Error::Refused(
+                        "the snapshot has expired on the server, start again".to_owned(),
+                    )),
+                }
+            }
+            _ => Err(Error::Refused("not a snapshot request".to_owned())),
+        })
+    }
+
+    /// Takes a snapshot when there is room for it, and holds it for the node that asked.
+    pub(crate) async fn hold_snapshot(
+        &self,
+        take: impl Future<Output = Result<Snapshot, Error>>,
+    ) -> Result<Answer, Error> {
+        let held = &self
+            .inner
+            .server
+            .as_ref()
+            .ok_or(Error::NoLeader)?
+            .held_snapshots;
+        let slot = held.slot().await?;
+        let saved = take.await?;
+        let id = self.inner.env.random.uuid();
+        let Ok(pieces) = u32::try_from(saved.pieces.len()) else {
+            return Err(Error::Refused(
+                "the snapshot has too many pieces".to_owned(),
+            ));
+        };
+        held.add(id, saved.pieces, slot);
+        let about = saved.about;
+        Ok(Answer::Saved { id, about, pieces })
+    }
+}
+
+impl Server {
+    /// Whether the state is one that the cluster has had since this server joined. That of a new server is empty or
+    /// partial, and must not become a backup (safety rule 15). A voter has caught up before, also if it was restarted since.
+    fn has_state(&self) -> bool {
+        let status = self.consensus.status();
+        self.shared.load().cluster_id().is_some()
+            && (status.voters.contains(&status.id) || self.consensus.state_age().is_some())
+    }
+
+    /// Encodes the current state on a blocking thread.
+    async fn take_snapshot(&self, node: &Node, as_leader: bool) -> Result<Snapshot, Error> {
+        if as_leader {
+            self.consensus.linearize(false).await?;
+        }
+        let store = self.shared.load().without_history();
+        let index = store.last_index();
+        let encode = move || {
+            let mut pieces = Vec::new();
+            let Ok(()) = store.encode_pieces(|piece| {
+                pieces.push(Bytes::from(piece));
+                Ok::<_, std::convert::Infallible>(())
+            });
+            pieces
+        };
+        let pieces = agent_raft::run_blocking(node.inner.env.disk.wants_threads(), encode)
+            .await
+            .map_err(|error| Error::Refused(error.to_string()))?;
+        let size = pieces.iter().map(Bytes::len).sum::<usize>() as u64;
+        let term = self.consensus.status().term;
+        let now = node.inner.env.clock.unix_ms();
+        let about = About::new(term, index, now, size);
+        Ok(Snapshot { about, pieces })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_save_waits_until_another_is_fetched_or_abandoned() {
+        let (held, start) = (HeldSnapshots::default(), Instant::now());
+        let [a, b, c] = [1, 2, 3].map(Uuid::from_u128);
+        for id in [a, b] {
+            held.add(id, vec![Bytes::new(); 2], held.slot().await.unwrap());
+        }
+        assert!(timeout(HOLD_TIME / 2, held.slot()).await.is_err());
+        assert!(held.piece(b, 0).is_some());
+        held.add(c, vec![Bytes::new()], held.slot().await.unwrap());
+        assert!(held.piece(a, 0).is_none() && held.piece(b, 1).is_some());
+        assert!(held.slot().await.is_ok());
+        assert_eq!(start.elapsed().as_secs(), HOLD_TIME.as_secs());
+    }
+}

@@ -1,0 +1,115 @@
+//! Stale reads of a client. Any server may answer them, but a *current* one is preferred: one that has a leader.
+//!
+//! The client asks for that with `max_stale`. A server that is cut off refuses such a read, also while it waits.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::CALL_TIMEOUT;
+use super::cut_off::LEADERLESS_TIME_MAX;
+use super::read::into_reply;
+use crate::{Consistency, Error, Node, ReadOptions, Reply};
+use agent_rpc::Request;
+use agent_state::Query;
+
+/// Time for which a read that has an old result looks for a current one. Far below the timeout of DNS clients.
+const SECOND_ATTEMPT_TIME: Duration = Duration::from_millis(250);
+
+/// Interval and timeout of the search for a current server.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// When the search last found a current server. The read that holds the lock searches for all, so that an outage costs the
+/// servers one small request a second from each client.
+#[derive(Default)]
+pub(super) struct LastFound(Mutex<Option<Instant>>);
+
+/// Whether a reply is from a current server.
+pub(super) fn is_current(reply: &Reply) -> bool {
+    reply.known_leader && reply.last_contact <= LEADERLESS_TIME_MAX
+}
+
+/// The same read, which only a current server answers.
+pub(super) fn only_current(options: &ReadOptions) -> ReadOptions {
+    ReadOptions {
+        consistency: Consistency::Stale,
+        max_stale: Some(LEADERLESS_TIME_MAX),
+        ..options.clone()
+    }
+}
+
+impl Node {
+    /// Reads from a current server, or from another one for as long as there is none.
+    pub(super) async fn read_preferring_current(
+        &self,
+        query: &Query,
+        options: &ReadOptions,
+        until: Instant,
+    ) -> Result<Reply, Error> {
+        let (current, deadline) = (only_current(options), until + CALL_TIMEOUT);
+        if options.min_index == 0 {
+            let reply = self.read_from_any(query, options, until, deadline).await?;
+            if is_current(&reply) {
+                return Ok(reply);
+            }
+            let deadline = Instant::now() + SECOND_ATTEMPT_TIME;
+            let second = self.read_from_any(query, &current, until, deadline).await;
+            return Ok(second.ok().filter(is_current).unwrap_or(reply));
+        }
+        loop {
+            match self.read_from_any(query, &current, until, deadline).await {
+                Err(Error::NoLeader) => {}
+                result => return result,
+            }
+            tokio::select! {
+                biased;
+                result = self.read_from_any(query, options, until, deadline) => return result,
+                () = Box::pin(self.wait_for_current_server()) => {}
+            }
+        }
+    }
+
+    /// Asks one server after the other, each for what remains of the wait.
+    pub(super) async fn read_from_any(
+        &self,
+        query: &Query,
+        options: &ReadOptions,
+        until: Instant,
+        deadline: Instant,
+    ) -> Result<Reply, Error> {
+        let request = || {
+            let options = ReadOptions {
+                wait: until.saturating_duration_since(Instant::now()),
+                ..options.clone()
+            };
+            Cow::Owned(Request::Read(query.clone(), options))
+        };
+        into_reply(
+            Box::pin(self.ask_any_with(self.alive_servers(), request, deadline))
+                .await
+                .0?,
+        )
+    }
+
+    /// Waits until a server of this datacenter is found to be current, after this call has begun.
+    pub(super) async fn wait_for_current_server(&self) {
+        let began = Instant::now();
+        // The caller's token may be unknown to the servers, and this query needs none.
+        let node = self.as_agent();
+        let options = only_current(&ReadOptions::default());
+        let mut found = self.inner.forwarded.last_found.0.lock().await;
+        while found.is_none_or(|found| found <= began) {
+            sleep(SEARCH_INTERVAL).await;
+            let now = Instant::now();
+            let asked = node.read_from_any(&Query::Noop, &options, now, now + SEARCH_INTERVAL);
+            match asked.await {
+                Ok(reply) if !is_current(&reply) => {}
+                Err(Error::NoLeader | Error::NoServers | Error::Unknown) => {}
+                // A server refuses for other reasons only if it would have answered.
+                Ok(_) | Err(_) => *found = Some(Instant::now()),
+            }
+        }
+    }
+}

@@ -1,0 +1,490 @@
+//! Tokens of the primary datacenter, on the servers of a secondary one that stores no tokens.
+//!
+//! Permission checks do not wait. So each request first calls [`Node::fetch_primary_token`], which fills the cache that
+//! the checks read.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, FutureExt as _, Shared};
+use tokio::time::Instant;
+
+use super::{Authorizer, Caller, UNKNOWN_TTL_MAX, allow_all_rules, refresh};
+use crate::{Error, Node, ReadOptions};
+use agent_acl::{SharedResolvedToken, TokenRules};
+use agent_config::{self as config, DownPolicy};
+use agent_rpc::{Answer, Request};
+use agent_state::{ANONYMOUS_SECRET, Acl, AclNames, AclQuery, AclToken, Query, Stamped, Store};
+
+/// Most cached tokens.
+const CACHED_MAX: usize = 16 * 1024;
+
+/// Timeout of the request to the primary datacenter. Less than the time for which clients wait for a server.
+const FETCH_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// Shortest time between two requests for a token that could not be fetched, and shortest blocking query.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The rules of the anonymous token while they are unknown: some of them may deny what the default policy allows.
+const DENY_ALL: &str = r#"
+acl = "deny"
+keyring = "deny"
+mesh = "deny"
+operator = "deny"
+peering = "deny"
+agent_prefix "" { policy = "deny" }
+event_prefix "" { policy = "deny" }
+key_prefix "" { policy = "deny" }
+node_prefix "" { policy = "deny" }
+query_prefix "" { policy = "deny" }
+service_prefix "" { policy = "deny" intentions = "deny" }
+session_prefix "" { policy = "deny" }
+"#;
+
+/// A request to the primary datacenter, for which all requests with that token wait.
+type Fetch = Shared<BoxFuture<'static, ()>>;
+
+/// The cache of the primary datacenter's tokens, by secret ID.
+pub(super) struct PrimaryTokens {
+    ttl: Duration,
+    down_policy: DownPolicy,
+    entries: Mutex<HashMap<Box<str>, Entry>>,
+    fetches: Mutex<HashMap<Box<str>, Fetch>>,
+}
+
+struct Entry {
+    fresh_until: Instant,
+    fetched: Fetched,
+    /// The permissions, with the [`Acl::grants_index`] of the policies that they were made from.
+    compiled: Option<(u64, SharedResolvedToken)>,
+}
+
+#[derive(Clone)]
+enum Fetched {
+    Found(Arc<AclToken>, Arc<Links>),
+    Missing,
+    Failed(Error),
+}
+
+/// The policies and roles of a token at the time of its fetch.
+#[derive(Default)]
+struct Links {
+    /// Those that the primary datacenter had.
+    all: AclNames,
+    /// Those of them that were not replicated yet.
+    awaited: AclNames,
+    /// [`Store::last_restore`].
+    last_restore: u64,
+}
+
+impl Links {
+    /// Those that must exist here. Another one can only be missing because it was deleted, or by a restore.
+    fn required(&self, store: &Store) -> &AclNames {
+        if store.last_restore() == self.last_restore {
+            &self.awaited
+        } else {
+            &self.all
+        }
+    }
+}
+
+impl Fetched {
+    /// Whether `down_policy` applies. Not to a rate limit, which any caller can provoke.
+    fn is_down(&self) -> bool {
+        matches!(self, Self::Failed(error) if !matches!(error, Error::RateExceeded | Error::CallRateExceeded))
+    }
+}
+
+impl PrimaryTokens {
+    pub(super) fn new(settings: &config::Acl) -> Self {
+        Self {
+            ttl: settings.token_ttl,
+            down_policy: settings.down_policy,
+            entries: Mutex::default(),
+            fetches: Mutex::default(),
+        }
+    }
+
+    fn entries(&self) -> MutexGuard<'_, HashMap<Box<str>, Entry>> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_fresh(&self, secret: &str) -> bool {
+        let entries = self.entries();
+        (entries.get(secret)).is_some_and(|entry| Instant::now() < entry.fresh_until)
+    }
+
+    /// The time at which a blocking query ends, so that a deleted token is noticed.
+    pub(super) fn recheck_time(&self, secret: &str) -> Instant {
+        let earliest = Instant::now() + RETRY_PAUSE;
+        let entries = self.entries();
+        (entries.get(secret)).map_or(earliest, |entry| entry.fresh_until.max(earliest))
+    }
+
+    fn fetches(&self) -> MutexGuard<'_, HashMap<Box<str>, Fetch>> {
+        self.fetches.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether a request may use the old entry while it is refreshed: the token may have been deleted long ago.
+    fn may_use_old(&self, secret: &str) -> bool {
+        match (
+            self.entries().get(secret).map(|entry| &entry.fetched),
+            self.down_policy,
+        ) {
+            (None, _) => false,
+            (Some(_), DownPolicy::AsyncCache) => !self.ttl.is_zero(),
+            // It grants nothing, and the primary datacenter may not answer for a long time.
+            (Some(fetched), policy) => {
+                matches!(fetched, Fetched::Failed(_)) && policy != DownPolicy::Allow
+            }
+        }
+    }
+
+    /// Whether the secret is cached, and `down_policy` lets requests go on without the primary datacenter.
+    fn outlasts_outage(&self, secret: &str) -> bool {
+        self.down_policy != DownPolicy::Deny && self.entries().contains_key(secret)
+    }
+
+    fn keep(&self, secret: &str, fetched: Fetched) {
+        let now = Instant::now();
+        let mut entries = self.entries();
+        let extends = matches!(
+            self.down_policy,
+            DownPolicy::ExtendCache | DownPolicy::AsyncCache
+        );
+        let ttl = match &fetched {
+            Fetched::Failed(_) => RETRY_PAUSE,
+            Fetched::Found(_, links) if links.awaited.is_empty() => self.ttl,
+            Fetched::Found(..) | Fetched::Missing => self.ttl.min(UNKNOWN_TTL_MAX),
+        };
+        let fresh_until = now + ttl;
+        if let Some(old) = entries.get_mut(secret)
+            && fetched.is_down()
+            && extends
+            && !matches!(old.fetched, Fetched::Failed(_))
+        {
+            old.fresh_until = now + self.ttl;
+            return;
+        }
+        let is_oversized = |secret: &str, fetched: &Fetched| {
+            secret.len() > super::UNKNOWN_SECRET_BYTES_MAX && !matches!(fetched, Fetched::Found(..))
+        };
+        // The request that has fetched it reads it from here, so the latest one stays.
+        if is_oversized(secret, &fetched) {
+            entries.retain(|secret, entry| !is_oversized(secret, &entry.fetched));
+        }
+        if entries.len() >= CACHED_MAX {
+            // Anybody can send unknown secrets, and these must not displace the valid ones.
+            entries.retain(|_, entry| matches!(entry.fetched, Fetched::Found(..)));
+            if entries.len() >= CACHED_MAX * 3 / 4 {
+                entries.clear();
+            }
+        }
+        let entry = Entry {
+            fresh_until,
+            fetched,
+            compiled: None,
+        };
+        entries.insert(secret.into(), entry);
+    }
+}
+
+impl Authorizer {
+    /// Whether the cache decides on this secret. Before the first replication of tokens, only a usable entry does.
+    pub(super) fn uses_fetched_token(&self, store: &Store, secret: &str) -> bool {
+        let acl = store.acl();
+        let is_usable = |entry: &Entry| match &entry.fetched {
+            Fetched::Found(token, links) => {
+                not_replicated(acl, token, links.required(store)).is_none()
+            }
+            Fetched::Missing | Fetched::Failed(_) => false,
+        };
+        self.resolves_in_primary(acl)
+            || (self.asks_primary(acl)
+                && self
+                    .primary_tokens
+                    .entries()
+                    .get(secret)
+                    .is_some_and(is_usable))
+    }
+
+    /// The permissions of a cached token of the primary datacenter.
+    pub(super) fn primary_holder(
+        &self,
+        store: &Store,
+        secret: &str,
+    ) -> Result<SharedResolvedToken, Error> {
+        let (index, now_ms) = (store.acl().grants_index(), self.env.clock.unix_ms());
+        let mut entries = self.primary_tokens.entries();
+        let entry = entries.get_mut(secret);
+        if let Some((at, holder)) = entry.as_ref().and_then(|entry| entry.compiled.as_ref())
+            && *at == index
+            && !holder.is_expired(now_ms)
+        {
+            return Ok(holder.clone());
+        }
+        let rules = self.rules_of(store, secret, entry.as_ref().map(|entry| &entry.fetched))?;
+        let holder = Arc::new(self.resolver.compile(&rules)?);
+        if let Some(entry) = entry {
+            entry.compiled = Some((index, holder.clone()));
+        }
+        Ok(holder)
+    }
+
+    /// The rules of a cached token of the primary datacenter.
+    pub(super) fn primary_rules(&self, store: &Store, secret: &str) -> Result<TokenRules, Error> {
+        let entries = self.primary_tokens.entries();
+        self.rules_of(
+            store,
+            secret,
+            entries.get(secret).map(|entry| &entry.fetched),
+        )
+    }
+
+    fn rules_of(
+        &self,
+        store: &Store,
+        secret: &str,
+        fetched: Option<&Fetched>,
+    ) -> Result<TokenRules, Error> {
+        let acl = store.acl();
+        let is_anonymous = matches!(secret, "" | ANONYMOUS_SECRET);
+        let anonymous = || TokenRules::of(acl, &AclToken::anonymous(), "");
+        let unresolved = |why: &str| match is_anonymous {
+            // No error: servers use it among themselves, also to form their cluster.
+            true => Ok(TokenRules {
+                rules: vec![DENY_ALL.to_owned()],
+                ..anonymous()
+            }),
+            false => Err(Error::Refused(format!(
+                "cannot resolve the token in the primary datacenter {:?}: {why}",
+                self.primary_datacenter
+            ))),
+        };
+        match fetched {
+            Some(Fetched::Found(token, _)) if token.is_expired(self.env.clock.unix_ms()) => {
+                Err(Error::Denied("ACL not found".into()))
+            }
+            Some(Fetched::Found(token, links)) => {
+                match not_replicated(acl, token, links.required(store)) {
+                    // It may have a rule that denies.
+                    Some(name) => unresolved(&format!(
+                        "its policy or role {name:?} is not replicated yet; see /v1/acl/replication, and check acl.tokens.replication"
+                    )),
+                    None => Ok(TokenRules::of(acl, token, &self.datacenter)),
+                }
+            }
+            Some(Fetched::Missing) if is_anonymous => Ok(anonymous()),
+            Some(Fetched::Missing) => Err(Error::Denied("ACL not found".into())),
+            Some(failed)
+                if failed.is_down() && self.primary_tokens.down_policy == DownPolicy::Allow =>
+            {
+                Ok(allow_all_rules())
+            }
+            Some(Fetched::Failed(error)) => unresolved(&error.to_string()),
+            None => unresolved("try again"),
+        }
+    }
+}
+
+/// The name of a policy or role of the token that only the primary datacenter has.
+fn not_replicated<'a>(acl: &Acl, token: &AclToken, names: &'a AclNames) -> Option<&'a str> {
+    missing_links(acl, token)
+        .find_map(|id| names.get(&id))
+        .map(String::as_str)
+}
+
+/// The IDs of the token's policies and roles that this datacenter does not have.
+fn missing_links(acl: &Acl, token: &AclToken) -> impl Iterator<Item = uuid::Uuid> {
+    let policies = token.grants.policies.iter();
+    let policies = policies.filter(|id| acl.policy(id).is_none());
+    let roles = token.roles.iter().filter(|id| acl.role(id).is_none());
+    policies.chain(roles).copied()
+}
+
+impl Node {
+    /// Whether the caller's token must be fetched from the primary datacenter before its permissions are checked.
+    pub(crate) fn lacks_primary_token(&self) -> bool {
+        self.primary_tokens()
+            .is_some_and(|(tokens, secret)| !tokens.is_fresh(secret))
+    }
+
+    fn primary_tokens(&self) -> Option<(&PrimaryTokens, &str)> {
+        let (Some(server), Caller::Token(secret)) = (&self.inner.server, &self.caller) else {
+            return None;
+        };
+        let authorizer = server.authorizer.as_ref()?;
+        let is_used =
+            authorizer.is_secondary() && authorizer.asks_primary(server.shared.load().acl());
+        is_used.then_some((&authorizer.primary_tokens, secret))
+    }
+
+    /// Caches the caller's token, if it belongs to the primary datacenter and is not cached.
+    pub(crate) async fn fetch_primary_token(&self) {
+        if self.lacks_primary_token() {
+            // Boxed, because every request has this future.
+            Box::pin(self.refresh_primary_token()).await;
+        }
+    }
+
+    /// As [`Node::fetch_primary_token`], for an encoded command. Bad news uses the cached token if the primary datacenter is slow.
+    pub(crate) async fn fetch_primary_token_for(&self, command: &Bytes) {
+        if !self.lacks_primary_token() {
+            return;
+        }
+        let is_urgent = self
+            .primary_tokens()
+            .is_some_and(|(tokens, secret)| tokens.outlasts_outage(secret))
+            && Stamped::decode_shared(command)
+                .is_ok_and(|stamped| self.is_bad_news(&stamped.command));
+        let wait = if is_urgent {
+            refresh::WAIT_MAX
+        } else {
+            Duration::MAX
+        };
+        // After a timeout, the fetch goes on in its task.
+        let _ = Box::pin(tokio::time::timeout(wait, self.refresh_primary_token())).await;
+    }
+
+    async fn refresh_primary_token(&self) {
+        let Some((tokens, secret)) = self.primary_tokens() else {
+            return;
+        };
+        let start = || {
+            // In a task, because the request that starts it may be cancelled.
+            let node = self.clone();
+            let task = tokio::spawn(async move {
+                let fetched = node.ask_primary_for_token().await;
+                if let Some((tokens, secret)) = node.primary_tokens() {
+                    tokens.keep(secret, fetched);
+                    tokens.fetches().remove(secret);
+                }
+            });
+            // It fails only at shutdown.
+            task.map(drop).boxed().shared()
+        };
+        let fetch = tokens
+            .fetches()
+            .entry(secret.into())
+            .or_insert_with(start)
+            .clone();
+        if !tokens.may_use_old(secret) {
+            fetch.await;
+        }
+    }
+
+    /// Reads the caller's token with its own permissions: every token may read itself.
+    async fn ask_primary_for_token(&self) -> Fetched {
+        let query = Query::Acl(AclQuery::SecretToken(self.secret()));
+        let request = || Request::Read(query.clone(), ReadOptions::default());
+        let primary = &self.inner.config.primary_datacenter;
+        let asked = self.ask_datacenter(primary, request, Instant::now() + FETCH_TIME_MAX);
+        let found = match asked.await {
+            Ok(Answer::Read(reply) | Answer::Filtered(reply)) => match reply.answer {
+                agent_state::Answer::Acl(answer) => answer.into_tokens(),
+                _ => None,
+            },
+            Ok(_) => None,
+            Err(Error::Denied(_)) => return Fetched::Missing,
+            Err(error) => return Fetched::Failed(error),
+        };
+        let (Some((tokens, all)), Some(server)) = (found, &self.inner.server) else {
+            return Fetched::Failed(Error::Unknown);
+        };
+        match tokens.into_iter().find(|token| !token.local) {
+            Some(token) => {
+                let store = server.shared.load();
+                let awaited = missing_links(store.acl(), &token)
+                    .filter_map(|id| Some((id, all.get(&id)?.clone())))
+                    .collect();
+                let last_restore = store.last_restore();
+                Fetched::Found(
+                    token,
+                    Arc::new(Links {
+                        all,
+                        awaited,
+                        last_restore,
+                    }),
+                )
+            }
+            None => Fetched::Missing,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn found() -> Fetched {
+        Fetched::Found(Arc::default(), Arc::default())
+    }
+
+    fn is_found(tokens: &PrimaryTokens, secret: &str) -> bool {
+        let entries = tokens.entries();
+        matches!(entries.get(secret), Some(entry) if matches!(entry.fetched, Fetched::Found(..)))
+    }
+
+    #[test]
+    fn down_policy_decides_whether_a_cached_token_outlives_the_primary() {
+        for (down_policy, is_kept) in [(DownPolicy::ExtendCache, true), (DownPolicy::Deny, false)] {
+            let tokens = PrimaryTokens::new(&config::Acl {
+                down_policy,
+                ..config::Acl::default()
+            });
+            tokens.keep("s", found());
+            tokens.keep("s", Fetched::Failed(Error::NoPath));
+            assert_eq!(is_found(&tokens, "s"), is_kept, "{down_policy:?}");
+        }
+    }
+
+    #[test]
+    fn a_rate_limit_extends_nothing_and_only_async_cache_uses_an_old_token() {
+        for (down_policy, uses_old) in [
+            (DownPolicy::ExtendCache, false),
+            (DownPolicy::AsyncCache, true),
+        ] {
+            let tokens = PrimaryTokens::new(&config::Acl {
+                down_policy,
+                ..config::Acl::default()
+            });
+            tokens.keep("s", found());
+            assert_eq!(tokens.may_use_old("s"), uses_old, "{down_policy:?}");
+            tokens.keep("s", Fetched::Failed(Error::RateExceeded));
+            assert!(!is_found(&tokens, "s"), "{down_policy:?}");
+        }
+    }
+
+    #[test]
+    fn unknown_secrets_do_not_displace_valid_tokens() {
+        let tokens = PrimaryTokens::new(&config::Acl::default());
+        tokens.keep("valid", found());
+        for number in 0..2 * CACHED_MAX {
+            tokens.keep(&number.to_string(), Fetched::Missing);
+        }
+        assert!(is_found(&tokens, "valid"));
+        assert!(tokens.entries().len() <= CACHED_MAX);
+    }
+
+    #[test]
+    fn a_token_waits_for_the_replication_of_its_policies_unless_they_were_deleted() {
+        let id = uuid::Uuid::from_u128(7);
+        let mut token = AclToken::default();
+        token.grants.policies = vec![agent_state::GLOBAL_MANAGEMENT, id];
+        let names = AclNames::from([(id, "deny-all".to_owned())]);
+        let acl = Acl::default();
+        assert_eq!(not_replicated(&acl, &token, &names), Some("deny-all"));
+        assert_eq!(not_replicated(&acl, &token, &AclNames::new()), None);
+        // A policy that was replicated is awaited again after a restore.
+        for (last_restore, required) in [(0, 0), (5, 1)] {
+            let links = Links {
+                all: names.clone(),
+                last_restore,
+                ..Links::default()
+            };
+            assert_eq!(links.required(&Store::default()).len(), required);
+        }
+    }
+}

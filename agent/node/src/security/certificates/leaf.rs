@@ -1,0 +1,337 @@
+//! Leaf certificates of services: this agent creates the key, the leader signs the certificate, and the agent caches it
+//! until renewal. Also the leader's side: signing, and changes of the CA configuration.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::certify::AUTO_ENCRYPT_DISABLED;
+use crate::{Consistency, Error, Node, ReadOptions, Server};
+use agent_acl::{Access, Resource};
+use agent_ca::{self as ca, Leaf, SharedLeaf, Signed, Update, spiffe};
+use agent_env::with_jitter;
+use agent_raft::run_blocking;
+use agent_rpc::{Answer, Request};
+use agent_state::entries::gateways::{API, INGRESS};
+use agent_state::{self, CaCommand, CaRoots, Command, Outcome, Query, Store};
+
+/// Pause after a failed renewal while the old certificate is still valid, plus a random time of up to the same length:
+/// all agents of a cluster renew at about the same time when the root has changed.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// Longest wait of a [`LeafWatch`], and so of its blocking query for the roots.
+const WATCH_TIME: Duration = Duration::from_secs(300);
+
+/// Pause of a [`LeafWatch`] after each certificate. A new one is due at once while a server that lags shows the old root.
+const WATCH_PAUSE: Duration = Duration::from_secs(1);
+
+/// Attempts per change, because each one fails if another change of the authority is applied first.
+const ATTEMPTS_MAX: usize = 5;
+
+/// Follows the certificate of a service through its renewals.
+pub struct LeafWatch {
+    service: String,
+    hosts: Vec<String>,
+    /// Held, so that the cache keeps it.
+    slot: ca::Slot,
+    /// Of the certificate that was returned last.
+    index: u64,
+}
+
+impl LeafWatch {
+    /// The first certificate at once, and each further one when it has been issued. `node` must be allowed to write the
+    /// service.
+    pub async fn next(&mut self, node: &Node) -> Result<SharedLeaf, Error> {
+        node.need(Resource::Service, &self.service, Access::Write)
+            .await?;
+        if self.index > 0 {
+            sleep(WATCH_PAUSE).await;
+        }
+        let (leaf, _) = node.leaf_of(self, WATCH_TIME).await?;
+        self.index = leaf.index;
+        Ok(leaf)
+    }
+}
+
+impl Node {
+    /// Changes the configuration of the certificate authority, and its root if the key changes. Returns false if the
+    /// configuration has changed since the caller read it.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the configuration is invalid. Nothing has changed then.
+    pub async fn set_ca_config(&self, update: Update) -> Result<bool, Error> {
+        match self.call_leader(Request::SetCa(Box::new(update))).await? {
+            Answer::Applied(Outcome::Bool(done)) => Ok(done),
+            _ => Err(Error::Unknown),
+        }
+    }
+
+    /// Returns the certificate of a service, and whether it came from the cache. Waits up to `wait` for one with an
+    /// index above `min_index`, and then returns the old one.
+    ///
+    /// # Errors
+    /// If no valid certificate is cached and the leader signs none.
+    pub async fn leaf(
+        &self,
+        service: &str,
+        min_index: u64,
+        wait: Duration,
+    ) -> Result<(SharedLeaf, bool), Error> {
+        let watch = LeafWatch {
+            index: min_index,
+            ..self.watch_leaf(service, &[])
+        };
+        self.leaf_of(&watch, wait).await
+    }
+
+    /// Starts to follow the certificate of a service. An ingress gateway's may be valid for host names, too.
+    pub fn watch_leaf(&self, service: &str, hosts: &[String]) -> LeafWatch {
+        LeafWatch {
+            service: service.to_owned(),
+            hosts: hosts.to_vec(),
+            slot: self.inner.leaves.slot(service, hosts),
+            index: 0,
+        }
+    }
+
+    async fn leaf_of(
+        &self,
+        watch: &LeafWatch,
+        wait: Duration,
+    ) -> Result<(SharedLeaf, bool), Error> {
+        let until = Instant::now() + wait;
+        let mut roots = self.ca_roots(0, Duration::ZERO).await;
+        loop {
+            let (leaf, known) = self.cached_or_new_leaf(watch, roots.as_ref().ok()).await?;
+            let now = Instant::now();
+            if leaf.index > watch.index || now >= until {
+                return Ok((leaf, known));
+            }
+            let now_ms = self.inner.env.clock.unix_ms();
+            let life = Duration::from_millis(leaf.renew_at_ms.saturating_sub(now_ms));
+            let pause = life.min(until - now);
+            match &roots {
+                Ok((found, index)) if !is_due(&leaf, now_ms, Some(found)) => {
+                    let index = *index;
+                    tokio::select! {
+                        () = sleep(pause) => {}
+                        found = self.ca_roots(index, pause) => roots = found,
+                    }
+                }
+                // The renewal has failed, or the roots are unknown.
+                _ => {
+                    let pause = with_jitter(RETRY_PAUSE, &*self.inner.env.random);
+                    sleep(pause.min(until - now)).await;
+                    roots = self.ca_roots(0, Duration::ZERO).await;
+                }
+            }
+        }
+    }
+
+    /// Reads the CA roots from any server once their index is above `min_index`, and returns them with that index.
+    pub async fn ca_roots(&self, min_index: u64, wait: Duration) -> Result<(CaRoots, u64), Error> {
+        let options = ReadOptions {
+            consistency: Consistency::Stale,
+            min_index,
+            wait,
+            max_stale: None,
+        };
+        let reply = self.read(Query::CaRoots, options).await?;
+        match reply.answer {
+            agent_state::Answer::CaRoots(roots) => Ok((roots, reply.index)),
+            _ => Err(Error::Unknown),
+        }
+    }
+
+    /// Returns the cached certificate, or a new one if renewal is due. If the leader signs none, a cached certificate
+    /// stays in use while it is valid.
+    async fn cached_or_new_leaf(
+        &self,
+        watch: &LeafWatch,
+        roots: Option<&(CaRoots, u64)>,
+    ) -> Result<(SharedLeaf, bool), Error> {
+        let env = &self.inner.env;
+        let LeafWatch {
+            service,
+            hosts,
+            slot,
+            ..
+        } = watch;
+        // Concurrent callers wait here and then find the new certificate in the cache.
+        let mut cached = slot.lock().await;
+        let now_ms = env.clock.unix_ms();
+        if let Some(leaf) = &*cached
+            && !is_due(leaf, now_ms, roots.map(|(roots, _)| roots))
+        {
+            return Ok((leaf.clone(), true));
+        }
+        match self.new_leaf(service, hosts, roots).await {
+            Ok((private_key, signed)) => {
+                let before = cached.as_ref().map_or(0, |leaf| leaf.index);
+                let made_ms = env.clock.unix_ms();
+                let random = env.random.next_u64();
+                let leaf = Arc::new(Leaf {
+                    service: service.to_owned(),
+                    private_key,
+                    index: signed.index.max(before + 1),
+                    made_ms,
+                    renew_at_ms: ca::renewal_time(made_ms, signed.valid_before_ms, random),
+                    signed,
+                });
+                *cached = Some(leaf.clone());
+                Ok((leaf, false))
+            }
+            Err(error) => match &*cached {
+                Some(leaf) if leaf.signed.valid_before_ms > now_ms => {
+                    tracing::debug!(target: "connect", "failed to renew the certificate of {service}, keeping the current one: {error}");
+                    Ok((leaf.clone(), true))
+                }
+                _ => Err(error),
+            },
+        }
+    }
+
+    async fn new_leaf(
+        &self,
+        service: &str,
+        hosts: &[String],
+        roots: Option<&(CaRoots, u64)>,
+    ) -> Result<(String, Signed), Error> {
+        let fresh;
+        let roots = match roots {
+            Some((roots, _)) if roots.active().is_some() => roots,
+            // The server that was asked may have just started, and not know the roots yet.
+            _ => {
+                let reply = self.read(Query::CaRoots, ReadOptions::default()).await?;
+                let agent_state::Answer::CaRoots(found) = reply.answer else {
+                    return Err(Error::Unknown);
+                };
+                fresh = found;
+                &fresh
+            }
+        };
+        let Some(cluster_id) = roots.active().and(roots.cluster_id) else {
+            return Err(ca::Error::Uninitialized.into());
+        };
+        let domain = spiffe::trust_domain(cluster_id);
+        let name = spiffe::of_service(&domain, &self.inner.config.datacenter, service);
+        let requested = ca::request_of_agent(&name, hosts, &[])?;
+        Ok((requested.private_key, self.sign_csr(requested.csr).await?))
+    }
+
+    /// Has the leader sign a certificate request (PKCS #10, DER), with the permissions of this handle.
+    pub async fn sign_csr(&self, csr: Vec<u8>) -> Result<Signed, Error> {
+        match self.call_leader(Request::SignLeaf(csr.into())).await? {
+            Answer::Signed(signed) => Ok(*signed),
+            _ => Err(Error::Unknown),
+        }
+    }
+}
+
+/// Whether a service is a gateway for clients outside the mesh.
+fn has_ingress_entry(store: &Store, service: &str) -> bool {
+    [INGRESS, API].into_iter().any(|kind| {
+        let (kind, name) = (kind.to_owned(), service.to_owned());
+        matches!(store.query(&Query::Entry { kind, name }), agent_state::Answer::Entries(found) if !found.is_empty())
+    })
+}
+
+fn is_due(leaf: &Leaf, now_ms: u64, roots: Option<&CaRoots>) -> bool {
+    let active = roots.and_then(CaRoots::active);
+    ca::needs_renewal(leaf, now_ms, active.map(|root| root.id.as_str()))
+}
+
+impl Server {
+    /// Signs the certificate of a service or client agent, as the leader.
+    pub(crate) async fn sign_leaf(&self, csr: &[u8], node: &Node) -> Result<Answer, Error> {
+        if !node.inner.config.connect.enabled {
+            return Err(ca::Error::Disabled.into());
+        }
+        let store = self.shared.load();
+        let (config, env) = (node.inner.config.clone(), &node.inner.env);
+        let subject = ca::subject_of(csr);
+        let of_agent = matches!(subject, Some(ca::Subject::Agent(_)));
+        if of_agent && !config.auto_encrypt.allow_tls {
+            return Err(Error::Refused(AUTO_ENCRYPT_DISABLED.to_owned()));
+        }
+        let is_ingress =
+            matches!(&subject, Some(ca::Subject::Service(name)) if has_ingress_entry(&store, name));
+        let settings = ca::current(&store)?;
+        let _permit = self.csr_limit.acquire(&settings).await?;
+        let by = (env.clock.unix_ms(), env.random.next_u64());
+        let csr = csr.to_vec();
+        let signed = run_blocking(env.disk.wants_threads(), move || {
+            let place = ca::SigningScope {
+                is_ingress,
+                datacenter: &config.datacenter,
+                domain: config.domain.trim_end_matches('.'),
+            };
+            ca::sign_with(&store, &settings, &csr, place, by)
+        });
+        let signed = signed.await.map_err(|_| Error::ShuttingDown)??;
+        Ok(Answer::Signed(Box::new(signed)))
+    }
+
+    /// Signs the intermediate certificate of a secondary datacenter, as the leader of the primary one.
+    pub(crate) async fn sign_intermediate(&self, csr: &[u8], node: &Node) -> Result<Answer, Error> {
+        if !node.inner.config.connect.enabled {
+            return Err(ca::Error::Disabled.into());
+        }
+        let store = self.shared.load();
+        let settings = ca::current(&store)?;
+        let _permit = self.csr_limit.acquire(&settings).await?;
+        let env = &node.inner.env;
+        let by = (env.clock.unix_ms(), env.random.next_u64());
+        let csr = csr.to_vec();
+        let signed = run_blocking(env.disk.wants_threads(), move || {
+            ca::secondary::sign_intermediate(&store, &settings, &csr, by)
+        });
+        let signed = signed.await.map_err(|_| Error::ShuttingDown)??;
+        tracing::info!(target: "connect", "signed the intermediate certificate of another datacenter: serial={}", signed.serial_number);
+        Ok(Answer::Signed(Box::new(signed)))
+    }
+
+    /// Changes the configuration of the certificate authority, as the leader.
+    pub(crate) async fn set_ca(
+        &self,
+        update: &Update,
+        node: &Node,
+        deadline: Instant,
+    ) -> Result<Answer, Error> {
+        if !node.inner.config.connect.enabled {
+            return Err(ca::Error::Disabled.into());
+        }
+        for _ in 0..ATTEMPTS_MAX {
+            self.up_to_date(deadline).await?;
+            let (store, update) = (self.shared.load(), update.clone());
+            let before = store.ca_roots().first().map(|root| root.id.clone());
+            let env = node.inner.env.clone();
+            let is_secondary = node.inner.config.is_secondary();
+            let change = run_blocking(env.disk.wants_threads(), move || match is_secondary {
+                true => ca::change_secondary(&store, &update),
+                false => ca::change(&store, &update, env.clock.unix_ms(), &*env.random),
+            });
+            let Some((step, unknown)) = change.await.map_err(|_| Error::ShuttingDown)?? else {
+                return Ok(Answer::Applied(Outcome::Bool(false)));
+            };
+            let CaCommand::Set { roots, .. } = &step;
+            let after = roots.first().map(|root| root.id.clone());
+            let proposed = self.propose_own(Command::Ca(step), node, deadline);
+            if proposed.await? != Outcome::Bool(true) {
+                continue;
+            }
+            for name in unknown {
+                tracing::warn!(target: "connect", "{name} of the CA configuration has no effect here: this version does not support it");
+            }
+            match before == after {
+                true => tracing::info!(target: "connect", "CA provider config updated"),
+                false => {
+                    tracing::info!(target: "connect", "CA rotated to new root under provider: provider=consul");
+                }
+            }
+            return Ok(Answer::Applied(Outcome::Bool(true)));
+        }
+        Err(Error::Busy)
+    }
+}

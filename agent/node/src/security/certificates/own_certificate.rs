@@ -1,0 +1,220 @@
+//! The certificate that this agent presents to others. Warns before one from a file expires.
+//!
+//! With `auto_encrypt`, a client requests its certificate at startup, and again before it expires or when the CA root
+//! changes. It is kept in memory only, so a restart requests a new one.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tokio_rustls::rustls;
+
+use crate::{Error, Node, ReadOptions};
+use agent_ca::{self as ca, Signed, spiffe};
+use agent_env::{Backoff, with_jitter};
+use agent_raft::transport::{self, Pool, Purpose};
+use agent_rpc::{Answer, Request, Response};
+use agent_state::{self, CaRoots, Query};
+use agent_tls::expiry::ExpiryWarnings;
+
+/// Timeout of a request to one server.
+const CALL_TIMEOUT: Duration = Duration::from_secs(7);
+
+/// First and longest pause after all servers have failed, without jitter.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// Longest time between two checks of the active CA root.
+const ROOT_CHECK_INTERVAL: Duration = Duration::from_secs(600);
+
+/// Time between two checks whether certificates from files expire soon.
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// Warns of own certificates that have expired or will soon, until the node stops.
+pub(crate) async fn warn_of_expiry(node: Node) {
+    let mut changes = node.tls().watch();
+    let mut warnings = ExpiryWarnings::default();
+    loop {
+        changes.mark_unchanged();
+        let now = i64::try_from(node.inner.env.clock.unix_ms() / 1000).unwrap_or(i64::MAX);
+        for warning in warnings.due(&node.tls().certificate_files(), now) {
+            tracing::warn!(target: "agent", "{warning}");
+        }
+        tokio::select! {
+            () = sleep(EXPIRY_CHECK_INTERVAL) => {}
+            // After a reload there may be other files.
+            _ = changes.changed() => {}
+        }
+    }
+}
+
+/// Requests and renews this client's certificate until the node stops.
+pub(crate) async fn renew_own_certificate(node: Node) {
+    let mut backoff = Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX);
+    let mut last_error = String::new();
+    let random = &*node.inner.env.random;
+    loop {
+        match request_from_any_server(&node).await {
+            Ok(signed) => {
+                backoff.reset();
+                last_error.clear();
+                node.inner.certificate_error.store(None);
+                tracing::info!(target: "agent", "received the agent's certificate: uri={} serial={}", signed.uri, signed.serial_number);
+                until_due(&node, &signed).await;
+            }
+            // No server is known yet: wait for gossip.
+            Err(_) if node.alive_servers().is_empty() => {
+                pause(&node, with_jitter(RETRY_PAUSE, random)).await;
+            }
+            Err(why) => {
+                if why != last_error {
+                    tracing::warn!(target: "agent", "no certificate for this agent yet, will retry: {why}");
+                    last_error.clone_from(&why);
+                }
+                node.inner.certificate_error.store(Some(Arc::new(why)));
+                pause(&node, backoff.next_pause(random)).await;
+            }
+        }
+    }
+}
+
+/// Waits; while no server is known, only until the servers change.
+async fn pause(node: &Node, pause: Duration) {
+    let mut members = node.inner.gossip.watch_servers();
+    members.mark_unchanged();
+    let no_server = node.alive_servers().is_empty();
+    tokio::select! {
+        () = sleep(pause) => {}
+        _ = members.changed(), if no_server => {}
+    }
+}
+
+/// Asks all servers that are alive, in random order, until one issues a certificate, and uses it.
+async fn request_from_any_server(node: &Node) -> Result<Signed, String> {
+    // New connections each time, because they are needed only every few days.
+    let net = node.tls().without_certificate(node.inner.env.net.clone());
+    let (random, versions) = (node.inner.env.random.clone(), node.inner.versions.clone());
+    let pool = Pool::new(net, random, versions, Purpose::Certify);
+    let mut servers = node.alive_servers();
+    let mut why = "no server is known".to_owned();
+    while !servers.is_empty() {
+        let pick = node.inner.env.random.below(servers.len() as u64) as usize;
+        match request_certificate(node, servers.swap_remove(pick), &pool).await {
+            Ok(signed) => return Ok(signed),
+            Err(error) => why = error,
+        }
+    }
+    Err(why)
+}
+
+async fn request_certificate(
+    node: &Node,
+    server: SocketAddr,
+    pool: &Pool,
+) -> Result<Signed, String> {
+    let own = node.with_agent_token();
+    let ask = async |request: Request| {
+        let signed = own.with_caller_token(&request).unwrap_or(request);
+        match signed.send(pool, server, CALL_TIMEOUT).await {
+            Ok(Response(Ok(answer))) => Ok(answer),
+            Ok(Response(Err(error))) => Err(format!("{server}: {error}")),
+            Err(error) if is_turned_away(&error) => Err(format!(
+                "{server}: {error}: is auto_encrypt.allow_tls = true set there?"
+            )),
+            Err(error) => Err(error.to_string()),
+        }
+    };
+    let unexpected = || format!("{server}: unexpected response");
+    let roots = Request::Read(Query::CaRoots, ReadOptions::default());
+    let roots = match ask(roots).await? {
+        Answer::Read(reply) => match reply.answer {
+            agent_state::Answer::CaRoots(roots) => roots,
+            _ => return Err(unexpected()),
+        },
+        _ => return Err(unexpected()),
+    };
+    let requested = signing_request(node, &roots);
+    let requested = requested.map_err(|error| format!("{server}: {error}"))?;
+    match ask(Request::SignLeaf(requested.csr.into())).await? {
+        Answer::Signed(signed) => {
+            let result = node
+                .tls()
+                .set_own_certificate(&signed.cert, &requested.private_key);
+            result.map_err(|error| format!("{server}: {error}"))?;
+            node.replace_connections();
+            Ok(*signed)
+        }
+        _ => Err(unexpected()),
+    }
+}
+
+fn signing_request(node: &Node, roots: &CaRoots) -> Result<ca::KeyAndCsr, ca::Error> {
+    let Some(cluster_id) = roots.active().and(roots.cluster_id) else {
+        return Err(ca::Error::Uninitialized);
+    };
+    let config = &node.inner.config;
+    let (datacenter, auto) = (&config.datacenter, &config.auto_encrypt);
+    let domain = config.domain.trim_end_matches('.');
+    let mut dns = vec![
+        "localhost".to_owned(),
+        format!("client.{datacenter}.{domain}"),
+    ];
+    dns.extend(auto.dns_san.iter().cloned());
+    let mut ips: Vec<IpAddr> = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    ips.extend(&auto.ip_san);
+    let trust_domain = spiffe::trust_domain(cluster_id);
+    let name = spiffe::of_agent(&trust_domain, datacenter, &config.node_name);
+    ca::request_of_agent(&name, &dns, &ips)
+}
+
+/// Waits until a certificate must be renewed: before it expires, or when the CA root has changed.
+async fn until_due(node: &Node, signed: &Signed) {
+    let env = &node.inner.env;
+    let (now, random) = (env.clock.unix_ms(), env.random.next_u64());
+    let renew_at = ca::renewal_time(now, signed.valid_before_ms, random);
+    let own = node.with_agent_token();
+    // Older versions of the roots cannot contain a change after the certificate was signed.
+    let mut last_index = signed.index;
+    loop {
+        let left = Duration::from_millis(renew_at.saturating_sub(env.clock.unix_ms()));
+        if left.is_zero() {
+            return;
+        }
+        match own
+            .ca_roots(last_index, left.min(ROOT_CHECK_INTERVAL))
+            .await
+        {
+            Ok((roots, index)) if index > last_index => {
+                last_index = index;
+                if roots.active().is_some_and(|root| root.id != signed.root_id) {
+                    return;
+                }
+            }
+            Ok(_) => {}
+            Err(error) => {
+                log_roots_error(&error);
+                let longest = RETRY_PAUSE_MAX.min(left);
+                pause(node, with_jitter(longest, &*env.random)).await;
+            }
+        }
+    }
+}
+
+fn log_roots_error(error: &Error) {
+    tracing::debug!(target: "agent", "failed to read the CA roots: {error}");
+}
+
+/// Whether a server has ended the connection, as one without `allow_tls` or of an older version does.
+fn is_turned_away(error: &transport::Error) -> bool {
+    match error {
+        transport::Error::Lost(_) => true,
+        transport::Error::Connect { source, .. } => {
+            let tls = source.get_ref().and_then(|inner| inner.downcast_ref());
+            matches!(tls, Some(rustls::Error::AlertReceived(_)))
+                || source.kind() == io::ErrorKind::ConnectionReset
+        }
+        _ => false,
+    }
+}

@@ -1,0 +1,210 @@
+//! Gossip encryption keys: lists and changes them on all members of all pools.
+
+use std::sync::Arc;
+
+use futures::StreamExt as _;
+use tokio::time::Instant;
+
+use crate::datacenters::wan::WAN_JOIN_PORT;
+use crate::limits::Operation;
+use crate::{Error, Node};
+use agent_gossip::{Gossip, KeyringOp, Member, Status};
+use agent_rpc::{Answer, PoolKeys, Request};
+
+/// Most members that are asked at the same time.
+const CONCURRENT_REQUESTS_MAX: usize = 32;
+
+/// Most members that a warning names. It is sent in a header.
+const SKIPPED_NAMES_MAX: usize = 8;
+
+/// Timeout of the request to another datacenter.
+const DATACENTER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+
+impl Node {
+    /// Lists or changes the keys of all members of all pools; with `own_only`, in this datacenter only.
+    ///
+    /// Before a key is used or removed, all members are asked for their keys, and nothing is changed if one could not follow.
+    /// Members that did not answer are listed in the result.
+    ///
+    /// # Errors
+    /// If no server is reachable, or the token lacks the permission.
+    pub async fn keyring(&self, op: KeyringOp, own_only: bool) -> Result<Vec<PoolKeys>, Error> {
+        self.check_rate_limit(|| Operation::KEYRING)?;
+        // The requests to other servers belong to this request, which has been counted.
+        self.clone()
+            .without_rate_limits()
+            .change_keys(op, own_only)
+            .await
+    }
+
+    async fn change_keys(&self, op: KeyringOp, own_only: bool) -> Result<Vec<PoolKeys>, Error> {
+        let request = Request::Keyring {
+            op: op.clone(),
+            own_only,
+        };
+        if let Some(datacenter) = &self.remote_datacenter {
+            let deadline = Instant::now() + DATACENTER_TIMEOUT;
+            return keys_of(
+                self.ask_datacenter(datacenter, || request.clone(), deadline)
+                    .await?,
+            );
+        }
+        let has_wan = |member: &Arc<Member>| {
+            member.status == Status::Alive && member.tags.contains_key(WAN_JOIN_PORT)
+        };
+        let reaches_all_pools =
+            own_only || self.inner.wan.is_some() || !self.servers().iter().any(has_wan);
+        let Some(server) = self.inner.server.as_ref().filter(|_| reaches_all_pools) else {
+            return keys_of(self.ask_servers(&request).await?);
+        };
+        server.check_request(&self.caller, &request)?;
+        if matches!(op, KeyringOp::List | KeyringOp::Install(_)) {
+            return Ok(self.ask_all(&op, own_only).await);
+        }
+        let mut found = self.ask_all(&KeyringOp::List, own_only).await;
+        let mut refused = false;
+        for pool in &mut found {
+            if let Some(why) = pool.refusal(&op) {
+                pool.errors.insert("all".to_owned(), why);
+            }
+            refused |= !pool.errors.is_empty();
+        }
+        match refused {
+            true => Ok(found),
+            false => Ok(self.ask_all(&op, own_only).await),
+        }
+    }
+
+    async fn ask_all(&self, op: &KeyringOp, own_only: bool) -> Vec<PoolKeys> {
+        let own = &self.inner.config.datacenter;
+        let mut pools = Vec::new();
+        if let Some(wan) = &self.inner.wan
+            && !own_only
+        {
+            let answers = ask_pool(&wan.gossip, op).await;
+            pools.push(PoolKeys::of(true, own, answers));
+        }
+        let answers = ask_pool(&self.inner.gossip, op).await;
+        pools.push(PoolKeys::of(false, own, answers));
+        if own_only {
+            return pools;
+        }
+        let others = self.datacenters().await.unwrap_or_default();
+        for other in others.into_iter().filter(|other| other.name != *own) {
+            let asked = Box::pin(self.for_datacenter(&other.name).keyring(op.clone(), true)).await;
+            match asked {
+                Ok(theirs) => pools.extend(theirs),
+                Err(error) => pools.push(PoolKeys::of(
+                    false,
+                    &other.name,
+                    [(other.name.clone(), Err(error.to_string()))],
+                )),
+            }
+        }
+        pools
+    }
+}
+
+fn keys_of(answer: Answer) -> Result<Vec<PoolKeys>, Error> {
+    match answer {
+        Answer::Keyring(pools) => Ok(pools),
+        _ => Err(Error::Unknown),
+    }
+}
+
+/// The warning about failed members, whose keys are not changed; `None` if there are none.
+pub fn skipped_by_keyring(members: &[Arc<Member>]) -> Option<String> {
+    let mut failed = members
+        .iter()
+        .filter(|member| member.status == Status::Failed);
+    let names = failed
+        .by_ref()
+        .take(SKIPPED_NAMES_MAX)
+        .map(|member| member.name.escape_default().to_string());
+    let names = names.collect::<Vec<_>>().join(", ");
+    let more = match failed.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    (!names.is_empty()).then(|| format!(
+        "Failed members keep their old gossip keys: {names}{more}. Before you start one again, delete serf/*.keyring in its data directory, and set encrypt to the primary key"
+    ))
+}
+
+async fn ask_pool(gossip: &Gossip, op: &KeyringOp) -> Vec<(String, Result<Vec<String>, String>)> {
+    if *op != KeyringOp::List
+        && let Some(warning) = skipped_by_keyring(&gossip.members())
+    {
+        tracing::warn!(target: "agent", "{warning}");
+    }
+    let alive = |member: &Arc<Member>| member.status == Status::Alive;
+    let members = gossip.members().into_iter().filter(alive);
+    let asked = members.map(|member| async move {
+        let answers = gossip.change_keys_of(&member, op).await;
+        (
+            member.name.clone(),
+            answers.map_err(|error| error.to_string()),
+        )
+    });
+    let mut answers: Vec<_> = futures::stream::iter(asked)
+        .buffer_unordered(CONCURRENT_REQUESTS_MAX)
+        .collect()
+        .await;
+    answers.sort_by(|one, other| one.0.cmp(&other.0));
+    answers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use agent_gossip::KeyText;
+
+    #[test]
+    fn a_key_change_is_refused_if_one_member_cannot_apply_it() {
+        let ring = |keys: &[&str]| Ok(keys.iter().map(|key| (*key).to_owned()).collect());
+        let pool = PoolKeys::of(
+            false,
+            "dc1",
+            [
+                ("a".to_owned(), ring(&["old", "new"])),
+                ("b".to_owned(), ring(&["old"])),
+                ("c".to_owned(), Err("no response".to_owned())),
+            ],
+        );
+        assert_eq!((pool.keys["old"], pool.keys["new"]), (2, 1));
+        assert_eq!((pool.primary["old"], pool.nodes), (2, 3));
+        let op = |op: fn(KeyText) -> KeyringOp, key: &str| op(KeyText(key.to_owned()));
+        assert!(pool.refusal(&op(KeyringOp::Use, "new")).is_some());
+        assert!(pool.refusal(&op(KeyringOp::Use, "old")).is_none());
+        assert!(pool.refusal(&op(KeyringOp::Remove, "old")).is_some());
+        assert!(pool.refusal(&op(KeyringOp::Remove, "new")).is_none());
+        assert!(pool.refusal(&op(KeyringOp::Install, "x")).is_none());
+    }
+
+    #[test]
+    fn failed_members_are_named() {
+        let member = |status: Status| {
+            Arc::new(Member {
+                name: status.to_string().as_str().into(),
+                id: uuid::Uuid::nil(),
+                addr: ([127, 0, 0, 1], 8301).into(),
+                generation: 1,
+                status,
+                tags: agent_gossip::Tags::default(),
+            })
+        };
+        let members = [Status::Alive, Status::Left, Status::Failed].map(member);
+        assert_eq!(skipped_by_keyring(&members[..2]), None);
+        assert!(
+            skipped_by_keyring(&members)
+                .unwrap()
+                .contains("keys: failed. ")
+        );
+        let many = vec![member(Status::Failed); SKIPPED_NAMES_MAX + 2];
+        assert!(
+            skipped_by_keyring(&many)
+                .unwrap()
+                .contains("failed and 2 more. ")
+        );
+    }
+}

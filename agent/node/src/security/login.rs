@@ -1,0 +1,309 @@
+//! Login and logout with auth methods. The leader verifies the bearer token outside of the state machine, and writes
+//! the ACL token.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::Instant;
+
+use super::access::Caller;
+use crate::{Error, Node, Server};
+use agent_acl::login::{
+    AuthMethodConfig, Claims, Identity, Jwt, JwtError, JwtHeader, Login, LoginResponse, Source,
+    apply_binding_rules, identity_of, token_name,
+};
+use agent_rpc::{Answer, Request};
+use agent_state::{ANONYMOUS_ACCESSOR, AclCommand, AclMethod, Command, Feature, Outcome, Store};
+
+mod key_sets;
+mod oidc;
+mod pending;
+mod remote;
+
+use key_sets::{KeySet, KeySets, Wanted};
+use pending::PendingLogins;
+use remote::HttpsClient;
+
+/// Most concurrent logins. Anybody may try to log in, and each attempt may cause requests to other systems.
+const LOGINS_MAX: usize = 64;
+
+/// Longest error message of a refused login, in characters.
+const REASON_CHARS_MAX: usize = 500;
+
+/// The leader's state for logins.
+pub(crate) struct Logins {
+    permits: Semaphore,
+    key_sets: KeySets,
+    pending: PendingLogins,
+}
+
+impl Default for Logins {
+    fn default() -> Self {
+        Self {
+            permits: Semaphore::new(LOGINS_MAX),
+            key_sets: KeySets::default(),
+            pending: PendingLogins::default(),
+        }
+    }
+}
+
+impl Node {
+    /// Creates a token for the identity that an auth method verifies. The handle's own token does not matter.
+    ///
+    /// # Errors
+    /// [`Error::Denied`] if the method does not verify the bearer token, or no binding rule applies. Nothing has
+    /// changed then.
+    pub async fn login(&self, login: Login) -> Result<LoginResponse, Error> {
+        let anonymous = self.with_caller(Caller::Token("".into()));
+        let request = Request::Login(Box::new(login));
+        match anonymous.call_leader(request).await? {
+            Answer::LoginResponse(done) => Ok(done.decoded()),
+            _ => Err(Error::Unknown),
+        }
+    }
+
+    /// Deletes this handle's token.
+    ///
+    /// # Errors
+    /// [`Error::Denied`] if the token was not created by a login.
+    pub async fn logout(&self) -> Result<(), Error> {
+        self.call_leader(Request::Logout).await?;
+        // Otherwise a client would accept the cached token until the cache entry expires.
+        self.inner.token_cache.keep(&self.secret(), None);
+        Ok(())
+    }
+}
+
+impl Server {
+    /// Answers [`Request::Login`], as the leader.
+    pub(crate) async fn login(
+        &self,
+        login: &Login,
+        node: &Node,
+        deadline: Instant,
+    ) -> Result<Answer, Error> {
+        self.check_logins()?;
+        if let Some(why) = login.invalid() {
+            return Err(Error::Refused(why));
+        }
+        let _permit = self.logins.permit()?;
+        self.up_to_date(deadline).await?;
+        let method = method(&self.shared.load(), &login.method)?;
+        let settings = settings(&method)?;
+        let found = self.identity(&settings, login.bearer.0.trim(), node, deadline);
+        let identity = within(deadline, found).await;
+        let identity = identity.map_err(|why| refused(&method, &why))?;
+        self.create_token(login, &method, &identity, node, deadline)
+            .await
+    }
+
+    /// Why this server creates no tokens for logins, if so.
+    fn check_logins(&self) -> Result<(), Error> {
+        if self.authorizer.is_none() {
+            return Err(Error::Refused("ACL support disabled".to_owned()));
+        }
+        Ok(())
+    }
+
+    async fn identity(
+        &self,
+        settings: &AuthMethodConfig,
+        bearer: &str,
+        node: &Node,
+        deadline: Instant,
+    ) -> Result<Identity, String> {
+        let https = HttpsClient::new(node, deadline);
+        match settings {
+            AuthMethodConfig::Kubernetes(kubernetes) => {
+                let reviewed = remote::review_token(&https, kubernetes, bearer).await;
+                reviewed.map(Identity::from)
+            }
+            AuthMethodConfig::Jwt(jwt) => {
+                let unix_s = node.inner.env.clock.unix_ms() / 1000;
+                let claims = self.logins.verify(&https, jwt, bearer, unix_s).await?;
+                Ok(identity_of(&claims, jwt)?)
+            }
+            AuthMethodConfig::Oidc(_) => Err(
+                "its type is \"oidc\", which requires a browser login: use the web interface, or login -type=oidc"
+                    .to_owned(),
+            ),
+        }
+    }
+
+    /// Creates the token that the method's binding rules grant to an identity.
+    async fn create_token(
+        &self,
+        login: &Login,
+        method: &AclMethod,
+        identity: &Identity,
+        node: &Node,
+        deadline: Instant,
+    ) -> Result<Answer, Error> {
+        let (config, env) = (&node.inner.config, &node.inner.env);
+        let store = self.shared.load();
+        if method_index(&store, &method.name) != Some(method.modify_index) {
+            return Err(Error::Denied(
+                format!(
+                    "Permission denied: auth method {:?} changed during the login, log in again",
+                    method.name
+                )
+                .into(),
+            ));
+        }
+        let bound = apply_binding_rules(store.acl(), &method.name, identity, &config.datacenter);
+        let bound = bound.map_err(|why| refused(method, &why.to_string()))?;
+        if bound.is_empty() {
+            return Err(Error::Denied("Permission denied".into()));
+        }
+        drop(store);
+        let ids = (env.random.uuid(), env.random.uuid());
+        let mut token = login.token(method, bound, ids, env.clock.unix_ms());
+        if node.servers_support(Feature::TokenNames.tag()) {
+            token.name = token_name(method, identity);
+        }
+        if !token.local && config.copies_tokens() {
+            let why = "TokenLocality is global, and global tokens can only be created in the primary datacenter";
+            return Err(refused(method, why));
+        }
+        let step = AclCommand::set_token(Box::new(token.clone()), 0);
+        if let Some(why) = agent_acl::invalid_step(&step, token.created_ms) {
+            return Err(refused(method, &why));
+        }
+        self.propose_acl(step, node, deadline).await?;
+        let store = self.shared.load();
+        let acl = store.acl();
+        let token = acl
+            .token(&token.accessor)
+            .map_or(token, Arc::unwrap_or_clone);
+        let names: BTreeMap<_, _> = acl.names_of(&token);
+        Ok(Answer::LoginResponse(Box::new(LoginResponse {
+            token,
+            names,
+        })))
+    }
+
+    /// Answers [`Request::Logout`], as the leader.
+    pub(crate) async fn logout(&self, node: &Node, deadline: Instant) -> Result<Answer, Error> {
+        let none = || Error::Denied("ACL not found".into());
+        self.up_to_date(deadline).await?;
+        let holder = self.holder(&self.shared.load(), &node.caller)?;
+        let accessor = holder.ok_or_else(none)?.accessor();
+        if accessor == ANONYMOUS_ACCESSOR {
+            return Err(none());
+        }
+        let token = self.shared.load().acl().token(&accessor);
+        let is_of_primary = match &token {
+            Some(token) => !token.local && node.inner.config.copies_tokens(),
+            None => node.inner.config.is_secondary(),
+        };
+        if is_of_primary {
+            let primary = node.for_datacenter(&node.inner.config.primary_datacenter);
+            return Box::pin(primary.call_leader(Request::Logout)).await;
+        }
+        if token.ok_or_else(none)?.auth_method.is_empty() {
+            return Err(Error::Denied(
+                "Permission denied: token wasn't created via login".into(),
+            ));
+        }
+        self.propose_acl(AclCommand::DeleteTokens(vec![accessor]), node, deadline)
+            .await?;
+        Ok(Answer::Done)
+    }
+
+    /// Proposes an ACL command with the server's own permissions.
+    async fn propose_acl(
+        &self,
+        step: AclCommand,
+        node: &Node,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        match self.propose_own(Command::Acl(step), node, deadline).await? {
+            Outcome::Error { text, .. } => Err(Error::Refused(text)),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Logins {
+    /// The right to send requests to other systems.
+    fn permit(&self) -> Result<SemaphorePermit<'_>, Error> {
+        self.permits.try_acquire().map_err(|_| Error::Busy)
+    }
+
+    /// Verifies a signed bearer token, and returns its claims.
+    async fn verify(
+        &self,
+        https: &HttpsClient,
+        settings: &Jwt,
+        bearer: &str,
+        unix_s: u64,
+    ) -> Result<Claims, String> {
+        let head = JwtHeader::read(bearer, settings)?;
+        let remote = match &settings.source {
+            Source::Keys(keys) => {
+                let found = head.claims(bearer, keys, settings, None, unix_s);
+                return found.map_err(JwtError::why);
+            }
+            Source::Remote(remote) => remote,
+        };
+        let verify_with = |set: &KeySet| {
+            let issuer = set.provider.as_ref().map(|found| found.issuer.as_str());
+            head.claims(bearer, &set.keys, settings, issuer, unix_s)
+        };
+        let fetch = || https.clone().key_set(remote.clone());
+        let known = self.key_sets.find(remote, Wanted::Any, fetch).await?;
+        match verify_with(&known) {
+            // The issuer may have published a new key.
+            Err(JwtError::UnknownKey(_)) => {
+                let newer = Wanted::NewerThan(&known);
+                let newer = self.key_sets.find(remote, newer, fetch).await?;
+                verify_with(&newer).map_err(JwtError::why)
+            }
+            found => found.map_err(JwtError::why),
+        }
+    }
+}
+
+fn method(store: &Store, name: &str) -> Result<Arc<AclMethod>, Error> {
+    let found = store.acl().method_named(name).cloned();
+    found.ok_or_else(|| Error::unknown_auth_method(name))
+}
+
+fn method_index(store: &Store, name: &str) -> Option<u64> {
+    store.acl().method(name).map(|method| method.modify_index)
+}
+
+fn settings(method: &AclMethod) -> Result<AuthMethodConfig, Error> {
+    AuthMethodConfig::of(method).map_err(|why| {
+        Error::Refused(format!(
+            "auth method {:?} is invalid, write it again: {why}",
+            method.name
+        ))
+    })
+}
+
+/// Waits until somebody is identified, but not longer than the login may take.
+async fn within<T>(
+    deadline: Instant,
+    found: impl Future<Output = Result<T, String>>,
+) -> Result<T, String> {
+    match tokio::time::timeout_at(deadline, found).await {
+        Ok(found) => found,
+        Err(_) => Err("it could not be verified in time".to_owned()),
+    }
+}
+
+/// Logs and returns the refusal of a login.
+fn refused(method: &AclMethod, why: &str) -> Error {
+    let name = &method.name;
+    // The reason may quote input of an unauthenticated client.
+    let why: String = why.chars().take(REASON_CHARS_MAX).collect();
+    tracing::info!(target: "acl", "login refused: auth_method={name} error={why}");
+    match method.kind.as_str() {
+        "oidc" => Error::Denied(
+            format!("Permission denied: auth method {name:?} rejected the login: {why}").into(),
+        ),
+        _ => Error::bearer_rejected(name, &why),
+    }
+}

@@ -1,0 +1,187 @@
+//! HTTPS requests of a login: to issuers for their keys and ID tokens, and to Kubernetes for token reviews.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
+use hyper::{Method, StatusCode};
+use tokio::time::Instant;
+
+use super::key_sets::KeySet;
+use crate::Node;
+use agent_acl::login::{
+    self, HttpsEndpoint, Kubernetes, ProviderMetadata, Remote, ServiceAccount, TokenRequest,
+    TokenResponse,
+};
+use agent_client::{Client, Response};
+use agent_env::Net;
+use agent_types::Secret;
+
+/// Timeout of one request.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Largest response that is read. Key sets and token reviews have a few kilobytes.
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
+
+/// Path of an issuer's metadata: OpenID Connect Discovery 1.0, section 4.
+const DISCOVERY: &str = "/.well-known/openid-configuration";
+
+/// HTTPS client with the deadline of one login.
+#[derive(Clone)]
+pub(super) struct HttpsClient {
+    net: Arc<dyn Net>,
+    deadline: Instant,
+    allows_insecure: bool,
+}
+
+impl HttpsClient {
+    pub(super) fn new(node: &Node, deadline: Instant) -> Self {
+        Self {
+            net: node.inner.env.net.clone(),
+            deadline,
+            allows_insecure: node.inner.config.acl.enable_insecure_jwks,
+        }
+    }
+
+    /// A client of an issuer, through the proxy in `HTTPS_PROXY`.
+    fn client(&self, endpoint: &HttpsEndpoint) -> Result<Client, agent_client::Error> {
+        let client = self.direct_client(endpoint)?;
+        Ok(client.with_proxy(&|name| std::env::var(name).ok()))
+    }
+
+    fn direct_client(&self, endpoint: &HttpsEndpoint) -> Result<Client, agent_client::Error> {
+        let client = Client::with_net(&endpoint.address, self.net.clone())?;
+        let client = match endpoint.authorities.as_str() {
+            "" => client,
+            _ if endpoint.is_plain() => client,
+            pem => client.with_authorities(pem, &endpoint.host)?,
+        };
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        Ok(client
+            .with_timeout(RESPONSE_TIMEOUT.min(left))
+            .with_answer_bytes_max(RESPONSE_BYTES_MAX))
+    }
+
+    async fn get(&self, endpoint: &HttpsEndpoint) -> Result<Bytes, String> {
+        endpoint.check_secure(self.allows_insecure)?;
+        let fetched = async {
+            let response = self.client(endpoint)?.get(&endpoint.path).await?;
+            response.success()
+        };
+        match fetched.await {
+            Ok(response) => Ok(response.body),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// Fetches a key set.
+    pub(super) async fn key_set(self, remote: Remote) -> Result<KeySet, String> {
+        let (endpoint, provider) = match remote {
+            Remote::Set(endpoint) => (endpoint, None),
+            Remote::Discovery(issuer) => {
+                let provider = self.discover(&issuer).await?;
+                let keys = issuer.with_url(&provider.jwks_uri);
+                let keys = keys.map_err(|why| format!("its issuer's jwks_uri: {why}"))?;
+                (keys, Some(provider))
+            }
+        };
+        let body = self.get(&endpoint).await;
+        let body = body.map_err(|why| format!("its keys cannot be fetched: {why}"))?;
+        let keys = login::parse_jwks(&body).map_err(|why| format!("{}: {why}", endpoint.url))?;
+        Ok(KeySet { keys, provider })
+    }
+
+    /// Fetches the metadata of an issuer.
+    async fn discover(&self, issuer: &HttpsEndpoint) -> Result<ProviderMetadata, String> {
+        let endpoint = issuer.below(DISCOVERY);
+        let body = self.get(&endpoint).await;
+        let body = body.map_err(|why| format!("its issuer cannot be queried: {why}"))?;
+        let found: ProviderMetadata = serde_json::from_slice(&body)
+            .map_err(|error| format!("{}{DISCOVERY} cannot be read: {error}", issuer.url))?;
+        if found.issuer != issuer.url {
+            return Err(format!(
+                "{} reports the issuer {:?}: OIDCDiscoveryURL must match it exactly",
+                issuer.url, found.issuer
+            ));
+        }
+        Ok(found)
+    }
+
+    /// Exchanges the code of a login in a browser for an ID token.
+    pub(super) async fn exchange_code(
+        &self,
+        endpoint: &HttpsEndpoint,
+        request: TokenRequest,
+    ) -> Result<TokenResponse, String> {
+        const FORM: &str = "application/x-www-form-urlencoded";
+        let TokenRequest { form, basic_auth } = request;
+        let asked = async {
+            let client = self.client(endpoint)?;
+            let client = client.with_header(CONTENT_TYPE.as_str(), FORM)?;
+            let client = match &basic_auth {
+                Some(user) => client.with_basic_auth(user)?,
+                None => client,
+            };
+            let answer = client.request(Method::POST, &endpoint.path, form.into());
+            let answer = answer.await?;
+            answer.success()
+        };
+        let answer: Result<_, agent_client::Error> = asked.await;
+        let answer = answer
+            .map_err(|error| format!("the provider rejected the authorization code: {error}"))?;
+        Ok(TokenResponse::parse(&answer.body)?)
+    }
+
+    /// Fetches what an access token gives access to.
+    pub(super) async fn get_with_token(
+        &self,
+        endpoint: &HttpsEndpoint,
+        token: &Secret,
+    ) -> Result<Bytes, String> {
+        let fetched = async {
+            let client = self.client(endpoint)?;
+            let bearer = format!("Bearer {}", token.0);
+            let client = client.with_header(AUTHORIZATION.as_str(), &bearer)?;
+            client.get(&endpoint.path).await?.success()
+        };
+        let answer: Result<_, agent_client::Error> = fetched.await;
+        answer
+            .map(|answer| answer.body)
+            .map_err(|error| error.to_string())
+    }
+}
+
+/// Asks Kubernetes for the service account of a bearer token (TokenReview).
+pub(super) async fn review_token(
+    https: &HttpsClient,
+    kubernetes: &Kubernetes,
+    bearer: &str,
+) -> Result<ServiceAccount, String> {
+    let failed = |error: agent_client::Error| format!("cannot query Kubernetes: {error}");
+    let token = format!("Bearer {}", kubernetes.token.0);
+    let client = https.direct_client(&kubernetes.api).map_err(failed)?;
+    let client = client.with_header(AUTHORIZATION.as_str(), &token);
+    let client = client.map_err(failed)?;
+    let json = client.with_header(CONTENT_TYPE.as_str(), "application/json");
+    let (endpoint, body) = login::token_review_request(&kubernetes.api, bearer);
+    let asked = json.map_err(failed)?;
+    let asked = asked.request(Method::POST, &endpoint.path, body.into());
+    let answer = asked.await.and_then(Response::success).map_err(failed)?;
+    let reviewed = login::parse_token_review(&answer.body)?;
+
+    let endpoint = login::service_account_endpoint(&kubernetes.api, &reviewed);
+    let answer = client.get(&endpoint.path).await.map_err(failed)?;
+    let name = match answer.status {
+        // Without permission to read service accounts, their `service-name` annotation is ignored.
+        StatusCode::FORBIDDEN => {
+            tracing::warn!(target: "acl", "the ServiceAccountJWT has no permission to read service accounts, ignoring their annotations: {}", endpoint.path);
+            None
+        }
+        _ => login::service_name_annotation(&answer.success().map_err(failed)?.body)?,
+    };
+    Ok(match name {
+        Some(name) => ServiceAccount { name, ..reviewed },
+        None => reviewed,
+    })
+}

@@ -1,0 +1,653 @@
+//! Starts a node: opens its state, starts its tasks and joins the cluster.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use uuid::Uuid;
+
+use super::datacenters::replication::{Replicated, replicate_from_primary};
+use super::datacenters::wan::{PRIMARY_DATACENTER, WAN_JOIN_PORT, Wan, flood_join};
+use super::events::user_events::follow_user_events;
+use super::health::alarms::watch_alarms;
+use super::health::disk_full::watch_disk;
+use super::health::leadership::watch_leadership;
+use super::health::state_check::check_states;
+use super::limits::follow_rate_limit_entries;
+use super::membership::affiliation::{offer_summary, publish_cluster};
+use super::membership::coordinate::send_coordinate;
+use super::membership::formation::Formation;
+use super::membership::server_addresses::{follow_remote_servers, follow_servers};
+use super::membership::versions;
+use super::route::{listen, watch_leader_contact};
+use super::security::certificates::certify::follow_mesh_roots;
+use super::security::certificates::own_certificate::{renew_own_certificate, warn_of_expiry};
+use super::{Inner, Node, Phase, Server};
+use agent_config::{AclReplication, Bootstrap, Config};
+use agent_env::{Env, text_file, write_atomic};
+use agent_gossip::hollow::HollowPool;
+use agent_gossip::{self, Gossip, Tags};
+use agent_leader::peers::server_addr;
+use agent_leader::{AclDuty, Duties};
+use agent_local::Local;
+use agent_raft::SharedStore;
+use agent_raft::transport::{self, Pool, Purpose, VersionRange, Versions};
+use agent_raft::{self, AddressBook, Consensus};
+use agent_state::{Autopilot, Feature, Store};
+use agent_tls::Tls;
+
+/// Why a node cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// A file or folder in the data directory cannot be read or written.
+    #[error("cannot {action} {path}: {source}")]
+    DataDir {
+        /// The operation: `create`, `read` or `write`.
+        action: &'static str,
+        /// The file or folder.
+        path: PathBuf,
+        /// Why not.
+        source: io::Error,
+    },
+    /// The node id in the data dir is not a UUID.
+    #[error(
+        "{path} does not contain a node id (a UUID): restore it, or remove the file to get a new one"
+    )]
+    NodeId {
+        /// The file.
+        path: PathBuf,
+    },
+    /// `-node-id` differs from the node id in the data directory.
+    #[error(
+        "data dir {path} belongs to node {found}, but -node-id is {configured}: use that node's own data dir, or omit -node-id"
+    )]
+    OtherNode {
+        /// The data directory.
+        path: PathBuf,
+        /// The node id in it.
+        found: Uuid,
+        /// The node id of `-node-id`.
+        configured: Uuid,
+    },
+    /// An address cannot be listened on: the port is in use, or the address is not this machine's.
+    #[error("cannot listen on {address} for {purpose}: {source}")]
+    Listen {
+        /// The address.
+        address: SocketAddr,
+        /// What listens there.
+        purpose: &'static str,
+        /// Why not.
+        source: io::Error,
+    },
+    /// Gossip cannot start.
+    #[error(transparent)]
+    Gossip(#[from] agent_gossip::StartError),
+    /// Raft cannot start.
+    #[error(transparent)]
+    Raft(#[from] agent_raft::StartError),
+    /// A service or check of the configuration is invalid.
+    #[error(transparent)]
+    Local(#[from] agent_local::Error),
+    /// A certificate or key cannot be loaded.
+    #[error(transparent)]
+    Tls(#[from] agent_tls::Error),
+}
+
+/// Starts a node in `env`. On an error, nothing of it is left running.
+///
+/// Raft and the server port run on `raft_runtime`, gossip, checks and the leader's tasks on the timers thread of `env`,
+/// and everything else on the caller's runtime. All may be the same one. In production they are three threads, so that
+/// requests delay nothing that has a deadline.
+pub async fn start(env: Env, config: Config, raft_runtime: Handle) -> Result<Node, StartError> {
+    start_speaking(transport::CURRENT, env, config, raft_runtime).await
+}
+
+/// Starts a client whose gossip is a member of a hollow pool, for benchmarks.
+pub async fn start_hollow(env: Env, config: Config, pool: &HollowPool) -> Result<Node, StartError> {
+    let join = |env, config: Arc<Config>, id, tags| {
+        std::future::ready(Ok((
+            pool.add(env, gossip_settings(&config, id, tags)),
+            None,
+        )))
+    };
+    start_with(transport::CURRENT, env, config, Handle::current(), join).await
+}
+
+/// As [`start`], for a node that speaks these versions of the server protocol.
+pub(super) async fn start_speaking(
+    own_versions: VersionRange,
+    env: Env,
+    config: Config,
+    raft_runtime: Handle,
+) -> Result<Node, StartError> {
+    let threads = env.threads.clone();
+    let join = move |env, config, id, tags| {
+        result_of(threads.spawn_timer(start_gossip(env, config, id, tags)))
+    };
+    start_with(own_versions, env, config, raft_runtime, join).await
+}
+
+/// Starts a node in the gossip pools that `join` starts.
+async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossip::StartError>>>(
+    own_versions: VersionRange,
+    env: Env,
+    config: Config,
+    raft_runtime: Handle,
+    join: impl FnOnce(Env, Arc<Config>, Uuid, Tags) -> F,
+) -> Result<Node, StartError> {
+    let config = Arc::new(config);
+    let protocol = Arc::new(Versions::new(own_versions));
+    let tls = Arc::new(Tls::load(&config)?);
+    create_folder(&env, &config.data_dir)?;
+    let serf = config.data_dir.join("serf");
+    create_folder(&env, &serf)?;
+    let node_id = node_id(&env, &config)?;
+    let pool = gossip_settings(&config, node_id, tags(&config, node_id));
+    agent_gossip::check_not_running(&env, &pool).await?;
+    let local = Local::new(
+        env.clone(),
+        super::local::settings(&config, node_id, tls.clone()),
+    );
+    local.open(&config.services, &config.checks).await?;
+    let addresses: AddressBook = Arc::new(ArcSwap::from_pointee(BTreeMap::new()));
+    // Connections to servers may need TLS.
+    let servers = Env {
+        net: tls.outgoing(env.net.clone()),
+        ..env.clone()
+    };
+    let rpc_pool = Pool::new(
+        servers.net.clone(),
+        env.random.clone(),
+        protocol.clone(),
+        Purpose::Call,
+    );
+    let rpc_pool = Arc::new(rpc_pool);
+
+    let phase = watch::Sender::new(Phase::Running);
+    let mut tags = tags(&config, node_id);
+    tags.insert(versions::VERSIONS, own_versions.to_string());
+    let mut server = None;
+    let mut listener = None;
+    if config.server {
+        let start = open_server(&servers, &config, &addresses, &protocol, phase.subscribe());
+        let (bound, opened) = result_of(raft_runtime.spawn(start)).await?;
+        let identity = opened.consensus.identity();
+        tags.insert("raft_id".to_owned(), identity.raft_id().to_string());
+        if let Some(cluster) = identity.cluster() {
+            tags.insert("cluster".to_owned(), cluster.to_string());
+        }
+        (server, listener) = (Some(opened), Some(bound));
+    }
+    let (gossip, wan) = match join(env.clone(), config.clone(), node_id, tags).await {
+        Ok(started) => started,
+        Err(error) => {
+            if let Some(server) = server {
+                server.consensus.shutdown().await;
+            }
+            return Err(error.into());
+        }
+    };
+    let tokens = config.acl.tokens.clone();
+    let rates = super::limits::rates::Rates::new(&config);
+    let state_limits = ArcSwap::from_pointee(config.state.clone());
+    let node = Node {
+        inner: Arc::new(Inner {
+            env,
+            config,
+            node_id,
+            gossip,
+            wan,
+            rpc_pool,
+            versions: protocol,
+            tls,
+            tokens: ArcSwap::from_pointee(tokens),
+            changing_tokens: std::sync::Mutex::default(),
+            token_cache: super::security::access::TokenCache::default(),
+            local,
+            events: crate::recent_events::Events::default(),
+            request_limit: super::limits::request_limit::RequestLimit::default(),
+            rates,
+            traffic: agent_rpc::traffic::Traffic::new(),
+            state_limits,
+            forwarded: super::route::ForwardedReads::default(),
+            leaves: agent_ca::LeafCache::default(),
+            proxies: super::proxies::Proxies::default(),
+            certificate_error: arc_swap::ArcSwapOption::default(),
+            stuck: arc_swap::ArcSwapOption::default(),
+            server,
+            leader_hint: Default::default(),
+            lingers: false.into(),
+            phase,
+            dropped: Arc::default(),
+            raft_runtime,
+            tasks: std::sync::Mutex::default(),
+        }),
+        remote_datacenter: None,
+        caller: super::security::access::Caller::Agent,
+        limited_by: super::limits::rates::LimitedBy::All,
+    };
+    let mut pools = vec![node.inner.gossip.clone()];
+    pools.extend(node.inner.wan.as_ref().map(|wan| wan.gossip.clone()));
+    let announced = move |address| versions::announced(&pools, address);
+    node.inner.versions.set_lookup(announced);
+    node.check_clusters_of_servers();
+    node.reload_tokens(&node.config().acl.tokens);
+    if let Some(wan) = &node.inner.wan {
+        let (gossip, own) = (wan.gossip.clone(), node.config().datacenter.clone());
+        node.tls().set_datacenter_lookup(move |address| {
+            let members = gossip.members();
+            let found = members.iter().find(|m| server_addr(m) == Some(address))?;
+            let datacenter = found.tags.get("dc")?;
+            (datacenter != own).then(|| datacenter.to_owned())
+        });
+    }
+    node.spawn_timer(follow_servers(node.clone(), addresses));
+    if let Some(wan) = &node.inner.wan {
+        node.spawn(follow_remote_servers(node.clone(), wan.gossip.clone()));
+    }
+    let user_events = node.inner.gossip.user_events();
+    node.spawn(follow_user_events(node.clone(), user_events));
+    let (join_attempted, join_watch) = watch::channel(false);
+    if let (Some(server), Some(listener)) = (&node.inner.server, listener) {
+        node.start_server(server, listener, join_watch);
+    }
+    node.spawn(node.clone().join_at_start(join_attempted));
+    if node.inner.wan.is_some() {
+        node.spawn(node.clone().join_wan_at_start());
+        node.spawn(flood_join(node.clone()));
+    }
+    let replicate = |what| {
+        node.spawn(replicate_from_primary(
+            node.clone().without_rate_limits(),
+            what,
+        ))
+    };
+    if node.is_server() && node.config().is_secondary() {
+        replicate(Replicated::ConfigEntries);
+        if node.config().connect.enabled {
+            replicate(Replicated::CertificateAuthority);
+        }
+    }
+    if node.is_server() && node.config().acl_replication() != AclReplication::None {
+        replicate(Replicated::Acl);
+    }
+    node.spawn(warn_of_expiry(node.clone()));
+    node.spawn(watch_alarms(node.clone()));
+    if node.config().auto_encrypt.tls {
+        node.spawn(renew_own_certificate(node.clone().without_rate_limits()));
+    }
+    if node.config().auto_encrypt.allow_tls {
+        node.spawn(follow_mesh_roots(node.clone()));
+    }
+    if !node.is_server() {
+        node.spawn(super::proxies::report_proxies(node.clone()));
+        node.spawn(node.clone().close_idle_connections());
+    }
+    if !node.config().disable_coordinates {
+        node.spawn(send_coordinate(node.clone()));
+    }
+    node.local().start(Arc::new(node.clone()));
+    Ok(node)
+}
+
+impl Node {
+    fn start_server(
+        &self,
+        server: &Server,
+        listener: Box<dyn agent_env::Listener>,
+        join_attempted: watch::Receiver<bool>,
+    ) {
+        let Inner {
+            env,
+            config,
+            gossip,
+            node_id,
+            rpc_pool,
+            ..
+        } = &*self.inner;
+        let serve = listen::serve(
+            self.clone(),
+            server.service.clone(),
+            listener,
+            Handle::current(),
+        );
+        self.abort_on_shutdown(self.inner.raft_runtime.spawn(serve));
+        offer_summary(self, server);
+        self.spawn(publish_cluster(self.clone()));
+        self.spawn(versions::report_incompatible_clients(self.clone()));
+        self.spawn(watch_leadership(self.clone()));
+        self.spawn(watch_leader_contact(self.clone()));
+        let (mut join, consensus) = (join_attempted.clone(), server.consensus.clone());
+        self.spawn(async move {
+            if join.wait_for(|attempted| *attempted).await.is_ok() {
+                consensus.record_end_of_join();
+            }
+        });
+        let formation = Formation {
+            env: env.clone(),
+            config: config.clone(),
+            node_id: *node_id,
+            gossip: gossip.clone(),
+            consensus: server.consensus.clone(),
+            rpc_pool: rpc_pool.clone(),
+            join_attempted,
+        };
+        self.spawn(formation.run());
+        let duties = Duties {
+            env: env.clone(),
+            gossip: gossip.clone(),
+            consensus: server.consensus.clone(),
+            shared: server.shared.clone(),
+            datacenter: config.datacenter.clone(),
+            name: config.node_name.clone(),
+            bootstrap: config.bootstrap == Bootstrap::Alone,
+            autopilot: autopilot(config),
+            entries: config.config_entries.clone(),
+            stability: server.stability.clone(),
+            timers: server.timers.clone(),
+            coordinates: server.coordinates.clone(),
+            connect: config.connect.clone(),
+            is_secondary: config.is_secondary(),
+            acl: server.acl_duty.clone(),
+            features: server.features.clone(),
+            timings: server.timings.clone(),
+        };
+        self.spawn_timer(duties.run());
+        self.spawn(watch_disk(self.clone()));
+        self.spawn(check_states(self.clone()));
+        self.spawn(follow_rate_limit_entries(self.clone()));
+        self.spawn(super::limits::watch_state_size(self.clone()));
+        let (node, consensus) = (self.clone(), server.consensus.clone());
+        self.spawn(async move {
+            let why = consensus.failure().await;
+            node.fail(why);
+        });
+    }
+}
+
+/// Starts gossip, the WAN pool before the LAN pool: servers that see this one in the LAN pool join it to the WAN pool.
+async fn start_gossip(
+    env: Env,
+    config: Arc<Config>,
+    id: Uuid,
+    tags: Tags,
+) -> Result<(Gossip, Option<Wan>), agent_gossip::StartError> {
+    let wan = Wan::start(&env, &config, id, &tags).await?;
+    match agent_gossip::start(env, gossip_settings(&config, id, tags)).await {
+        Ok(gossip) => Ok((gossip, wan)),
+        Err(error) => {
+            if let Some(wan) = wan {
+                wan.gossip.shutdown().await;
+            }
+            Err(error)
+        }
+    }
+}
+
+/// Waits for a task on another runtime.
+async fn result_of<T>(task: JoinHandle<T>) -> T {
+    match task.await {
+        Ok(value) => value,
+        Err(error) => std::panic::resume_unwind(error.into_panic()),
+    }
+}
+
+/// Opens the server port and starts Raft.
+fn open_server(
+    env: &Env,
+    config: &Arc<Config>,
+    addresses: &AddressBook,
+    protocol: &Arc<Versions>,
+    phase: watch::Receiver<Phase>,
+) -> impl Future<Output = Result<(Box<dyn agent_env::Listener>, Server), StartError>> + Send + 'static
+{
+    let (env, config, addresses) = (env.clone(), config.clone(), addresses.clone());
+    let protocol = protocol.clone();
+    async move {
+        let shared = Arc::new(SharedStore::new(Store::default()));
+        let authorizer = super::security::access::Authorizer::new(&config, &env);
+        let acl_duty = AclDuty::new(&config.acl, config.acl_replication());
+        let (threads, clock) = (env.threads.clone(), env.clock.clone());
+        let started = start_raft(env, config, addresses, protocol, shared.clone());
+        let (bound, consensus) = started.await?;
+        let service = consensus.service().clone();
+        let server = Server {
+            consensus,
+            shared,
+            service,
+            phase,
+            timers: Arc::default(),
+            coordinates: Arc::default(),
+            stability: Arc::default(),
+            csr_limit: agent_ca::CsrLimit::default(),
+            in_flight: Arc::default(),
+            reply_memory: super::limits::ReplyMemory::default(),
+            threads,
+            held_snapshots: Default::default(),
+            authorizer,
+            acl_duty,
+            features: Arc::default(),
+            timings: Arc::default(),
+            acl_replication: Default::default(),
+            logins: Default::default(),
+            read_indexes: Arc::default(),
+            leaderless_since: Default::default(),
+            quota: Default::default(),
+            clock,
+            state_check: Default::default(),
+        };
+        Ok((bound, server))
+    }
+}
+
+/// Opens the server port, then starts Raft: a port that is in use must be reported before anything is written.
+async fn start_raft(
+    env: Env,
+    config: Arc<Config>,
+    addresses: AddressBook,
+    protocol: Arc<Versions>,
+    shared: Arc<SharedStore>,
+) -> Result<(Box<dyn agent_env::Listener>, Consensus), StartError> {
+    let address = config.rpc_bind();
+    let bound = env.net.listen(address).await;
+    let listener = bound.map_err(|source| StartError::Listen {
+        address,
+        purpose: "server RPC",
+        source,
+    })?;
+    let folder = config.data_dir.join("raft");
+    let options = raft_options(&config);
+    let consensus = Consensus::start(&env, &folder, options, addresses, protocol, shared);
+    Ok((listener, consensus.await?))
+}
+
+fn create_folder(env: &Env, path: &Path) -> Result<(), StartError> {
+    let failed = |source| StartError::DataDir {
+        action: "create",
+        path: path.to_owned(),
+        source,
+    };
+    env.disk.create_dir_all(path).map_err(failed)?;
+    for parent in path.ancestors().skip(1) {
+        // Makes the new names survive a power loss. A parent that the agent may not open was not created by it.
+        let _ = env.disk.sync_dir(parent);
+    }
+    Ok(())
+}
+
+/// The node id: the one in the data directory, else the one of `-node-id`, else a new one. It is then stored in the
+/// data directory.
+fn node_id(env: &Env, config: &Config) -> Result<Uuid, StartError> {
+    let path = config.data_dir.join("node-id");
+    let failed = |action| {
+        let path = path.clone();
+        move |source| StartError::DataDir {
+            action,
+            path,
+            source,
+        }
+    };
+    if env.disk.exists(&path) {
+        let bytes = env.disk.read(&path).map_err(failed("read"))?;
+        let text = text_file::decode(bytes).unwrap_or_default();
+        let found: Uuid = text
+            .trim()
+            .parse()
+            .map_err(|_| StartError::NodeId { path: path.clone() })?;
+        return match config.node_id {
+            Some(configured) if configured != found => Err(StartError::OtherNode {
+                path: config.data_dir.clone(),
+                found,
+                configured,
+            }),
+            _ => Ok(found),
+        };
+    }
+    let id = config.node_id.unwrap_or_else(|| env.random.uuid());
+    write_atomic(&*env.disk, &path, id.to_string().as_bytes()).map_err(failed("write"))?;
+    Ok(id)
+}
+
+fn gossip_settings(config: &Config, id: Uuid, tags: Tags) -> agent_gossip::Settings {
+    let times = config.gossip_lan;
+    let (name, snapshot) = (
+        config.node_name.clone(),
+        config.data_dir.join("serf/local.snapshot"),
+    );
+    agent_gossip::Settings {
+        pool: config.datacenter.clone(),
+        advertise: config.gossip_advertise(),
+        tags,
+        rejoin_after_leave: config.rejoin_after_leave,
+        probe_interval: times.probe_interval,
+        probe_timeout: times.probe_timeout,
+        suspicion_mult: times.suspicion_mult,
+        gossip_interval: times.gossip_interval,
+        reconnect_timeout: config.reconnect_timeout,
+        allowed_cidrs: config.serf_lan_allowed_cidrs.clone(),
+        coordinates: !config.disable_coordinates,
+        encryption: Some(encryption(config, "local.keyring")),
+        ..agent_gossip::Settings::lan(name, id, config.gossip_bind(), snapshot)
+    }
+}
+
+/// Encryption settings of a gossip pool; `file` is the name of its keyring.
+pub fn encryption(config: &Config, file: &str) -> agent_gossip::Encryption {
+    let settings = &config.encryption;
+    agent_gossip::Encryption {
+        key: settings.key.clone(),
+        file: settings
+            .keyring_file
+            .then(|| config.data_dir.join("serf").join(file)),
+        verify_incoming: settings.verify_incoming,
+        verify_outgoing: settings.verify_outgoing,
+    }
+}
+
+fn raft_options(config: &Config) -> agent_raft::Options {
+    let defaults = agent_raft::Options::with_multiplier(config.raft_multiplier);
+    agent_raft::Options {
+        snapshot_threshold: config.raft.snapshot_threshold,
+        trailing_logs: config.raft.trailing_logs,
+        trailing_log_bytes: defaults
+            .trailing_log_bytes
+            .filter(|_| !config.raft.trailing_logs_set),
+        recovery: config
+            .quorum_recovery
+            .map(|order| agent_raft::QuorumRecovery {
+                cluster: order.cluster_id,
+                raft_id: order.raft_id,
+                last_log_term: order.last_log_term,
+                last_log_index: order.last_log_index,
+                address: config.rpc_advertise(),
+            }),
+        ..defaults
+    }
+}
+
+/// The autopilot configuration that the first leader writes into the state.
+fn autopilot(config: &Config) -> Autopilot {
+    let settings = config.autopilot;
+    Autopilot {
+        cleanup_dead_servers: settings.cleanup_dead_servers,
+        last_contact_threshold: settings.last_contact_threshold,
+        max_trailing_logs: settings.max_trailing_logs,
+        min_quorum: settings.min_quorum,
+        server_stabilization_time: settings.server_stabilization_time,
+        ..Autopilot::default()
+    }
+}
+
+/// This node's gossip tags, without those that are known only after Raft has started.
+fn tags(config: &Config, node_id: Uuid) -> Tags {
+    let mut tags = Tags::from([
+        ("dc", config.datacenter.as_str()),
+        ("build", agent_types::version::BUILD),
+        (
+            agent_types::version::RELEASE_TAG,
+            agent_types::version::AGENT_VERSION,
+        ),
+        // Nomad expects this tag on every member.
+        ("segment", ""),
+        ("vsn", "2"),
+        ("vsn_min", "2"),
+        ("vsn_max", "3"),
+        // Whether ACLs are enabled. Consul reads a missing tag as "unknown".
+        ("acls", if config.acl.enabled { "1" } else { "0" }),
+    ]);
+    let mut put = |name: &str, value: String| tags.insert(name, value);
+    put("id", node_id.to_string());
+    if !config.server {
+        put("role", "node".to_owned());
+        return tags;
+    }
+    put("role", "consul".to_owned());
+    put("port", config.ports.server.to_string());
+    if let Some(port) = config.ports.grpc {
+        put("grpc_port", port.to_string());
+    }
+    if let Some(port) = config.ports.grpc_tls {
+        put("grpc_tls_port", port.to_string());
+    }
+    put("raft_vsn", "3".to_owned());
+    for feature in Feature::all() {
+        put(feature.tag(), "1".to_owned());
+    }
+    if config.is_secondary() {
+        put(PRIMARY_DATACENTER, config.primary_datacenter.clone());
+    }
+    if let Some(wan) = config.wan_bind() {
+        put(WAN_JOIN_PORT, wan.port().to_string());
+    }
+    match config.bootstrap {
+        Bootstrap::Alone => put("bootstrap", "1".to_owned()),
+        Bootstrap::Expect(n) => put("expect", n.to_string()),
+        Bootstrap::Never => {}
+    }
+    tags
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use agent_config::testing::load_text;
+
+    /// A tag that is not in the list would be in use without anybody knowing that a downgrade is impossible.
+    #[test]
+    fn servers_announce_the_features_in_the_list_of_formats() {
+        let text = r#"{"server": true, "bind_addr": "127.0.0.1", "data_dir": "/d"}"#;
+        let config = load_text("a.json", text).unwrap().config;
+        let tags = tags(&config, Uuid::nil());
+        let names = tags.iter().map(|(name, _)| name);
+        let announced: Vec<_> = names.filter(|name| name.starts_with("ft_")).collect();
+        let mut listed: Vec<_> = Feature::all().map(Feature::tag).collect();
+        listed.sort_unstable();
+        assert_eq!(announced, listed);
+    }
+}

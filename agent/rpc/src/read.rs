@@ -1,0 +1,60 @@
+//! Options and replies of reads.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use agent_state::Answer;
+
+/// Consistency mode of a read: which servers may answer it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub enum Consistency {
+    /// The leader, while its lease is valid.
+    #[default]
+    Default,
+    /// The leader, after a quorum has confirmed its leadership.
+    Consistent,
+    /// Any server, from its own copy of the state.
+    Stale,
+}
+
+/// Options of one read.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct ReadOptions {
+    /// Which servers may answer.
+    pub consistency: Consistency,
+    /// Answer only once the result's index is above this one; 0 answers at once.
+    pub min_index: u64,
+    /// Longest time to wait for `min_index`, jitter included. The caller applies Consul's defaults and bounds.
+    pub wait: Duration,
+    /// With [`Consistency::Stale`]: ask the leader instead when the server's last contact with it is older than this.
+    pub max_stale: Option<Duration>,
+}
+
+impl ReadOptions {
+    /// A read at any server. It waits for an index above `min_index`, unless that is 0.
+    pub fn stale_after(min_index: u64, wait: Duration) -> Self {
+        Self {
+            consistency: Consistency::Stale,
+            min_index,
+            wait: if min_index == 0 { Duration::ZERO } else { wait },
+            max_stale: None,
+        }
+    }
+}
+
+/// Result of a read, with the values of its response headers.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Reply {
+    /// The result.
+    pub answer: Answer,
+    /// `X-Consul-Index`: never 0.
+    pub index: u64,
+    /// `X-Consul-KnownLeader`.
+    pub known_leader: bool,
+    /// `X-Consul-LastContact`.
+    pub last_contact: Duration,
+    /// Whether ACLs removed something from the result. On the wire this is [`super::Answer::Filtered`].
+    #[serde(skip)]
+    pub filtered: bool,
+}

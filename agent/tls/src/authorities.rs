@@ -1,0 +1,216 @@
+//! Verifies other agents and clients with the certificates of `ca_file` or `ca_path`.
+
+use std::sync::Arc;
+
+use tokio_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use tokio_rustls::rustls::client::verify_server_name;
+use tokio_rustls::rustls::crypto::{
+    CryptoProvider, verify_tls12_signature, verify_tls13_signature,
+};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use tokio_rustls::rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error as TlsError, SignatureScheme,
+};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::ParsedExtension;
+use x509_parser::parse_x509_certificate;
+
+use agent_client::tls::trust::{self, Trusted};
+use agent_client::tls::{ChainVerifier, Error, files};
+use agent_config::TlsInterface;
+
+/// Verifies the other side of a connection with the authorities of an interface.
+#[derive(Debug)]
+pub(super) struct Verifier {
+    authorities: Vec<Trusted>,
+    subjects: Vec<DistinguishedName>,
+    provider: Arc<CryptoProvider>,
+    requires_client_certificate: bool,
+    /// Whether the certificate of a server must have the expected name.
+    pub(super) verifies_name: bool,
+}
+
+fn load(tls: &TlsInterface) -> Result<Vec<Trusted>, Error> {
+    trust::load(tls.ca_file.as_deref(), tls.ca_path.as_deref())
+}
+
+/// The best trusted certificate that the interface's own chain names as an issuer: a CA, and then the one that expires last.
+pub(super) fn own_issuer(tls: &TlsInterface) -> Option<Trusted> {
+    let chain = files::certificates(tls.cert_file.as_ref()?).ok()?;
+    let is_issuer = |trusted: &Trusted| {
+        let mut parsed = chain.iter().flat_map(|one| parse_x509_certificate(one));
+        parse_x509_certificate(&trusted.certificate)
+            .is_ok_and(|(_, issuer)| parsed.any(|(_, one)| names_issuer(&one, &issuer)))
+    };
+    let is_own = |one: &Trusted| chain.first() == Some(&one.certificate);
+    let best = load(tls)
+        .ok()?
+        .into_iter()
+        .filter(is_issuer)
+        .max_by_key(|one| (is_own(one), one.is_ca, one.validity.ends));
+    // A self-signed certificate needs no CA.
+    best.filter(|one| !is_own(one))
+}
+
+/// The earliest end among the certificates of a chain up to the first one with a trusted issuer; `None` without such an issuer.
+pub(super) fn chain_ends(tls: &TlsInterface, chain: &[CertificateDer<'_>]) -> Option<i64> {
+    let trusted = load(tls).ok()?;
+    let chain: Vec<_> = chain
+        .iter()
+        .flat_map(|one| parse_x509_certificate(one))
+        .map(|(_, parsed)| parsed)
+        .collect();
+    let (mut current, intermediates) = chain.split_first()?;
+    let mut ends = i64::MAX;
+    for _ in &chain {
+        ends = ends.min(current.validity().not_after.timestamp());
+        let mut issuers = trusted
+            .iter()
+            .flat_map(|one| parse_x509_certificate(&one.certificate));
+        if issuers.any(|(_, issuer)| names_issuer(current, &issuer)) {
+            return Some(ends);
+        }
+        // A file may have an expired intermediate beside its renewal.
+        current = intermediates
+            .iter()
+            .filter(|one| names_issuer(current, one))
+            .max_by_key(|one| one.validity().not_after.timestamp())?;
+    }
+    None
+}
+
+/// Compares key identifiers too, because the old and the new CA of a rotation often have the same subject.
+fn names_issuer(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
+    let named = certificate
+        .extensions()
+        .iter()
+        .find_map(|one| match one.parsed_extension() {
+            ParsedExtension::AuthorityKeyIdentifier(id) => Some(id.key_identifier.as_ref()?.0),
+            _ => None,
+        });
+    let has_other_key = issuer
+        .extensions()
+        .iter()
+        .any(|one| match one.parsed_extension() {
+            ParsedExtension::SubjectKeyIdentifier(id) => named.is_some_and(|named| named != id.0),
+            _ => false,
+        });
+    certificate.issuer().as_raw() == issuer.subject().as_raw() && !has_other_key
+}
+
+impl Verifier {
+    pub(super) fn load(tls: &TlsInterface, provider: Arc<CryptoProvider>) -> Result<Self, Error> {
+        let authorities = load(tls)?;
+        Ok(Self {
+            subjects: trust::roots(&authorities).subjects(),
+            authorities,
+            provider,
+            requires_client_certificate: tls.verify_incoming,
+            verifies_name: true,
+        })
+    }
+
+    /// Whether the settings name no authority.
+    pub(super) fn is_empty(&self) -> bool {
+        self.authorities.is_empty()
+    }
+
+    /// Whether a certificate is itself a trusted CA, as one of `openssl req -x509` is. Go accepts that, and webpki does not.
+    fn is_valid_ca(&self, shown: &CertificateDer<'_>, now: UnixTime) -> bool {
+        self.authorities.iter().any(|one| {
+            let period = one.validity.begins..=one.validity.ends;
+            one.is_ca && one.certificate == *shown && period.contains(&now.as_secs().cast_signed())
+        })
+    }
+}
+
+/// The methods for handshake signatures, which both traits have.
+macro_rules! verify_signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, TlsError> {
+            let algorithms = &self.provider.signature_verification_algorithms;
+            verify_tls12_signature(message, certificate, signed, algorithms)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, TlsError> {
+            let algorithms = &self.provider.signature_verification_algorithms;
+            verify_tls13_signature(message, certificate, signed, algorithms)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            let algorithms = &self.provider.signature_verification_algorithms;
+            algorithms.supported_schemes()
+        }
+    };
+}
+
+impl ClientCertVerifier for Verifier {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.subjects
+    }
+
+    fn client_auth_mandatory(&self) -> bool {
+        self.requires_client_certificate
+    }
+
+    fn verify_client_cert(
+        &self,
+        shown: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, TlsError> {
+        if self.is_valid_ca(shown, now) {
+            return Ok(ClientCertVerified::assertion());
+        }
+        WebPkiClientVerifier::builder_with_provider(
+            trust::roots_for(&self.authorities, shown, now).into(),
+            self.provider.clone(),
+        )
+        .build()
+        // No root is valid.
+        .map_err(|_| CertificateError::UnknownIssuer)?
+        .verify_client_cert(shown, intermediates, now)
+    }
+
+    verify_signatures!();
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        shown: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, TlsError> {
+        if self.is_valid_ca(shown, now) {
+            if self.verifies_name {
+                verify_server_name(&ParsedCertificate::try_from(shown)?, name)?;
+            }
+            return Ok(ServerCertVerified::assertion());
+        }
+        ChainVerifier::new(
+            trust::roots_for(&self.authorities, shown, now).into(),
+            self.provider.clone(),
+            self.verifies_name,
+        )
+        .verify_server_cert(shown, intermediates, name, ocsp, now)
+    }
+
+    verify_signatures!();
+}

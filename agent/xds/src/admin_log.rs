@@ -1,0 +1,86 @@
+//! The access log of Envoy's admin interface, for `connect envoy` and for dataplanes. Pure.
+
+use serde_json::{Value, json};
+
+/// The logger: that of `AccessLogs` if they are enabled, or else one that writes to `path`.
+/// A log that Envoy may reject is left out, because it would not start.
+pub fn logger(logs: &Value, path: Option<&str>) -> Result<Option<Value>, String> {
+    if logs["Enabled"] != true || crate::access_log_problem(logs).is_some() {
+        return Ok(path.map(|path| file(json!({"path": path}))));
+    }
+    let format = format(logs)?;
+    let stream = |name: &str, message: &str| {
+        let message = format!("envoy.extensions.access_loggers.stream.v3.{message}");
+        extension(name, &message, json!({"log_format": format}))
+    };
+    Ok(Some(match logs["Type"].as_str() {
+        Some("file") => file(json!({"path": logs["Path"], "log_format": format})),
+        Some("stderr") => stream("envoy.access_loggers.stderr", "StderrAccessLog"),
+        _ => stream("envoy.access_loggers.stdout", "StdoutAccessLog"),
+    }))
+}
+
+fn extension(name: &str, message: &str, mut fields: Value) -> Value {
+    if let Some(fields) = fields.as_object_mut() {
+        let url = format!("type.googleapis.com/{message}");
+        fields.shift_insert(0, "@type".to_owned(), url.into());
+    }
+    json!({"name": name, "typed_config": fields})
+}
+
+fn file(fields: Value) -> Value {
+    let message = "envoy.extensions.access_loggers.file.v3.FileAccessLog";
+    extension("envoy.access_loggers.file", message, fields)
+}
+
+fn format(logs: &Value) -> Result<Value, String> {
+    let given = |field: &str| logs[field].as_str().filter(|text| !text.is_empty());
+    if let Some(text) = given("JSONFormat") {
+        let fields: serde_json::Map<String, Value> = serde_json::from_str(text)
+            .map_err(|error| format!("Invalid AccessLogs.JSONFormat in proxy-defaults: {error}"))?;
+        return Ok(json!({"json_format": fields}));
+    }
+    if let Some(text) = given("TextFormat") {
+        let line = format!("{}\n", text.strip_suffix('\n').unwrap_or(text));
+        return Ok(json!({"text_format_source": {"inline_string": line}}));
+    }
+    // The fields of the listeners' default format that apply to a request without an upstream.
+    Ok(json!({"json_format": {
+        "start_time": "%START_TIME%",
+        "method": "%REQ(:METHOD)%",
+        "path": "%REQ(X-ENVOY-ORIGINAL-PATH?:PATH)%",
+        "protocol": "%PROTOCOL%",
+        "authority": "%REQ(:AUTHORITY)%",
+        "user_agent": "%REQ(USER-AGENT)%",
+        "request_id": "%REQ(X-REQUEST-ID)%",
+        "x_forwarded_for": "%REQ(X-FORWARDED-FOR)%",
+        "response_code": "%RESPONSE_CODE%",
+        "response_code_details": "%RESPONSE_CODE_DETAILS%",
+        "response_flags": "%RESPONSE_FLAGS%",
+        "bytes_received": "%BYTES_RECEIVED%",
+        "bytes_sent": "%BYTES_SENT%",
+        "duration": "%DURATION%",
+        "downstream_local_address": "%DOWNSTREAM_LOCAL_ADDRESS%",
+        "downstream_remote_address": "%DOWNSTREAM_REMOTE_ADDRESS%",
+    }}))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_that_would_keep_envoy_from_starting_is_left_out() {
+        for (field, value) in [
+            ("JSONFormat", r#"{"a": "%RESPONSE_COD%"}"#),
+            ("JSONFormat", "[]"),
+            ("TextFormat", "5%"),
+            ("Type", "file"),
+        ] {
+            assert_eq!(
+                logger(&json!({"Enabled": true, field: value}), None),
+                Ok(None)
+            );
+        }
+    }
+}
