@@ -33,7 +33,9 @@ impl ResolvedToken {
                 Some(session) => self.need(Resource::Session, &session.node, Write),
                 None => Ok(()),
             },
-            Command::SetAutopilot { .. } => self.need(Resource::Operator, "", Write),
+            Command::SetAutopilot { .. } | Command::SetPrimary(_) => {
+                self.need(Resource::Operator, "", Write)
+            }
             // `check_txn` checks each operation.
             Command::Txn(_) => Ok(()),
             // A snapshot contains tokens.

@@ -14,6 +14,9 @@ struct Flags {
     /// Join a server to the WAN pool, which contains the servers of all datacenters
     #[arg(long)]
     wan: Option<bool>,
+    /// With -wan: replace this datacenter's replicated ACLs, config entries and CA by those of a rebuilt primary
+    #[arg(long)]
+    accept_primary: Option<bool>,
     /// Addresses of members: HOST or HOST:PORT
     addresses: Vec<String>,
 }
@@ -26,6 +29,9 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             "At least one address to join must be specified.".into(),
         ));
     }
+    if flags::on(flags.accept_primary) && !flags::on(flags.wan) {
+        return Err(Failure::Usage("-accept-primary requires -wan.".into()));
+    }
     let client = flags.api.client(io)?;
     let mut joined = 0;
     for address in &flags.addresses {
@@ -35,6 +41,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             continue;
         }
         let done = match flags::on(flags.wan) {
+            true if flags::on(flags.accept_primary) => client.join_new_primary(address).await,
             true => client.join_wan(address).await,
             false => client.join(address).await,
         };

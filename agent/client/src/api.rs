@@ -276,6 +276,16 @@ impl Client {
             .await
     }
 
+    /// As [`Client::join_wan`], and lets a secondary datacenter replicate from a primary that was rebuilt without its data.
+    ///
+    /// # Errors
+    /// Any [`Error`].
+    pub async fn join_new_primary(&self, address: &str) -> Result<(), Error> {
+        let address = encode(address, ADDRESS);
+        self.put_done(&format!("/v1/agent/join/{address}?wan=1&accept-primary=1"))
+            .await
+    }
+
     /// As [`Client::force_leave`], in the WAN pool.
     ///
     /// # Errors

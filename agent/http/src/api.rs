@@ -87,6 +87,7 @@ api_of_node! {
     async fn holder_of_report(&self) -> Result<Option<SharedResolvedToken>, NodeError>;
     async fn datacenters(&self) -> Result<Vec<Datacenter>, NodeError>;
     async fn join_wan(&self, address: &str) -> Result<usize, JoinError>;
+    async fn accept_primary(&self) -> Result<(), NodeError>;
     async fn force_leave_wan(&self, name: &str, prune: bool) -> Result<(), NodeError>;
     async fn propose(&self, command: Command) -> Result<Outcome, NodeError>;
     async fn read(&self, query: Query, options: ReadOptions) -> Result<Reply, NodeError>;

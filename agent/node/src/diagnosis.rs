@@ -65,6 +65,7 @@ pub fn problems(
         }
     }
     found.extend(datacenters::problems(observed));
+    found.extend(datacenters::not_replicated(observed, servers));
     found.extend(expiring_certificates(observed, unix_ms));
     found.extend(observed.catalog.iter().flat_map(failing_checks));
     if let Some(owner) = &observed.owner {

@@ -166,6 +166,8 @@ struct Server {
     timings: Arc<agent_leader::Timings>,
     /// Status of ACL replication, while this server leads.
     acl_replication: std::sync::Mutex<agent_acl::replication::ReplicationStatus>,
+    /// Problems of the replication from the primary datacenter, while this server leads.
+    replication_problems: watch::Sender<agent_rpc::ReplicationProblems>,
     /// Logins with auth methods, while this server leads.
     logins: security::login::Logins,
     /// Reads that this server answers as a follower.

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use super::datacenters::replication::{Replicated, replicate_from_primary};
+use super::datacenters::replication::replicate_from_primary;
 use super::datacenters::wan::{PRIMARY_DATACENTER, WAN_JOIN_PORT, Wan, flood_join};
 use super::events::user_events::follow_user_events;
 use super::health::alarms::watch_alarms;
@@ -39,6 +39,7 @@ use agent_local::Local;
 use agent_raft::SharedStore;
 use agent_raft::transport::{self, Pool, Purpose, VersionRange, Versions};
 use agent_raft::{self, AddressBook, Consensus};
+use agent_rpc::Replicated;
 use agent_state::{Autopilot, Feature, Store};
 use agent_tls::Tls;
 
@@ -435,6 +436,7 @@ fn open_server(
             features: Arc::default(),
             timings: Arc::default(),
             acl_replication: Default::default(),
+            replication_problems: watch::Sender::default(),
             logins: Default::default(),
             read_indexes: Arc::default(),
             leaderless_since: Default::default(),

@@ -15,6 +15,7 @@ use agent_state::{Answer, Command, KvCommand, KvOp, KvWrite, Outcome, Query, Ses
 
 mod connections;
 mod pools;
+mod replication;
 mod startup;
 mod versions;
 

@@ -6,6 +6,7 @@ pub mod formats;
 mod grpc_status;
 mod proxies;
 mod read;
+mod replication;
 mod state_check;
 pub mod traffic;
 mod usage;
@@ -24,6 +25,7 @@ pub use cluster::{
 pub use error::{Denial, Error};
 pub use proxies::{ProxyList, ProxyRejection, ProxyState, ProxyStatus};
 pub use read::{Consistency, ReadOptions, Reply};
+pub use replication::{Replicated, ReplicationProblem, ReplicationProblems};
 pub use state_check::{
     Finding, Findings, HashAnswer, ServerState, StateHash, StateReport, StateRequest, Verdict,
 };
@@ -185,6 +187,8 @@ pub enum Request {
     },
     /// Returns the receiver's memory, for the quota.
     ServerLimits,
+    /// Returns what keeps a secondary datacenter from replicating. Answered by a leader with the gossip tag `ft_primary`.
+    ReplicationProblems,
 }
 
 /// The promise that `-bootstrap-expect` requires of every server before one of them forms the cluster.
@@ -267,6 +271,8 @@ pub enum Answer {
     StateUsage(Box<StateUsage>),
     /// To [`Request::ServerLimits`].
     ServerLimits(ServerLimits),
+    /// To [`Request::ReplicationProblems`].
+    ReplicationProblems(ReplicationProblems),
 }
 
 /// The response to a [`Request`] on the wire.

@@ -39,6 +39,7 @@ mod lock_delay;
 mod mesh;
 mod mesh_topology;
 mod prepared;
+mod primary;
 mod query;
 mod restore;
 mod revisions;
@@ -85,6 +86,7 @@ pub use mesh_topology::{GatewayBackend, GraphAnswer, GraphQuery, ServiceTopology
 pub use prepared::{
     PreparedQuery, PreparedQueryCommand, QueryDns, QueryFailover, QueryService, QueryTemplate,
 };
+pub use primary::PrimaryLineage;
 pub use query::{Answer, Mergeable, PreparedSearch, Query, SearchOrigin, ServiceGroup};
 pub use restore::{INDEX_MAX, RESTORE_PART_BYTES, RestoreCommand};
 pub use revisions::{
@@ -138,6 +140,7 @@ struct Tables {
     revisions: revisions::Revisions,
     /// Whether checks of type `session` follow their sessions.
     session_checks: bool,
+    primary: Option<Arc<PrimaryLineage>>,
     staging: Option<restore::Staging>,
     /// Log index of the last applied entry.
     last_index: u64,
@@ -288,6 +291,11 @@ impl Store {
         self.tables.cluster_id.map(|(id, _)| id)
     }
 
+    /// The primary datacenter that this one has last replicated from.
+    pub fn primary(&self) -> Option<&PrimaryLineage> {
+        self.tables.primary.as_deref()
+    }
+
     /// The highest index of tombstones older than this time, for [`Command::ReapTombstones`]; `None` if there are none.
     pub fn expired_tombstones(&self, before_unix_ms: u64) -> Option<u64> {
         self.tables.kv.expired(before_unix_ms)
@@ -350,7 +358,7 @@ impl Store {
     }
 
     /// This state as `snapshot save` writes it: without the histories of this cluster's servers and keys, without
-    /// [`Store::has_session_checks`], which the next leader sets again, and with the index offset added to its last index.
+    /// [`Store::has_session_checks`] and [`Store::primary`], which the next leader sets again, and with the index offset added to its last index.
     /// So releases that know none of these can restore the file.
     #[must_use]
     pub fn without_history(&self) -> Self {
@@ -358,6 +366,7 @@ impl Store {
         saved.tables.history = history::History::default();
         saved.tables.revisions = revisions::Revisions::default();
         saved.tables.session_checks = false;
+        saved.tables.primary = None;
         // The parts of an unfinished restore could make the file too large to restore.
         saved.tables.staging = None;
         saved.tables.last_index = self.state_index();
@@ -567,6 +576,10 @@ impl Tables {
             Command::Attributed { writer, command } => {
                 change.writer = *writer;
                 self.apply(change, command)
+            }
+            Command::SetPrimary(primary) => {
+                self.primary = Some(Arc::new(PrimaryLineage::clone(primary)));
+                Outcome::Done
             }
             Command::BeginSessionChecks => {
                 self.session_checks = true;

@@ -65,6 +65,8 @@ pub enum Kind {
     MeshRootExpiry,
     /// No server of another datacenter is alive in the WAN pool.
     DatacenterUnreachable,
+    /// This secondary datacenter does not get all of the primary's data.
+    NotReplicated,
     /// Members other than Raft peers have failed.
     FailedMembers,
     /// A takeover from Consul is not complete.
@@ -123,6 +125,7 @@ impl Kind {
             | Self::CriticalServices
             | Self::StateLarge
             | Self::StateFull
+            | Self::NotReplicated
             | Self::NotSynced
             | Self::NotStored
             | Self::ProxiesCutOff

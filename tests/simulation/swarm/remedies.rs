@@ -57,8 +57,8 @@ impl Swarm {
             "force-leave" if self.host_named(&argument).is_some() => return Ok(false),
             "force-leave" if step.command.contains("-wan") => return Ok(false),
             "force-leave" => self.call(async move { api.force_leave(&argument, false).await }),
-            "join" if step.command.contains("-wan") => {
-                self.call(async move { api.join_wan(&argument).await })
+            "join" if step.command.contains("-accept-primary") => {
+                self.call(async move { api.join_new_primary(&argument).await })
             }
             "join" => {
                 let joined = self.call(async move { api.join(&argument).await });

@@ -154,6 +154,10 @@ pub(crate) async fn join<A: Api>(
 ) -> Result<Response, Error> {
     let address = named(address, "Missing address")?;
     discovery::check_address(&address).map_err(Error::bad_request)?;
+    let accepts_primary = request.params.is_set("accept-primary");
+    if accepts_primary && !is_wan(&request.params) {
+        return Err(Error::bad_request("?accept-primary requires ?wan"));
+    }
     let joined = match is_wan(&request.params) {
         true => server.api().join_wan(&address).await,
         false => server.api().join(&address).await,
@@ -173,6 +177,9 @@ pub(crate) async fn join<A: Api>(
             "1 error occurred:\n\t* Failed to join {at}: {error}\n\n"
         ))
     })?;
+    if accepts_primary {
+        server.api().accept_primary().await?;
+    }
     Ok(empty(StatusCode::OK))
 }
 

@@ -69,7 +69,7 @@ fn specific(route: Route, method: &str) -> &'static [&'static str] {
         (Route::Catalog(Catalog::NodeServices), _) => &["filter", "merge-central-config"],
         (Route::Catalog(Catalog::Node) | Route::Local(Local::Services | Local::Checks), _) => &["filter"],
         (Route::Agent(Agent::Members), _) => &["wan", "filter"],
-        (Route::Agent(Agent::Join), _) => &["wan"],
+        (Route::Agent(Agent::Join), _) => &["wan", "accept-primary"],
         (Route::Agent(Agent::Leave), _) => &["linger"],
         (Route::Agent(Agent::ForceLeave), _) => &["wan", "prune"],
         (Route::Agent(Agent::Monitor), _) => &["loglevel", "logjson"],

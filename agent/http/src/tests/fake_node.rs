@@ -89,6 +89,10 @@ impl Api for Arc<FakeNode> {
         }
     }
 
+    async fn accept_primary(&self) -> Result<(), NodeError> {
+        self.call("accept primary".to_owned())
+    }
+
     async fn force_leave_wan(&self, name: &str, prune: bool) -> Result<(), NodeError> {
         self.call(format!("force-leave -wan {name} {prune}"))
     }

@@ -6,12 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::{Error, Node, ReadOptions, Server};
+use agent_rpc::{Replicated, ReplicationProblem};
 
 mod acl;
 mod authority;
+mod lineage;
 
 use acl::copy_acl;
 use authority::follow_primary_ca;
+use lineage::VerifiedPrimary;
 
 use agent_env::{Backoff, Random};
 use agent_state::{Answer, Command, ConfigEntry, ConfigEntryCommand, Outcome, Query};
@@ -21,6 +24,9 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Pause after a failure, plus a random time of up to the same length.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// Interval of checks whether a new primary was restored or accepted.
+const NEW_PRIMARY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Longest pause while rows are refused, without the random time.
 const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -95,45 +101,21 @@ async fn apply_all<F: Future<Output = Result<Outcome, Error>>>(
     refusal.map_or(Ok(()), |text| Err(Error::Refused(text)))
 }
 
-/// Data that is replicated from the primary datacenter.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Replicated {
-    ConfigEntries,
-    Acl,
-    CertificateAuthority,
-}
-
-impl Replicated {
-    fn log_failure(self, datacenter: &str, error: &Error) {
-        match self.copied_data() {
-            None => tracing::warn!(
-                target: "connect",
-                "the CA cannot follow datacenter {datacenter}, will retry, and stays as it is until then: {error}"
-            ),
-            Some(what) => tracing::warn!(
-                target: "consul",
-                "replication of {what} failed, will retry: error={error}"
-            ),
+/// Logs that a problem has begun, changed or ended.
+fn log_change(what: Replicated, datacenter: &str, problem: Option<&ReplicationProblem>) {
+    let name = what.name();
+    match (what, problem) {
+        (Replicated::CertificateAuthority, Some(error)) => tracing::warn!(
+            target: "connect",
+            "the CA cannot follow datacenter {datacenter}, will retry, and stays as it is until then: {error}"
+        ),
+        (Replicated::CertificateAuthority, None) => {
+            tracing::info!(target: "connect", "the CA follows datacenter {datacenter} again");
         }
-    }
-
-    fn log_resumed(self, datacenter: &str) {
-        match self.copied_data() {
-            None => tracing::info!(
-                target: "connect",
-                "the CA follows datacenter {datacenter} again"
-            ),
-            Some(what) => tracing::info!(target: "consul", "replication of {what} resumed"),
+        (_, Some(error)) => {
+            tracing::warn!(target: "consul", "replication of {name} failed, will retry: error={error}");
         }
-    }
-
-    /// Name of the data for logs; `None` for the certificate authority, which is not copied.
-    fn copied_data(self) -> Option<&'static str> {
-        match self {
-            Replicated::ConfigEntries => Some("config entries"),
-            Replicated::Acl => Some("ACLs"),
-            Replicated::CertificateAuthority => None,
-        }
+        (_, None) => tracing::info!(target: "consul", "replication of {name} resumed"),
     }
 }
 
@@ -161,6 +143,8 @@ struct Position {
     index: u64,
     /// Time of the next step even without a change there, in milliseconds since the Unix epoch.
     until_ms: u64,
+    /// Whether ACLs have hidden a part of the data.
+    is_partial: bool,
 }
 
 /// Replicates one kind of data whenever it changes, while this server is the leader.
@@ -169,23 +153,32 @@ pub(crate) async fn replicate_from_primary(node: Node, what: Replicated) {
         return;
     };
     let datacenter = &node.inner.config.primary_datacenter;
-    let (mut position, mut last_error) = (Position::default(), String::new());
+    let (mut position, mut last_problem) = (Position::default(), None);
+    let report = |problem: Option<ReplicationProblem>| {
+        server.replication_problems.send_modify(|all| {
+            all.remove(&what);
+            all.extend(problem.map(|problem| (what, problem)));
+        });
+    };
     let mut pauses = RetryPauses::new();
     let mut restores = server.shared.watch_restores();
     loop {
         if !server.leads() {
-            position = Position::default();
+            (position, last_problem) = (Position::default(), None);
+            report(None);
             let leads = |status: &agent_raft::Status| status.is_leader().then_some(());
             server.consensus.wait_until(leads).await;
         }
         // The replication token may have changed.
         let primary = node.with_replication_token().for_datacenter(datacenter);
-        let of_index = |index| Position { index, until_ms: 0 };
+        let of_index = |index| Position {
+            index,
+            ..Position::default()
+        };
         let step = async {
             match what {
                 Replicated::ConfigEntries => {
-                    let copied = copy_entries(&node, server, &primary, position.index).await;
-                    copied.map(of_index)
+                    copy_entries(&node, server, &primary, position.index).await
                 }
                 Replicated::Acl => {
                     let copied = copy_acl(&node, server, &primary, position.index).await;
@@ -206,39 +199,60 @@ pub(crate) async fn replicate_from_primary(node: Node, what: Replicated) {
             position = Position::default();
             continue;
         };
-        match result {
-            Ok(now) => {
-                // A lower index means that the primary is another cluster now, or was restored.
-                position = match now.index < position.index {
-                    true => Position::default(),
-                    false => now,
-                };
-                pauses = RetryPauses::new();
-                if !std::mem::take(&mut last_error).is_empty() {
-                    what.log_resumed(datacenter);
-                }
-            }
-            Err(error) => {
-                let why = error.to_string();
-                if why != last_error {
-                    what.log_failure(datacenter, &error);
-                    last_error = why;
-                }
-                position = Position::default();
-                let pause = pauses.after(&error, &*node.inner.env.random);
-                tokio::time::sleep(pause).await;
-            }
+        let problem = match &result {
+            Ok(now) => now.is_partial.then_some(ReplicationProblem::HiddenEntries),
+            Err(problem) => Some(problem.clone()),
+        };
+        if problem != last_problem {
+            log_change(what, datacenter, problem.as_ref());
         }
+        // One failure is normal during an election, and before the first join.
+        let is_first_failure =
+            last_problem.is_none() && matches!(problem, Some(ReplicationProblem::Failed(_)));
+        report(problem.clone().filter(|_| !is_first_failure));
+        last_problem = problem;
+        position = match result {
+            Ok(now) => {
+                pauses = RetryPauses::new();
+                // A lower index means that the primary was restored.
+                if now.index < position.index {
+                    Position::default()
+                } else {
+                    now
+                }
+            }
+            Err(ReplicationProblem::Failed(error)) => {
+                let pause = pauses.after(&error, &*node.inner.env.random);
+                match (&node.inner.wan, error) {
+                    // A join ends the pause.
+                    (Some(wan), Error::NoPath | Error::Unreachable) => {
+                        let mut members = wan.gossip.watch();
+                        tokio::select! {
+                            biased;
+                            Ok(()) = members.changed() => {}
+                            () = tokio::time::sleep(pause) => {}
+                        }
+                    }
+                    _ => tokio::time::sleep(pause).await,
+                }
+                Position::default()
+            }
+            Err(_) => {
+                tokio::time::sleep(NEW_PRIMARY_PAUSE).await;
+                Position::default()
+            }
+        };
     }
 }
 
-/// Waits for a change after `last_index`, replicates it, and returns the new index.
+/// Waits for a change after `last_index`, and replicates it.
 async fn copy_entries(
     node: &Node,
     server: &Server,
     primary: &Node,
     last_index: u64,
-) -> Result<u64, Error> {
+) -> Result<Position, ReplicationProblem> {
+    let verified = VerifiedPrimary::new(node, server).await?;
     let query = || Query::Entries {
         kind: String::new(),
     };
@@ -254,27 +268,20 @@ async fn copy_entries(
     };
     let reply = primary.read(query(), options).await?;
     let Answer::Entries(wanted) = reply.answer else {
-        return Err(Error::Unknown);
+        return Err(Error::Unknown.into());
     };
-    if !server.leads() {
-        return Err(Error::NoLeader);
-    }
     let Answer::Entries(own) = server.shared.load().query(&query()) else {
-        return Err(Error::Unknown);
+        return Err(Error::Unknown.into());
     };
     let mut steps = steps(&wanted, &own);
     if reply.filtered {
-        tracing::warn!(
-            target: "consul",
-            "the primary datacenter hides config entries or intentions from acl.tokens.replication, so they are not replicated: \
-             give that token operator = \"write\" and service_prefix \"\" {{ policy = \"read\" intentions = \"read\" }}"
-        );
         let read = |query: Query| async move {
             let found = primary.read(query, ReadOptions::default()).await;
             found.map(|reply| reply.answer)
         };
         steps = confirm_deletions(steps, read).await?;
     }
+    verified.confirm(node, server).await?;
     let steps = steps.into_iter().map(|step| {
         if let ConfigEntryCommand::Delete { kind, name, .. } = &step {
             tracing::info!(target: "consul", "removing a config entry that the primary datacenter does not have: kind={kind} name={name}");
@@ -282,7 +289,11 @@ async fn copy_entries(
         Command::Entry(step)
     });
     apply_all(steps, |command| node.propose(command)).await?;
-    Ok(reply.index)
+    Ok(Position {
+        index: reply.index,
+        until_ms: 0,
+        is_partial: reply.filtered,
+    })
 }
 
 #[cfg(test)]

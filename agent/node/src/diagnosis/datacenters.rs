@@ -1,7 +1,10 @@
-//! Datacenters that this server cannot reach.
+//! Datacenters that this server cannot reach, and data that is not replicated from the primary one.
+
+use std::net::SocketAddr;
 
 use super::{NAMES_MAX, list};
 use crate::{ClusterObservations, UnreachableDatacenter};
+use agent_rpc::{Error, ReplicationProblem, ServerHealth};
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
 pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = Problem> {
@@ -12,23 +15,69 @@ pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = P
     })
 }
 
+/// The problem of the replication, unless the primary is reported as unreachable.
+pub(super) fn not_replicated(
+    observed: &ClusterObservations,
+    servers: &[ServerHealth],
+) -> Option<Problem> {
+    if observed
+        .unreachable
+        .iter()
+        .any(|one| observed.primary.as_ref() == Some(&one.name))
+    {
+        return None;
+    }
+    let problem =
+        |what: String, steps| Problem::new(Kind::NotReplicated, Severity::Warning, what, steps);
+    let (mut sentences, mut steps) = (Vec::new(), Vec::new());
+    for (data, why) in &observed.replication {
+        let step = Step::manual(match why {
+            ReplicationProblem::NewPrimary(address) => {
+                let what = "Replication is paused: the primary datacenter is a new cluster, and has restored no snapshot of the former.";
+                // Only a server can join the WAN pool.
+                let is_server = servers.iter().any(|one| one.name == observed.node);
+                let leader = servers.iter().find(|one| one.leader && !is_server);
+                let node = leader.map_or("", |one| one.name.as_str());
+                return Some(problem(what.to_owned(), new_primary_steps(*address, node)));
+            }
+            ReplicationProblem::HiddenEntries | ReplicationProblem::Failed(Error::Denied(_)) => {
+                r#"On each server, set `acl.tokens.replication` to a global token with `acl = "write"`, `operator = "write"` and `service_prefix "" { policy = "read" intentions = "read" }`. Without token replication, `acl = "read"` is enough. It takes effect within a minute."#
+            }
+            ReplicationProblem::Failed(Error::Refused(_)) => {
+                "Correct what the error names. The leader tries again within two minutes."
+            }
+            ReplicationProblem::Failed(_) => {
+                "Check `agent status` in the primary datacenter, and that the servers here reach its server port (8300 by default)."
+            }
+        });
+        sentences.push(format!("Replication of {} fails: {why}.", data.name()));
+        if !steps.contains(&step) {
+            steps.push(step);
+        }
+    }
+    (!steps.is_empty()).then(|| problem(sentences.join(" "), steps))
+}
+
+/// `node` is the server on which the command runs; empty for this agent.
+fn new_primary_steps(address: SocketAddr, node: &str) -> Vec<Step> {
+    vec![
+        Step::manual("Restore a snapshot of the former primary there. This datacenter then follows it by itself."),
+        Step::agent(
+            "Only if there is no snapshot, accept it on a server of this datacenter. Its ACLs, config entries and CA then replace those that were replicated here:",
+            "join",
+            &["-wan", "-accept-primary", &address.to_string()],
+        )
+        .on(node),
+    ]
+}
+
 fn describe(datacenter: &UnreachableDatacenter, is_primary: bool) -> (String, Vec<Step>) {
     let UnreachableDatacenter { name, failed, .. } = datacenter;
     if let Some(address) = datacenter.replacement {
         let what = format!(
             "The primary datacenter {name} is unreachable. A new cluster with its name runs at {address}, and has restored no snapshot of the former."
         );
-        let steps = vec![
-            Step::manual(format!(
-                "Restore a snapshot of the former {name} there. This datacenter then joins it by itself."
-            )),
-            Step::agent(
-                "Only if there is no snapshot, join it as it is. Its ACLs and config entries then replace those that were replicated here:",
-                "join",
-                &["-wan", &address.to_string()],
-            ),
-        ];
-        return (what, steps);
+        return (what, new_primary_steps(address, ""));
     }
     let what = match failed[..] {
         [] => format!("Datacenter {name} is unreachable: none of its servers is in the WAN pool."),

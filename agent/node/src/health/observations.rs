@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use crate::datacenters::wan::PRIMARY_DATACENTER;
 use crate::{
     Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions, UnreachableDatacenter,
 };
@@ -17,7 +18,7 @@ use agent_gossip::Member;
 use agent_leader::all_servers_support;
 use agent_leader::autopilot::ClusterHealth;
 use agent_local::SyncReport;
-use agent_rpc::{ProxyStatus, ServerStatus, StateUsage};
+use agent_rpc::{ProxyStatus, ReplicationProblems, Request, ServerStatus, StateUsage};
 use agent_state::{Answer, CaRoot, Feature, HistoryEntry, Query};
 use agent_tls::expiry::CertificateFile;
 use agent_types::alarm::Alarm;
@@ -85,6 +86,8 @@ pub struct ClusterObservations {
     pub alarms: Vec<(Alarm, Cause)>,
     /// The datacenters in which this server knows no living server.
     pub unreachable: Vec<UnreachableDatacenter>,
+    /// What is not replicated from the primary datacenter, from the leader.
+    pub replication: ReplicationProblems,
     /// Why this server has no leader, if it knows.
     pub obstacle: Option<Obstacle>,
 }
@@ -141,6 +144,7 @@ impl Node {
         if observations.health.is_some() {
             let usage = timeout(ASK_TIMEOUT, node.state_usage(false)).await;
             observations.state_usage = usage.ok().and_then(Result::ok);
+            observations.replication = node.replication_problems(&observations.members).await;
             if let Some(Answer::Nodes(nodes)) = node.look_up(takeover::awaited::query()).await {
                 observations.awaited = nodes.to_vec();
             }
@@ -227,6 +231,21 @@ impl Node {
             Err(_) | Ok(Err(Error::NoLeader | Error::NoServers | Error::Unknown)) => Ok(None),
             Ok(found) => found,
         }
+    }
+
+    /// Asks the leader, if `members` are those of a secondary datacenter whose servers know the request.
+    async fn replication_problems(&self, members: &[Arc<Member>]) -> ReplicationProblems {
+        let is_secondary = members
+            .iter()
+            .any(|one| one.tags.contains_key(PRIMARY_DATACENTER));
+        if is_secondary
+            && all_servers_support(members, Feature::Primary.tag())
+            && let Ok(Ok(agent_rpc::Answer::ReplicationProblems(found))) =
+                timeout(ASK_TIMEOUT, self.call_leader(Request::ReplicationProblems)).await
+        {
+            return found;
+        }
+        ReplicationProblems::new()
     }
 
     /// The Raft configuration, which needs no leader.

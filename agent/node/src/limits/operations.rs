@@ -151,6 +151,7 @@ impl Operation {
             Request::Proxies { .. } => read("Internal.ProxyStatus"),
             Request::Traffic { .. } => exempt("Operator.Top"),
             Request::StateUsage { .. } => exempt("Operator.StateUsage"),
+            Request::ReplicationProblems => exempt("Internal.ReplicationProblems"),
             Request::ServerLimits => exempt("Internal.ServerLimits"),
             Request::Health => exempt("Operator.ServerHealth"),
             Request::RenewSession(_) => Self {
@@ -222,6 +223,7 @@ impl Operation {
             Command::Noop
             | Command::ReapTombstones { .. }
             | Command::SetClusterId(_)
+            | Command::SetPrimary(_)
             | Command::EndLockDelays(_)
             | Command::Virtual(VirtualIpCommand::Begin)
             | Command::Ca(_)

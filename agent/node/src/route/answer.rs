@@ -117,6 +117,7 @@ impl Node {
             | Request::Logout
             | Request::VerifyState
             | Request::StateUsage { .. }
+            | Request::ReplicationProblems
             | Request::ReplicationStatus) => {
                 Box::pin(async move { server.answer_as_leader(&request, self, deadline).await })
             }

@@ -267,6 +267,7 @@ impl Node {
             | Request::Logout
             | Request::VerifyState
             | Request::StateUsage { .. }
+            | Request::ReplicationProblems
             | Request::ReplicationStatus) => node.call_leader(request).await,
             // From a client that cannot reach its leader.
             request @ Request::SignLeaf(_) if datacenter == own && !forwarded => {
@@ -314,6 +315,7 @@ pub(super) fn is_repeatable(request: &Request) -> bool {
         | Request::SignLeaf(_)
         | Request::SignIntermediate(_)
         | Request::TokenRules(_)
+        | Request::ReplicationProblems
         | Request::ReplicationStatus
         | Request::VerifyState
         | Request::Status { .. }

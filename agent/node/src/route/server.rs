@@ -411,6 +411,9 @@ impl Server {
                 .map(|usage| Answer::StateUsage(Box::new(usage)))
             }
             Request::Logout => self.logout(node, deadline).await,
+            Request::ReplicationProblems => Ok(Answer::ReplicationProblems(
+                self.replication_problems.borrow().clone(),
+            )),
             Request::ReplicationStatus => Ok(Answer::ReplicationStatus(Box::new(
                 self.acl_replication_status(node),
             ))),

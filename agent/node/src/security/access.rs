@@ -761,6 +761,7 @@ impl Server {
             | Request::Health
             | Request::Status { .. }
             | Request::Traffic { .. }
+            | Request::ReplicationProblems
             | Request::StateUsage { .. } => need(Resource::Operator, "", Access::Read),
             Request::RemovePeer(_)
             | Request::TransferLeader(_)

@@ -16,6 +16,7 @@ use super::entries::ConfigEntryCommand;
 use super::history::HistoryEntry;
 use super::lock_delay::DelayedKey;
 use super::prepared::PreparedQueryCommand;
+use super::primary::PrimaryLineage;
 use super::restore::RestoreCommand;
 use super::revisions::{RevisionCommand, Undo};
 use super::session::Session;
@@ -257,6 +258,8 @@ pub enum Command {
         /// The command.
         command: Box<Command>,
     },
+    /// Records the cluster that this secondary datacenter replicates from.
+    SetPrimary(Box<PrimaryLineage>),
 }
 
 impl Command {

@@ -21,6 +21,8 @@ pub enum Feature {
     Intermediate,
     /// Virtual IPs and the CA.
     Mesh,
+    /// The primary datacenter's cluster, in a secondary one.
+    Primary,
     /// The history of keys and config entries.
     Revisions,
     /// Checks that follow sessions.
@@ -43,6 +45,7 @@ impl Feature {
             Self::IndexOffset => "ft_index_offset",
             Self::Intermediate => "ft_intermediate",
             Self::Mesh => "ft_mesh",
+            Self::Primary => "ft_primary",
             Self::Revisions => "ft_revisions",
             Self::SessionChecks => "ft_session_checks",
             Self::TokenNames => "ft_token_names",
@@ -59,6 +62,7 @@ impl Store {
             Feature::IndexOffset => self.has_index_offset(),
             Feature::Intermediate => self.ca_roots().iter().any(|root| has_intermediate(root)),
             Feature::Mesh => self.has_virtual_ips() || self.ca_config().is_some(),
+            Feature::Primary => self.primary().is_some(),
             Feature::Revisions => self.has_used_revisions(),
             Feature::SessionChecks => self.has_session_checks(),
             Feature::TokenNames => self.acl().has_token_names(),
@@ -120,6 +124,7 @@ impl Command {
                 | AclCommand::DeleteBindingRule(_),
             ) => Some(Feature::Acl),
             Self::History(_) => Some(Feature::History),
+            Self::SetPrimary(_) => Some(Feature::Primary),
             Self::BeginSessionChecks => Some(Feature::SessionChecks),
             Self::Revisions(step) => match **step {
                 RevisionCommand::Configure(_)

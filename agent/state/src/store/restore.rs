@@ -178,6 +178,7 @@ impl Tables {
             revisions: _,
             // What its servers support does not change either.
             session_checks: _,
+            primary: _,
             staging: _,
             last_index: _,
             index_offset: _,

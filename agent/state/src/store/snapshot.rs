@@ -22,6 +22,7 @@ use super::history::{History, HistoryEntry};
 use super::kv::{KvEntry, KvTable, Tombstone};
 use super::lock_delay::{LockDelay, LockDelays};
 use super::prepared::{Prepared, PreparedQuery};
+use super::primary::PrimaryLineage;
 use super::restore::{StagedPart, Staging};
 use super::revisions::{Revision, RevisionState, Revisions};
 use super::session::{Session, Sessions};
@@ -67,6 +68,7 @@ const SESSION_CHECKS: u8 = 35;
 const INDEX_OFFSET: u8 = 36;
 const REVISION_STATE: u8 = 37;
 const REVISIONS: u8 = 38;
+const PRIMARY: u8 = 39;
 
 /// Indexes and the cluster id. One row in its section.
 #[derive(Default, Serialize, Deserialize)]
@@ -176,6 +178,7 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
         history,
         revisions,
         session_checks,
+        primary,
         staging,
         last_index,
         index_offset,
@@ -234,6 +237,7 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
     let state = revisions.is_used().then_some(&*revisions.state);
     pieces.rows(REVISION_STATE, state)?;
     pieces.rows(REVISIONS, revisions.list.iter())?;
+    pieces.rows(PRIMARY, primary)?;
     pieces.rows(HISTORY, history.entries.iter())?;
     pieces.rows(SESSION_CHECKS, session_checks.then_some(true))
 }
@@ -260,6 +264,7 @@ pub(super) fn sizes(tables: &Tables) -> Vec<(&'static str, usize, usize)> {
         history: _,
         revisions: _,
         session_checks: _,
+        primary: _,
         staging: _,
         last_index: _,
         index_offset: _,
@@ -382,6 +387,7 @@ struct Rows {
     revision_state: Vec<RevisionState>,
     revisions: Vec<Arc<Revision>>,
     session_checks: Vec<bool>,
+    primary: Vec<Arc<PrimaryLineage>>,
     index_offset: Vec<u64>,
 }
 
@@ -522,6 +528,7 @@ impl Rows {
             HISTORY => rows(bytes, complete, &mut self.history),
             REVISION_STATE => rows(bytes, complete, &mut self.revision_state),
             REVISIONS => rows(bytes, complete, &mut self.revisions),
+            PRIMARY => rows(bytes, complete, &mut self.primary),
             SESSION_CHECKS => rows(bytes, complete, &mut self.session_checks),
             INDEX_OFFSET => rows(bytes, complete, &mut self.index_offset),
             tag => Err(DecodeError::Section { tag }),
@@ -585,6 +592,7 @@ impl Rows {
                 self.revisions,
             ),
             session_checks: self.session_checks.contains(&true),
+            primary: self.primary.pop(),
             last_index: state.last_index,
             index_offset: self.index_offset.pop().unwrap_or(0),
         })

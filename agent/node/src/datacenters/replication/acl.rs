@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{WAIT_MAX, apply_all};
+use super::{VerifiedPrimary, WAIT_MAX, apply_all};
 use crate::security::access::Caller;
 use crate::{Error, Node, ReadOptions, Reply, Server};
 use agent_acl::replication::{ReplicationStatus, Rows, steps};
-use agent_rpc::{Answer as RpcAnswer, Request};
+use agent_rpc::{Answer as RpcAnswer, ReplicationProblem, Request};
 use agent_state::{
     AclAnswer, AclCommand, AclPolicy, AclQuery, AclRole, AclToken, Answer, Command, Feature, Query,
     TokenFilter,
@@ -36,7 +36,7 @@ pub(super) async fn copy_acl(
     server: &Server,
     primary: &Node,
     last_index: u64,
-) -> Result<u64, Error> {
+) -> Result<u64, ReplicationProblem> {
     if !node.inner.config.copies_tokens() {
         // A new leader may not have applied its own tokens yet.
         server.up_to_date(Instant::now() + WAIT_MAX).await?;
@@ -65,7 +65,8 @@ async fn replicate_acl(
     server: &Server,
     primary: &Node,
     last_index: u64,
-) -> Result<(u64, (u64, u64, u64)), Error> {
+) -> Result<(u64, (u64, u64, u64)), ReplicationProblem> {
+    let verified = VerifiedPrimary::new(node, server).await?;
     let copies_tokens = node.inner.config.copies_tokens();
     // Read from the leader: a server that has just started has no tokens yet, and all local ones would be removed.
     let options = ReadOptions {
@@ -110,11 +111,9 @@ async fn replicate_acl(
         tokens,
     };
     if let Some(why) = wanted.unusable().filter(|_| copies_tokens) {
-        return Err(Error::Refused(why.to_owned()));
+        return Err(Error::Refused(why.to_owned()).into());
     }
-    if !server.leads() {
-        return Err(Error::NoLeader);
-    }
+    verified.confirm(node, server).await?;
     if !(copies_tokens || server.resolves_in_primary()) {
         // A snapshot with tokens was restored meanwhile.
         return Ok((0, (0, 0, 0)));

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Position, WAIT_MAX};
+use super::{Position, VerifiedPrimary, WAIT_MAX};
 use crate::{Error, Node, ReadOptions, Server};
 use agent_ca::secondary::{self, Step};
 use agent_ca::settings::KeyKind;
 use agent_raft::run_blocking;
-use agent_rpc::{Answer, Request};
+use agent_rpc::{Answer, ReplicationProblem, Request};
 use agent_state::{self, CaCommand, CaRoots, Command, Outcome, Query};
 
 /// Attempts per change, because each one fails if another change of the authority is applied first.
@@ -25,7 +25,8 @@ pub(super) async fn follow_primary_ca(
     server: &Server,
     primary: &Node,
     position: Position,
-) -> Result<Position, Error> {
+) -> Result<Position, ReplicationProblem> {
+    let verified = VerifiedPrimary::new(node, server).await?;
     let left = position
         .until_ms
         .saturating_sub(node.inner.env.clock.unix_ms());
@@ -37,15 +38,20 @@ pub(super) async fn follow_primary_ca(
     };
     let reply = primary.read(Query::CaRoots, options).await?;
     let agent_state::Answer::CaRoots(roots) = reply.answer else {
-        return Err(Error::Unknown);
+        return Err(Error::Unknown.into());
     };
+    verified.confirm(node, server).await?;
     for _ in 0..ATTEMPTS_MAX {
         let deadline = Instant::now() + STEP_TIMEOUT;
         server.up_to_date(deadline).await?;
         let step = match next_step(node, server, &roots).await? {
             Step::Wait(until_ms) => {
                 let index = reply.index;
-                return Ok(Position { index, until_ms });
+                return Ok(Position {
+                    index,
+                    until_ms,
+                    is_partial: false,
+                });
             }
             Step::Apply(step) => step,
             Step::RequestIntermediate(kind, why) => {
@@ -58,7 +64,7 @@ pub(super) async fn follow_primary_ca(
             tracing::info!(target: "connect", "the CA now uses the primary datacenter's roots");
         }
     }
-    Err(Error::Busy)
+    Err(Error::Busy.into())
 }
 
 /// Decides the next step, on a blocking thread because it parses keys.

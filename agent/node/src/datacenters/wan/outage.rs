@@ -49,8 +49,8 @@ impl Node {
             .any(|one| one.datacenter == config.primary_datacenter)
     }
 
-    /// Removes the servers of a new primary without the data of the former from `found`. Replication would delete the
-    /// ACLs and config entries of this datacenter, and a restore is probably still to come.
+    /// Removes the servers of a new primary without the data of the former from `found`. Requests would get empty
+    /// results there, and a restore is probably still to come.
     pub(crate) async fn hold_back_new_primary(&self, found: &mut Vec<(SocketAddr, Member)>) {
         let config = self.config();
         let Some(wan) = self.inner.wan.as_ref().filter(|_| config.is_secondary()) else {
@@ -71,7 +71,7 @@ impl Node {
             tracing::warn!(
                 target: "agent",
                 "(WAN) not joining {address}: it is a new primary datacenter {primary}, which has restored no snapshot of the former. \
-                 Restore one there, or run `agent join -wan {address}` to replace the replicated ACLs and config entries by its own"
+                 Restore one there, or run `agent join -wan -accept-primary {address}` to replace the replicated ACLs and config entries by its own"
             );
         }
     }

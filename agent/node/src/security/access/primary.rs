@@ -356,7 +356,7 @@ impl Node {
             // In a task, because the request that starts it may be cancelled.
             let node = self.clone();
             let task = tokio::spawn(async move {
-                let fetched = node.ask_primary_for_token().await;
+                let fetched = node.unless_primary_is_new(node.ask_primary_for_token().await);
                 if let Some((tokens, secret)) = node.primary_tokens() {
                     tokens.keep(secret, fetched);
                     tokens.fetches().remove(secret);
@@ -373,6 +373,17 @@ impl Node {
         if !tokens.may_use_old(secret) {
             fetch.await;
         }
+    }
+
+    /// A primary that awaits its restore counts as down for the tokens that it lacks, and for the anonymous one.
+    fn unless_primary_is_new(&self, fetched: Fetched) -> Fetched {
+        let is_lost = matches!(fetched, Fetched::Missing) || self.secret() == ANONYMOUS_SECRET;
+        let server = self.inner.server.as_ref();
+        if is_lost && server.is_some_and(|server| self.sees_new_primary(&server.shared.load())) {
+            let why = "it is a new cluster, which has restored no snapshot of the former";
+            return Fetched::Failed(Error::Refused(why.to_owned()));
+        }
+        fetched
     }
 
     /// Reads the caller's token with its own permissions: every token may read itself.

@@ -1,0 +1,173 @@
+//! Decides whether the primary datacenter still has the data that this one has replicated. Replication from a primary that
+//! was rebuilt empty would delete the last copy of the ACLs and config entries.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::WAIT_MAX;
+use crate::{Consistency, Error, Node, ReadOptions, Server};
+use agent_ca::intermediate_validity;
+use agent_config::AclReplication;
+use agent_gossip::affiliation::{cluster_of, restored_from};
+use agent_gossip::{Member, Status};
+use agent_rpc::ReplicationProblem;
+use agent_state::{Answer, Command, Feature, PrimaryLineage, Query, Store};
+
+/// Most clusters in a lineage. Each rebuild of the primary adds one.
+const CLUSTERS_MAX: usize = 16;
+
+/// The ID of a cluster that may be replicated from.
+pub(super) struct VerifiedPrimary(Uuid);
+
+impl VerifiedPrimary {
+    /// Checks the primary's current cluster, and records it. Must precede the reads: a restore may come after them.
+    pub(super) async fn new(node: &Node, server: &Server) -> Result<Self, ReplicationProblem> {
+        let (mut found, member) = node.identify_primary().await?;
+        let deadline = Instant::now() + WAIT_MAX;
+        server.up_to_date(deadline).await?;
+        let store = Store::clone(&server.shared.load());
+        let is_new = match store.primary() {
+            // A promotion: the configuration names another primary.
+            Some(known) if known.datacenter != found.datacenter => false,
+            Some(known) if found.continues(known) => {
+                add_clusters(&mut found, known.clusters.iter().copied());
+                false
+            }
+            Some(_) => true,
+            None => has_other_trust_domain(node, &store).await?,
+        };
+        if is_new && has_replicated_data(node, &store) {
+            return Err(ReplicationProblem::NewPrimary(member.addr));
+        }
+        let verified = Self(found.clusters[0]);
+        // A failed server counts too: it may return with the older release.
+        let is_supported = node
+            .servers()
+            .iter()
+            .all(|one| one.status == Status::Left || one.tags.contains_key(Feature::Primary.tag()));
+        if store
+            .primary()
+            .map_or(is_supported, |known| *known != found)
+        {
+            let command = Command::SetPrimary(Box::new(found));
+            server.propose_own(command, node, deadline).await?;
+        }
+        Ok(verified)
+    }
+
+    /// Checks that this server still leads, and that no other cluster has answered the reads since the verification.
+    pub(super) async fn confirm(self, node: &Node, server: &Server) -> Result<(), Error> {
+        if node.primary_cluster().await? == self.0 && server.leads() {
+            Ok(())
+        } else {
+            Err(Error::NoLeader)
+        }
+    }
+}
+
+impl Node {
+    /// Lets this datacenter replicate from the primary's current cluster, whatever data that has.
+    ///
+    /// # Errors
+    /// If this is no server of a secondary datacenter, a leader is missing, or the caller lacks `operator:write`.
+    pub async fn accept_primary(&self) -> Result<(), Error> {
+        if !self.config().is_secondary() {
+            let why = "this is the primary datacenter: accept it on a server of each secondary";
+            return Err(Error::Refused(why.to_owned()));
+        }
+        let (found, _) = self.identify_primary().await?;
+        let command = Command::SetPrimary(Box::new(found));
+        self.propose(command).await.map(drop)
+    }
+
+    /// Whether gossip shows a primary that does not continue the recorded one.
+    pub(crate) fn sees_new_primary(&self, store: &Store) -> bool {
+        let (name, servers) = (&self.config().primary_datacenter, self.primary_servers());
+        let known = store.primary().filter(|known| known.datacenter == *name);
+        let mut clusters = servers.iter().filter_map(|one| cluster_of(&one.tags));
+        known.is_some_and(|known| clusters.any(|id| !lineage(name, id, &servers).continues(known)))
+    }
+
+    /// The lineage of the cluster that answers for the primary, and one of its servers.
+    async fn identify_primary(&self) -> Result<(PrimaryLineage, Arc<Member>), Error> {
+        // Gossip first: after the consistent read, the leader has applied each restore that was announced.
+        let servers = self.primary_servers();
+        let cluster = self.primary_cluster().await?;
+        let found = lineage(&self.config().primary_datacenter, cluster, &servers);
+        Ok((found, servers.first().ok_or(Error::Unreachable)?.clone()))
+    }
+
+    fn primary_servers(&self) -> Vec<Arc<Member>> {
+        let (name, mut servers) = (&self.config().primary_datacenter, self.wan_members());
+        servers
+            .retain(|one| one.status == Status::Alive && one.tags.get("dc") == Some(name.as_str()));
+        servers
+    }
+
+    async fn primary_cluster(&self) -> Result<Uuid, Error> {
+        match self.read_in_primary(Query::ClusterId).await? {
+            Answer::ClusterId(Some(id)) => Ok(id),
+            _ => Err(Error::NoLeader),
+        }
+    }
+
+    /// Reads without a token, because a rebuilt primary knows none.
+    async fn read_in_primary(&self, query: Query) -> Result<Answer, Error> {
+        let primary = self
+            .as_agent()
+            .for_datacenter(&self.config().primary_datacenter);
+        let options = ReadOptions {
+            consistency: Consistency::Consistent,
+            ..ReadOptions::default()
+        };
+        Ok(primary.read(query, options).await?.answer)
+    }
+}
+
+/// A cluster, with the restores that its servers announce.
+fn lineage(datacenter: &str, cluster: Uuid, servers: &[Arc<Member>]) -> PrimaryLineage {
+    let mut found = PrimaryLineage {
+        datacenter: datacenter.to_owned(),
+        clusters: vec![cluster],
+    };
+    let own = servers
+        .iter()
+        .filter(|one| cluster_of(&one.tags) == Some(cluster));
+    add_clusters(&mut found, own.filter_map(|one| restored_from(&one.tags)));
+    found
+}
+
+fn add_clusters(lineage: &mut PrimaryLineage, older: impl Iterator<Item = Uuid>) {
+    for id in older {
+        if lineage.clusters.len() < CLUSTERS_MAX && !lineage.clusters.contains(&id) {
+            lineage.clusters.push(id);
+        }
+    }
+}
+
+/// Whether the own intermediate certificate is from another CA than the primary's. Data of 0.4.0 and restored snapshots
+/// have no other trace of their primary.
+async fn has_other_trust_domain(node: &Node, store: &Store) -> Result<bool, Error> {
+    let active = store.ca_roots().iter().find(|root| root.active);
+    if !node.config().connect.enabled
+        || active
+            .and_then(|root| intermediate_validity(root))
+            .is_none()
+    {
+        return Ok(false);
+    }
+    let Answer::CaRoots(roots) = node.read_in_primary(Query::CaRoots).await? else {
+        return Err(Error::Unknown);
+    };
+    Ok(roots.cluster_id != store.ca_config().map(|own| own.cluster_id))
+}
+
+fn has_replicated_data(node: &Node, store: &Store) -> bool {
+    let entries = store.query(&Query::Entries {
+        kind: String::new(),
+    });
+    matches!(entries, Answer::Entries(rows) if !rows.is_empty())
+        || (node.config().acl_replication() != AclReplication::None && !store.acl().is_empty())
+}

@@ -1,0 +1,141 @@
+//! Replication of config entries, and changes of the primary datacenter.
+
+use super::*;
+use agent_rpc::{Replicated, ReplicationProblem};
+use agent_state::{ConfigEntry, ConfigEntryCommand, RestoreCommand, Store};
+
+const KIND: &str = "service-defaults";
+
+async fn leader(fixture: &Fixture, n: u8, datacenter: &str, primary: &str) -> Node {
+    let more = format!(
+        r#", "bootstrap": true, "datacenter": "{datacenter}", "primary_datacenter": "{primary}""#
+    );
+    let node = fixture.start(n, &more).await;
+    until("it has a cluster", async || {
+        state(&node).cluster_id().is_some()
+    })
+    .await;
+    node
+}
+
+fn state(node: &Node) -> Store {
+    Store::clone(&node.inner.server.as_ref().unwrap().shared.load())
+}
+
+async fn write(node: &Node, name: &str) -> Result<Outcome, Error> {
+    let entry = Box::new(ConfigEntry {
+        kind: KIND.to_owned(),
+        name: name.to_owned(),
+        json: format!(r#"{{"Kind":"{KIND}","Name":"{name}"}}"#),
+        ..ConfigEntry::default()
+    });
+    node.propose(Command::CheckedEntry(ConfigEntryCommand::Set {
+        entry,
+        cas: None,
+    }))
+    .await
+}
+
+async fn restore(node: &Node, saved: &Store) {
+    let (id, bytes) = (uuid::Uuid::nil(), saved.without_history().encode());
+    let (crc32c, bytes) = (crc32c::crc32c(&bytes), bytes.into());
+    for step in [
+        RestoreCommand::Part {
+            id,
+            number: 0,
+            bytes,
+        },
+        RestoreCommand::Commit {
+            id,
+            parts: 1,
+            crc32c,
+        },
+    ] {
+        assert_eq!(
+            node.propose(Command::Restore(step)).await,
+            Ok(Outcome::Done)
+        );
+    }
+}
+
+async fn replicates(primary: &Node, secondary: &Node, name: &str) {
+    write(primary, name).await.unwrap();
+    until(name, async || state(secondary).entry(KIND, name).is_some()).await;
+}
+
+/// Lets node 1 replicate the entry `old` and its CA to node 2, stops both, and returns their states.
+async fn former_federation(fixture: &Fixture) -> (Store, Store) {
+    let (primary, secondary) = tokio::join!(
+        leader(fixture, 1, "dc1", "dc1"),
+        leader(fixture, 2, "dc2", "dc1")
+    );
+    primary.join_wan(&fixture.address(2)).await.unwrap();
+    replicates(&primary, &secondary, "old").await;
+    until("the CA follows", async || {
+        state(&secondary).ca_config().is_some()
+    })
+    .await;
+    let states = (state(&primary), state(&secondary));
+    tokio::join!(primary.shutdown(), secondary.shutdown());
+    states
+}
+
+/// Starts an empty primary that joins node `n`, and waits until that has paused its replication.
+async fn rebuild(fixture: &Fixture, n: u8, secondary: &Node) -> Node {
+    let (rebuilt, before) = (leader(fixture, 3, "dc1", "dc1").await, state(secondary));
+    rebuilt.join_wan(&fixture.address(n)).await.unwrap();
+    until("the new primary is reported", async || {
+        let problems = secondary.observe_cluster().await.unwrap().replication;
+        assert!(state(secondary).entry(KIND, "old").is_some());
+        [Replicated::ConfigEntries, Replicated::CertificateAuthority]
+            .iter()
+            .all(|data| matches!(problems.get(data), Some(ReplicationProblem::NewPrimary(_))))
+    })
+    .await;
+    assert_eq!(state(secondary).ca_index(), before.ca_index());
+    rebuilt
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rebuilt_primary_is_replicated_from_only_after_its_restore() {
+    let fixture = Fixture::new();
+    let (saved, own) = former_federation(&fixture).await;
+    let loaded = Store::decode(&own.encode()).unwrap();
+    assert_eq!(
+        loaded.primary().unwrap().clusters,
+        [saved.cluster_id().unwrap()]
+    );
+    let secondary = leader(&fixture, 2, "dc2", "dc1").await;
+    put(&secondary, "the log is applied").await.unwrap();
+    let rebuilt = rebuild(&fixture, 2, &secondary).await;
+    restore(&rebuilt, &saved).await;
+    replicates(&rebuilt, &secondary, "new").await;
+    assert!(state(&secondary).entry(KIND, "old").is_some());
+    tokio::join!(rebuilt.shutdown(), secondary.shutdown());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_secondary_keeps_its_data_until_a_new_primary_is_accepted() {
+    let fixture = Fixture::new();
+    let (_, saved) = former_federation(&fixture).await;
+    let secondary = leader(&fixture, 4, "dc2", "dc1").await;
+    restore(&secondary, &saved).await;
+    let rebuilt = rebuild(&fixture, 4, &secondary).await;
+    secondary.accept_primary().await.unwrap();
+    replicates(&rebuilt, &secondary, "new").await;
+    assert!(state(&secondary).entry(KIND, "old").is_none());
+    tokio::join!(rebuilt.shutdown(), secondary.shutdown());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_primary_with_another_name_needs_no_acceptance() {
+    let fixture = Fixture::new();
+    former_federation(&fixture).await;
+    let (promoted, secondary) = tokio::join!(
+        leader(&fixture, 3, "dc3", "dc3"),
+        leader(&fixture, 2, "dc2", "dc3")
+    );
+    promoted.join_wan(&fixture.address(2)).await.unwrap();
+    replicates(&promoted, &secondary, "new").await;
+    tokio::join!(promoted.shutdown(), secondary.shutdown());
+}
