@@ -371,9 +371,7 @@ impl<A: Api> Server<A> {
         rest.drain(..rest_start);
         datacenter::apply_alias(endpoint.route, &mut request.params);
         let requested = request.params.non_empty("dc");
-        let to = destination(self.settings(), endpoint.route, method, requested, || {
-            self.primary_datacenter()
-        });
+        let to = destination(self.settings(), endpoint.route, method, requested);
         let finish = move |answer: Result<Response, Error>| {
             self.context.timers[at][by_method].record(started.elapsed());
             let mut response = answer.unwrap_or_else(|error| {

@@ -12,6 +12,8 @@ use agent_node as node;
 pub(crate) enum Destination {
     /// In this datacenter.
     Remote(String),
+    /// In the primary datacenter, which may be this one.
+    Primary,
     /// On this agent, because the route concerns the agent itself. The named datacenter must exist.
     Local(String),
 }
@@ -50,7 +52,6 @@ pub(crate) fn destination(
     route: Route,
     method: &str,
     requested: Option<&str>,
-    primary: impl FnOnce() -> String,
 ) -> Option<Destination> {
     let requested = requested.unwrap_or(&settings.datacenter);
     let is_read = matches!(method, "GET" | "HEAD");
@@ -61,14 +62,28 @@ pub(crate) fn destination(
         // Config entries, and intentions, which are part of them, are always written in the primary datacenter. The
         // others replicate them from there.
         Route::Config(_) | Route::Connect(Connect::Intentions | Connect::Intention) if !is_read => {
-            let primary = primary();
-            (primary != settings.datacenter).then_some(Destination::Remote(primary))
+            Some(Destination::Primary)
         }
         _ => (requested != settings.datacenter).then(|| Destination::Remote(requested.to_owned())),
     }
 }
 
 impl<A: Api> Server<A> {
+    /// As [`Server::primary_datacenter`], but a client asks its leader instead of assuming that its datacenter is the primary.
+    async fn confirmed_primary(&self) -> Result<String, Error> {
+        if let Some(primary) = self.api().announced_primary() {
+            return Ok(primary);
+        }
+        let settings = self.settings();
+        if !settings.server && settings.primary_datacenter == settings.datacenter {
+            let source = self.api().acl_replication_status().await?.source;
+            if !source.is_empty() {
+                return Ok(source);
+            }
+        }
+        Ok(settings.primary_datacenter.clone())
+    }
+
     /// Dispatches a request to its [`Destination`].
     pub(crate) fn dispatch_to(
         &self,
@@ -82,6 +97,10 @@ impl<A: Api> Server<A> {
                 Destination::Remote(datacenter) => {
                     let remote = self.for_datacenter(&datacenter);
                     remote.dispatch(route, request, rest).await
+                }
+                Destination::Primary => {
+                    let primary = self.for_datacenter(&self.confirmed_primary().await?);
+                    primary.dispatch(route, request, rest).await
                 }
                 Destination::Local(datacenter) => {
                     let known = self.api().datacenters().await?;
@@ -115,7 +134,7 @@ mod tests {
     }
 
     fn to(route: Route, method: &str, asked: Option<&str>) -> Option<Destination> {
-        destination(&settings(), route, method, asked, || "dc7".to_owned())
+        destination(&settings(), route, method, asked)
     }
 
     #[test]
@@ -147,20 +166,25 @@ mod tests {
                 Route::Config(Config::Entries),
                 "DELETE",
                 Some("dc2"),
-                remote("dc7"),
+                Some(Destination::Primary),
             ),
-            (Route::Config(Config::Apply), "PUT", None, remote("dc7")),
+            (
+                Route::Config(Config::Apply),
+                "PUT",
+                None,
+                Some(Destination::Primary),
+            ),
             (
                 Route::Config(Config::Apply),
                 "PUT",
                 Some("dc7"),
-                remote("dc7"),
+                Some(Destination::Primary),
             ),
             (
                 Route::Connect(Connect::Intentions),
                 "POST",
                 None,
-                remote("dc7"),
+                Some(Destination::Primary),
             ),
             (Route::Connect(Connect::Intentions), "GET", None, None),
         ] {
@@ -170,15 +194,5 @@ mod tests {
                 "{route:?} {method} {asked:?}"
             );
         }
-    }
-
-    #[test]
-    fn a_primary_writes_its_entries_itself_even_if_asked_to_write_them_elsewhere() {
-        let to = |asked| {
-            let route = Route::Config(Config::Apply);
-            destination(&settings(), route, "PUT", asked, || "dc1".to_owned())
-        };
-        assert_eq!(to(None), None);
-        assert_eq!(to(Some("dc2")), None);
     }
 }

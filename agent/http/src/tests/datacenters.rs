@@ -265,6 +265,21 @@ async fn config_entries_and_intentions_are_written_in_the_primary_datacenter() {
 }
 
 #[tokio::test]
+async fn without_a_configured_primary_a_server_writes_entries_itself_and_a_client_asks_its_leader()
+{
+    for (server, written_in) in [(true, "dc1"), (false, "dc2")] {
+        let (bench, _) = TestServer::with_others(Settings {
+            server,
+            ..settings()
+        });
+        let entry = r#"{"Kind":"service-defaults","Name":"web"}"#;
+        bench.put("/v1/config?dc=dc3", entry).await.is(200, "true");
+        let path = format!("/v1/config/service-defaults/web?dc={written_in}");
+        assert_eq!(bench.get(&path).await.status, 200, "{written_in}");
+    }
+}
+
+#[tokio::test]
 async fn a_prepared_query_fails_over_to_other_datacenters() {
     let (bench, _) = TestServer::with_others(settings());
     bench

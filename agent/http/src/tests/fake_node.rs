@@ -339,7 +339,17 @@ impl Api for Arc<FakeNode> {
 
     async fn acl_replication_status(&self) -> Result<ReplicationStatus, NodeError> {
         self.call("copying".to_owned())?;
-        Ok(ReplicationStatus::default())
+        // The last of the other datacenters is the primary.
+        let source = self
+            .others
+            .lock()
+            .unwrap()
+            .last()
+            .map(|(name, _)| name.clone());
+        Ok(ReplicationStatus {
+            source: source.unwrap_or_default(),
+            ..ReplicationStatus::default()
+        })
     }
 
     async fn login(&self, login: Login) -> Result<LoginResponse, NodeError> {

@@ -19,6 +19,7 @@ use agent_gossip::affiliation::{CLUSTER, MEMBER_OF};
 use agent_gossip::{self, Gossip, JoinError, Member, Status, Tags};
 use agent_leader::peers::server_addr;
 use agent_rpc::{Answer, Datacenter, Request};
+use agent_state::Feature;
 
 mod outage;
 mod routing_table;
@@ -127,14 +128,20 @@ impl Node {
             .map_or_else(|_| Vec::new(), |wan| wan.gossip.members())
     }
 
-    /// On a client of a secondary datacenter: the primary one, as its servers announce it.
+    /// The primary datacenter. On a client, the servers' setting takes precedence; `None` before its join, and with
+    /// servers of 0.4.0, which do not announce it.
     pub fn announced_primary(&self) -> Option<String> {
+        let configured = || self.config().primary_datacenter.clone();
         if self.is_server() {
-            return None;
+            return Some(configured());
         }
         let servers = self.servers();
-        let mut alive = servers.iter().filter(|one| one.status == Status::Alive);
-        alive.find_map(|one| one.tags.get(PRIMARY_DATACENTER).map(str::to_owned))
+        let alive = || servers.iter().filter(|one| one.status == Status::Alive);
+        let announced = alive().find_map(|one| one.tags.get(PRIMARY_DATACENTER));
+        let would_announce = alive().any(|one| one.tags.contains_key(Feature::Primary.tag()));
+        announced
+            .map(str::to_owned)
+            .or_else(|| would_announce.then(configured))
     }
 
     /// Joins the WAN pool through a server at `address`, and returns the number of servers contacted.

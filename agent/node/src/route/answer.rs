@@ -9,9 +9,9 @@ use super::super::{Error, Node, Server};
 use super::read::read_answer;
 use crate::limits::ReplyShare;
 use crate::security::access::Caller;
-use agent_config::Bootstrap;
+use agent_config::{Bootstrap, Config};
 use agent_rpc::{self as rpc, Answer, Request, Response};
-use agent_state::{Query, Stamped};
+use agent_state::{Command, Query, Stamped};
 
 impl Node {
     /// Answers a request that arrived over RPC, until `deadline`. It is never forwarded: the sender finds the leader
@@ -58,7 +58,7 @@ impl Node {
         };
         if let Err(error) = server
             .check_request(&self.caller, &request)
-            .and_then(|()| check_command(&request, &self.inner.config.datacenter))
+            .and_then(|()| check_command(&request, self.config()))
         {
             return at_once(Err(error));
         }
@@ -220,19 +220,24 @@ fn at_once<'a>(answer: Result<Answer, Error>) -> BoxFuture<'a, Response> {
 }
 
 /// Refuses a command for this datacenter that cannot be decoded, such as one of a newer client. In the log, it would stop
-/// every server.
-fn check_command(request: &Request, own_datacenter: &str) -> Result<(), Error> {
+/// every server. Also refuses a change of a config entry that replication would undo.
+fn check_command(request: &Request, config: &Config) -> Result<(), Error> {
     match request {
         Request::InDatacenter {
             datacenter,
             request,
             ..
-        } if datacenter == own_datacenter => check_command(request, own_datacenter),
-        Request::Propose(bytes) => Stamped::decode_shared(bytes).map(drop).map_err(|error| {
-            Error::Refused(format!(
+        } if *datacenter == config.datacenter => check_command(request, config),
+        Request::Propose(bytes) => match Stamped::decode_shared(bytes).map(|one| one.command) {
+            Ok(Command::CheckedEntry(_)) if config.is_secondary() => Err(Error::Refused(format!(
+                "config entries and intentions are replicated from the primary datacenter: set primary_datacenter = {:?} on all agents",
+                config.primary_datacenter
+            ))),
+            Ok(_) => Ok(()),
+            Err(error) => Err(Error::Refused(format!(
                 "this server cannot decode the command ({error}): upgrade the servers first"
-            ))
-        }),
+            ))),
+        },
         _ => Ok(()),
     }
 }

@@ -139,3 +139,18 @@ async fn a_primary_with_another_name_needs_no_acceptance() {
     replicates(&promoted, &secondary, "new").await;
     tokio::join!(promoted.shutdown(), secondary.shutdown());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_secondary_refuses_an_entry_from_a_client_that_takes_it_for_the_primary() {
+    let fixture = Fixture::new();
+    let server = leader(&fixture, 1, "dc2", "dc1").await;
+    let client = fixture.start(9, r#", "datacenter": "dc2""#).await;
+    assert_eq!(client.announced_primary(), None);
+    client.join(&fixture.address(1)).await.unwrap();
+    let refusal = write(&client, "web").await.unwrap_err().to_string();
+    assert!(
+        refusal.contains(r#"primary_datacenter = "dc1""#),
+        "{refusal}"
+    );
+    tokio::join!(server.shutdown(), client.shutdown());
+}
