@@ -150,7 +150,19 @@ impl Rows {
 /// Rows to delete, and rows to write with the index for check-and-set.
 struct Changes<R> {
     gone: Vec<Uuid>,
+    /// Those of `gone` whose name another row takes.
+    displaced: BTreeSet<Uuid>,
     set: Vec<(R, u64)>,
+}
+
+impl<R> Changes<R> {
+    /// The rows to delete before the writes, and those to delete after them.
+    fn deletions(&self) -> (Vec<Uuid>, Vec<Uuid>) {
+        self.gone
+            .iter()
+            .copied()
+            .partition(|id| self.displaced.contains(id))
+    }
 }
 
 fn compare<R: Replicated>(wanted: Vec<R>, own: &[Arc<R>], left_alone: &[Uuid]) -> Changes<R> {
@@ -160,11 +172,13 @@ fn compare<R: Replicated>(wanted: Vec<R>, own: &[Arc<R>], left_alone: &[Uuid]) -
         .iter()
         .filter_map(|row| Some((lower(row.name()?), row.id())));
     let owners: BTreeMap<_, _> = named.collect();
-    let in_the_way = |row: &&Arc<R>| {
+    let is_displaced = |row: &&Arc<R>| {
         let owner = row.name().and_then(|name| owners.get(&lower(name)));
+        owner.is_some_and(|owner| *owner != row.id())
+    };
+    let in_the_way = |row: &&Arc<R>| {
         let same = by_id.get(&row.id());
-        same.is_none_or(|same| same.fixed() != row.fixed())
-            || owner.is_some_and(|owner| *owner != row.id())
+        same.is_none_or(|same| same.fixed() != row.fixed()) || is_displaced(row)
     };
     let changeable = |id: &Uuid| !left_alone.contains(id);
     let gone = own.iter().filter(in_the_way).map(|row| row.id());
@@ -178,11 +192,17 @@ fn compare<R: Replicated>(wanted: Vec<R>, own: &[Arc<R>], left_alone: &[Uuid]) -
     });
     Changes {
         set: set.collect(),
+        displaced: own
+            .iter()
+            .filter(is_displaced)
+            .map(|row| row.id())
+            .collect(),
         gone,
     }
 }
 
-/// The commands that make `own` match `primary`: deletions first, then writes.
+/// The commands that make `own` match `primary`. Tokens are deleted first. Policies and roles are deleted last, when
+/// their tokens have the replacements.
 pub fn steps(primary: &Rows, own: &Rows, unix_ms: u64) -> Vec<AclCommand> {
     let (policies, roles, tokens) = primary.kept(unix_ms);
     let own_tokens: Vec<_> = own
@@ -205,8 +225,10 @@ pub fn steps(primary: &Rows, own: &Rows, unix_ms: u64) -> Vec<AclCommand> {
         .chunks(TOKENS_PER_DELETE)
         .map(|some| AclCommand::DeleteTokens(some.to_vec()))
         .collect();
-    steps.extend(roles.gone.into_iter().map(AclCommand::DeleteRole));
-    steps.extend(policies.gone.into_iter().map(AclCommand::DeletePolicy));
+    let (displaced_roles, old_roles) = roles.deletions();
+    let (displaced_policies, old_policies) = policies.deletions();
+    steps.extend(displaced_roles.into_iter().map(AclCommand::DeleteRole));
+    steps.extend(displaced_policies.into_iter().map(AclCommand::DeletePolicy));
     steps.extend(
         policies
             .set
@@ -226,6 +248,8 @@ pub fn steps(primary: &Rows, own: &Rows, unix_ms: u64) -> Vec<AclCommand> {
             .into_iter()
             .map(|(row, cas)| AclCommand::set_token(Box::new(row), cas)),
     );
+    steps.extend(old_roles.into_iter().map(AclCommand::DeleteRole));
+    steps.extend(old_policies.into_iter().map(AclCommand::DeletePolicy));
     steps
 }
 
@@ -412,6 +436,27 @@ mod tests {
         apply(&mut primary, AclCommand::DeleteTokens(vec![id(30)]));
         assert_eq!(copy(&primary, &mut own), 1);
         assert!(own.acl().token_of("a").is_none());
+    }
+
+    #[test]
+    fn a_token_keeps_its_policy_and_role_until_it_has_their_replacements() {
+        let [mut own, primary] = [(10, "old"), (11, "new")].map(|(number, name)| {
+            let link = |token: &mut AclToken| {
+                (token.grants, token.roles) = (grants(&[number]), vec![id(number)])
+            };
+            store([
+                policy(number, name),
+                role(number, name, &[]),
+                token(30, "a", link),
+            ])
+        });
+        for step in steps(&rows(&primary), &rows(&own), NOW) {
+            assert_eq!(apply(&mut own, step), Outcome::Done);
+            let token = own.acl().token_of("a").unwrap();
+            assert!(own.acl().policy(&token.grants.policies[0]).is_some());
+            assert!(own.acl().role(&token.roles[0]).is_some());
+        }
+        assert_eq!(copy(&primary, &mut own), 0);
     }
 
     #[test]
