@@ -3,6 +3,7 @@
 use anyhow::bail;
 use clap::Args as ClapArgs;
 use http::Method;
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use serde_json::Value;
 
@@ -73,13 +74,22 @@ pub(super) async fn run(context: &KubeContext, args: &RemoveArgs) -> anyhow::Res
         api.call(Method::DELETE, &format!("policy/{id}"), None)
             .await?;
     }
-    let (servers, tokens, namespace) = (members.len(), tokens.len(), &context.namespace);
+    let (servers, tokens) = (members.len(), tokens.len());
+    let rotation = rotation_command(&name, &context.namespace, Timestamp::now());
     crate::cli::print(&format!(
         "removed datacenter {removed}: servers {servers}, tokens {tokens}; its CA is no longer trusted\n\
          It had the gossip key, and certificates of the primary's CA. To replace both, run:\n  \
-         kubectl annotate --overwrite consulcluster {name} --namespace {namespace} consulcluster.dev/rotate-gossip-key=removed-{removed} consulcluster.dev/rotate-authority=removed-{removed}\n\
+         {rotation}\n\
          If you no longer trust it, also replace all global tokens: it had a copy of each.\n"
     ))
+}
+
+/// Only a new value of an annotation starts a rotation, and the same datacenter may have been removed before.
+fn rotation_command(name: &str, namespace: &str, now: Timestamp) -> String {
+    let value = now.as_second();
+    format!(
+        "kubectl annotate --overwrite consulcluster {name} --namespace {namespace} consulcluster.dev/rotate-gossip-key={value} consulcluster.dev/rotate-authority={value}"
+    )
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
@@ -114,6 +124,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn each_removal_requests_a_new_rotation() {
+        let at = |now| rotation_command("c", "prod", now);
+        assert_ne!(at(Timestamp::UNIX_EPOCH), at(Timestamp::MAX));
+    }
 
     #[test]
     fn tokens_are_found_whatever_their_description() {
