@@ -1,4 +1,4 @@
-//! Writes the records of the audit log. `http/server/audit.rs` makes them.
+//! Writes the records of the audit log. `agent-http` makes them.
 //!
 //! Each sink has a queue and a thread, which alone touches the file. A disk that is full or stalled loses records, which are
 //! counted, and delays no request.

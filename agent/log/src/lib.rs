@@ -1,6 +1,6 @@
 //! The agent's log: Consul's line format, levels that change at run time, and the output of `monitor`.
 //!
-//! Every event names its module as the tracing target: `tracing::info!(target: "raft", ...)`. `log/line.rs` lists
+//! Every event names its module as the tracing target: `tracing::info!(target: "raft", ...)`. `line.rs` lists
 //! the modules, and filters all other events as those of libraries.
 
 use std::io::{self, Write as _};
