@@ -447,7 +447,10 @@ impl<A: Api> Server<A> {
     ) -> ResponseFuture<'_> {
         Box::pin(async move {
             let api = self.api.with_token(&request.token.0);
-            let permission = authorization::required_permission(route, method);
+            let permission = match to {
+                Some(Destination::Remote(_)) => authorization::remote_permission(route, method),
+                _ => authorization::required_permission(route, method),
+            };
             let holder = match permission.is_checked_here() {
                 true if authorization::is_ttl_report(route) => {
                     Box::pin(api.holder_of_report()).await?

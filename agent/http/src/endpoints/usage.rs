@@ -10,6 +10,7 @@ use crate::blocking::{BodyMeta, Read, read_now};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, Value};
+use crate::server::route::{Operator, Route};
 use crate::{Api, Server};
 use agent_state::{Answer, NodeInfo, Query, Service};
 
@@ -87,7 +88,13 @@ pub(crate) async fn usage<A: Api>(
         for datacenter in server.api().datacenters().await? {
             if datacenter.name != server.datacenter() {
                 let remote = server.for_datacenter(&datacenter.name);
-                match read_now(&remote, params, Query::NodeInfos { node: None }).await {
+                let nodes = async {
+                    remote
+                        .authorize_remotely(Route::Operator(Operator::Usage), "GET")
+                        .await?;
+                    read_now(&remote, params, Query::NodeInfos { node: None }).await
+                };
+                match nodes.await {
                     Ok(Answer::NodeInfos(nodes)) => all.push((datacenter.name, nodes)),
                     Ok(_) => return Err(unexpected()),
                     Err(error) => missing.push(format!(

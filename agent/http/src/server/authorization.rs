@@ -21,6 +21,8 @@ use crate::error::Error;
 use crate::response::Response;
 use agent_acl::{Access, Resource, SharedResolvedToken};
 use agent_config::service_definition::ServiceDefinition;
+use agent_node::ReadOptions;
+use agent_state::{AclQuery, GLOBAL_MANAGEMENT, Query};
 
 /// The permission that a route requires, and where it is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,6 +114,27 @@ pub(crate) fn required_permission(route: Route, method: &str) -> Permission {
     }
 }
 
+/// As [`required_permission`], for a request to another datacenter, where the token may have other permissions.
+pub(super) fn remote_permission(route: Route, method: &str) -> Permission {
+    match route {
+        // No server is asked for these.
+        Route::Acl(
+            Acl::TemplatedPolicies | Acl::TemplatedPolicyByName | Acl::TemplatedPolicyPreview,
+        ) => required_permission(route, method),
+        Route::Acl(_) | Route::Snapshot | Route::Event(Event::Fire) => CheckedByServer,
+        _ if is_operator_summary(route) => CheckedByServer,
+        _ => required_permission(route, method),
+    }
+}
+
+/// Whether a route needs `operator:read`, but is computed from reads that do not.
+fn is_operator_summary(route: Route) -> bool {
+    matches!(
+        route,
+        Route::Ui(Ui::Overview | Ui::Cluster) | Route::Operator(Operator::Usage)
+    )
+}
+
 /// Whether a route sets the status of a TTL check.
 pub(super) fn is_ttl_report(route: Route) -> bool {
     matches!(
@@ -191,6 +214,21 @@ impl<A: Api> Server<A> {
                 .map_err(agent_node::Error::from)?),
             None => Ok(()),
         }
+    }
+
+    /// Lets the other datacenter check what the handler's own requests would not, by a read that needs that permission.
+    ///
+    /// # Errors
+    /// 403 if the token lacks it there.
+    pub(crate) async fn authorize_remotely(&self, route: Route, method: &str) -> Result<(), Error> {
+        if is_operator_summary(route) {
+            self.api().raft_configuration(true).await?;
+        } else if route == Route::Snapshot && method == "PUT" {
+            // Before a body of any size is read. The leader checks `acl:write` for each part.
+            let query = Query::Acl(AclQuery::Policy(GLOBAL_MANAGEMENT));
+            self.api().read(query, ReadOptions::default()).await?;
+        }
+        Ok(())
     }
 
     /// Returns the response to a request that may have waited, if its token still has a [`Permission::Agent`].

@@ -96,7 +96,15 @@ impl<A: Api> Server<A> {
             match to {
                 Destination::Remote(datacenter) => {
                     let remote = self.for_datacenter(&datacenter);
-                    remote.dispatch(route, request, rest).await
+                    let method = request.method.clone();
+                    let may_wait = method == "GET" && request.params.has("index");
+                    // Boxed, to keep the future of a blocking query small.
+                    Box::pin(remote.authorize_remotely(route, method.as_str())).await?;
+                    let response = remote.dispatch(route, request, rest).await?;
+                    if may_wait {
+                        Box::pin(remote.authorize_remotely(route, "GET")).await?;
+                    }
+                    Ok(response)
                 }
                 Destination::Primary => {
                     let primary = self.for_datacenter(&self.confirmed_primary().await?);

@@ -305,6 +305,46 @@ fn policies_roles_and_tokens_are_replicated_and_local_tokens_stay() {
 }
 
 #[test]
+fn a_request_to_another_datacenter_is_authorized_only_there() {
+    let both = Datacenters::of_servers("enable_token_replication = true");
+    let rules = r#"acl = "write" operator = "read" event_prefix "" { policy = "write" }"#;
+    for (scope, status, restore_status) in [("dc1", 403, 403), ("dc2", 200, 400)] {
+        both.create(
+            "policy",
+            &json!({"Name": scope, "Rules": rules, "Datacenters": [scope]}),
+        );
+        let token = both.create("token", &json!({"Policies": [{"Name": scope}]}));
+        both.wait_for_status(
+            &format!("/v1/acl/token/{}", text(&token, "AccessorID")),
+            200,
+        );
+        let (http, secret) = (both.primary(), text(&token, "SecretID"));
+        for path in [
+            "acl/tokens",
+            "snapshot",
+            "operator/usage",
+            "internal/ui/catalog-overview",
+        ] {
+            let reply = get(&http, &format!("/v1/{path}?dc=dc2"), &secret);
+            assert_eq!(reply.status, status, "{scope} {path}");
+        }
+        for (path, status) in [
+            ("acl/token", status),
+            ("event/fire/e", status),
+            ("snapshot", restore_status),
+        ] {
+            let reply = put(
+                &http,
+                &format!("/v1/{path}?dc=dc2"),
+                &secret,
+                &json!({"Local": true}),
+            );
+            assert_eq!(reply.status, status, "{scope} {path}");
+        }
+    }
+}
+
+#[test]
 fn a_secondary_datacenter_has_local_auth_methods_only() {
     let both = Datacenters::new(MANAGEMENT_TOKEN);
     both.wait_for_replication();
