@@ -4,17 +4,14 @@ use std::time::Duration;
 
 use rcgen::string::Ia5String;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, IsCa, Issuer,
-    KeyIdMethod, KeyPair, KeyUsagePurpose, PublicKeyData as _, SanType, SignatureAlgorithm,
-    SubjectPublicKeyInfo,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyIdMethod, KeyPair,
+    KeyUsagePurpose, PublicKeyData as _, SanType, SignatureAlgorithm, SubjectPublicKeyInfo,
 };
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use uuid::Uuid;
-use x509_parser::asn1_rs::Tag;
 use x509_parser::certificate::X509Certificate;
-use x509_parser::x509::X509Name;
 
 use super::settings::{KeyKind, Settings};
 use super::sign::Signer;
@@ -177,16 +174,6 @@ fn validate_root(pem: &str, key: &KeyPair, stamp: Stamp) -> Result<(), Error> {
     if key_id(&cert).is_none() {
         return refuse("it has no Subject Key Identifier extension");
     }
-    // Issued certificates must contain this subject byte for byte, or verifiers do not find the root.
-    let issuer = Issuer::from_ca_cert_der(&der, key)?;
-    let test_cert = stamp.params(
-        stamp.not_before_ms(),
-        stamp.not_after_ms(Duration::from_secs(60)),
-    );
-    let test_cert = test_cert.signed_by(key, &issuer)?;
-    if parse(test_cert.der())?.issuer().as_raw() != cert.subject().as_raw() {
-        return refuse("this version cannot reproduce the encoding of its subject");
-    }
     Ok(())
 }
 
@@ -201,7 +188,10 @@ pub(super) fn cross_sign(
     let cert = parse(&der)?;
     let end = stamp.not_after_ms(life).min(old.not_after_ms);
     let mut params = stamp.params(stamp.not_before_ms(), end);
-    params.distinguished_name = name(cert.subject())?;
+    if cert.subject().iter().next().is_some() {
+        // A placeholder: without a subject, rcgen marks the alternative names as critical.
+        params.distinguished_name.push(DnType::CommonName, "CA");
+    }
     let names = cert.subject_alternative_name().ok().flatten();
     for name in names.iter().flat_map(|names| &names.value.general_names) {
         if let x509_parser::extensions::GeneralName::URI(text) = name {
@@ -219,7 +209,9 @@ pub(super) fn cross_sign(
             "only the primary datacenter has the root's key".to_owned(),
         ));
     }
-    Ok(params.signed_by(&key, &signer.issuer)?.pem())
+    Ok(signer
+        .issuer
+        .sign(&params, &key, Some(cert.subject().as_raw()))?)
 }
 
 /// Validity of the intermediate certificate that signs in a secondary datacenter; `None` if the root itself signs.
@@ -293,25 +285,6 @@ pub(super) fn key_id<'a>(cert: &'a X509Certificate<'_>) -> Option<&'a [u8]> {
             SubjectKeyIdentifier(id) => Some(id.0),
             _ => None,
         })
-}
-
-/// Converts a subject for rcgen. [`validate_root`] has checked that rcgen reproduces the encoding.
-fn name(of: &X509Name<'_>) -> Result<DistinguishedName, Error> {
-    let unknown = || Error::Settings("RootCert: its subject cannot be read".to_owned());
-    let mut name = DistinguishedName::new();
-    for attribute in of.iter_attributes() {
-        let kind: Vec<u64> = attribute.attr_type().iter().ok_or_else(unknown)?.collect();
-        let value = attribute.attr_value();
-        let text = std::str::from_utf8(value.data).map_err(|_| unknown())?;
-        let value = match value.header.tag() {
-            Tag::Utf8String => DnValue::Utf8String(text.to_owned()),
-            Tag::PrintableString => DnValue::PrintableString(text.try_into()?),
-            Tag::Ia5String => DnValue::Ia5String(text.try_into()?),
-            _ => return Err(unknown()),
-        };
-        name.push(DnType::from_oid(&kind), value);
-    }
-    Ok(name)
 }
 
 pub(super) fn hex_with_colons(bytes: &[u8]) -> String {

@@ -184,7 +184,7 @@ pub fn sign_intermediate(
     params.key_usages = cert::CA_KEY_USAGES.to_vec();
     Ok(Signed {
         serial_number: hex_with_colons(&stamp.serial().to_be_bytes()),
-        cert: params.signed_by(&csr.public_key, &signer.issuer)?.pem(),
+        cert: signer.issuer.sign(&params, &csr.public_key, None)?,
         uri: name,
         valid_after_ms: begin,
         valid_before_ms: end,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rcgen::{
     CertificateParams, CertificateSigningRequestParams, DistinguishedName, ExtendedKeyUsagePurpose,
-    IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData as _, SanType,
+    IsCa, KeyPair, KeyUsagePurpose, PublicKeyData as _, SanType,
 };
 use serde::{Deserialize, Serialize};
 use tokio_rustls::rustls::pki_types::CertificateSigningRequestDer;
@@ -14,6 +14,7 @@ use x509_parser::time::ASN1Time;
 use super::cert::{Stamp, algorithm, hex_with_colons, parse, read_cert, read_key, uri};
 use super::settings::KeyKind;
 use super::{Error, spiffe};
+use agent_client::tls::issuer::Issuer;
 use agent_state::CaRoot;
 
 /// Maximum number of DNS names and addresses in an agent's certificate, and in that of an ingress gateway.
@@ -168,7 +169,7 @@ pub fn sign(
         ExtendedKeyUsagePurpose::ClientAuth,
         ExtendedKeyUsagePurpose::ServerAuth,
     ];
-    let mut cert = params.signed_by(&csr.public_key, &signer.issuer)?.pem();
+    let mut cert = signer.issuer.sign(&params, &csr.public_key, None)?;
     cert.extend(root.intermediate_certs.iter().map(String::as_str));
     Ok(Signed {
         serial_number: hex_with_colons(&stamp.serial().to_be_bytes()),
@@ -263,7 +264,7 @@ fn is_server_name(name: &str, domain: &str) -> bool {
 
 /// The key that signs, and its certificate: the root or an intermediate one.
 pub(super) struct Signer {
-    pub(super) issuer: Issuer<'static, KeyPair>,
+    pub(super) issuer: Issuer,
     /// The certificate of the key.
     pub(super) pem: String,
     pub(super) not_before_ms: u64,
@@ -301,7 +302,7 @@ impl Signer {
                 not_before_ms: ms(cert.validity().not_before),
                 not_after_ms: ms(cert.validity().not_after),
                 is_root: index == 0,
-                issuer: Issuer::from_ca_cert_der(&der, key)?,
+                issuer: Issuer::new(&der, key)?,
             });
         }
         Err(Error::Make(

@@ -293,6 +293,26 @@ fn certificates_of_old_and_new_root_verify_during_a_rotation() {
 }
 
 #[test]
+fn a_root_whose_subject_repeats_an_attribute_signs() {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut params = rcgen::CertificateParams::default();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    // The OID of the common name, which it has already.
+    params
+        .distinguished_name
+        .push(rcgen::DnType::CustomDnType(vec![2, 5, 4, 3]), "second");
+    let cert = params.self_signed(&key).unwrap().pem();
+    let mut ca = TestCa::new(json!({}));
+    let old = ca.root();
+    let config = json!({"PrivateKey": key.serialize_pem(), "RootCert": cert});
+    assert_eq!(ca.set(config, NOW), Ok(true));
+    let leaf = ca.leaf("web", NOW);
+    for trusted in [cert.as_str(), &old.root_cert] {
+        assert_eq!(verify(&leaf.cert, &[trusted], NOW), Ok(()));
+    }
+}
+
+#[test]
 fn user_provided_root_signs() {
     // Key, subject and extensions are from OpenSSL.
     let key = include_str!("tests/own-ca.key");

@@ -2,6 +2,7 @@
 
 pub mod files;
 pub mod issue;
+pub mod issuer;
 pub mod pem;
 pub mod signing_key;
 pub mod trust;

@@ -144,7 +144,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "tls",
         Differs,
-        "also prints how long a certificate is valid; cannot sign with a CA whose subject repeats an attribute, such as `DC`",
+        "also prints how long a certificate is valid",
     ),
     (
         "troubleshoot",

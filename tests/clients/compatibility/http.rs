@@ -245,7 +245,7 @@ pub(super) const ROWS: &[Row] = &[
     same("GET", "/v1/agent/metrics/stream", "go"),
     same("PUT", "/v1/agent/token/", "go"),
     differs("GET", "/v1/connect/ca/configuration", "go", "needs `operator:read` (Consul: `operator:write`)"),
-    differs("PUT", "/v1/connect/ca/configuration", "go", "provider `consul` only; your own private key is shown as `hidden`; a `RootCert` that is not valid yet is refused, and so is one whose subject repeats an attribute"),
+    differs("PUT", "/v1/connect/ca/configuration", "go", "provider `consul` only; your own private key is shown as `hidden`; a `RootCert` that is not valid yet is refused"),
     same("GET", "/v1/connect/ca/roots", "go"),
     same("GET", "/v1/discovery-chain/", "go"),
     same("POST", "/v1/discovery-chain/", "go"),

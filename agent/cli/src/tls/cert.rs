@@ -84,7 +84,7 @@ pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let made = made.map_err(Failure::because(failed))?;
     if pem::check(&authority.cert, &made, &[], ASN1Time::now().timestamp()).is_err() {
         return Err(Failure::Message(format!(
-            "{failed}: agents could not verify it with {ca}. Use a CA that has CA:TRUE, has not expired, repeats no attribute in its subject, and permits the names {}",
+            "{failed}: agents could not verify it with {ca}. Use a CA that has CA:TRUE, has not expired, and permits the names {}",
             names.dns.join(", ")
         )));
     }

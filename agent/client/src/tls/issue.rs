@@ -6,11 +6,12 @@ use std::time::{Duration, SystemTime};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, NameConstraints, PKCS_ECDSA_P256_SHA256, SanType,
+    KeyPair, KeyUsagePurpose, NameConstraints, PKCS_ECDSA_P256_SHA256, SanType,
 };
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
+use super::issuer::Issuer;
 use super::{pem, signing_key};
 
 /// Certificates are backdated by this much, because clocks may be behind.
@@ -108,7 +109,7 @@ pub fn certificate(
     lifetime: Duration,
 ) -> Result<Pair, rcgen::Error> {
     let (der, key) = read(authority)?;
-    let issuer = Issuer::from_ca_cert_der(&der, key)?;
+    let issuer = Issuer::new(&der, key)?;
     let mut params = params(lifetime, &names.common_name);
     let dns = names
         .dns
@@ -130,7 +131,7 @@ pub fn certificate(
     params.use_authority_key_identifier_extension = true;
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     Ok(Pair {
-        cert: params.signed_by(&key, &issuer)?.pem(),
+        cert: issuer.sign(&params, &key, None)?,
         key: key.serialize_pem(),
     })
 }

@@ -46,7 +46,7 @@ fn to_pkcs8(kind: &[u8], key: &[u8]) -> Vec<u8> {
 }
 
 /// Encodes a DER element.
-fn der_element(tag: u8, value: &[u8]) -> Vec<u8> {
+pub(super) fn der_element(tag: u8, value: &[u8]) -> Vec<u8> {
     let length = value.len().to_be_bytes();
     let significant = length.iter().position(|byte| *byte != 0).unwrap_or(7);
     let length = &length[significant..];
