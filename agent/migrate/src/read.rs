@@ -132,21 +132,14 @@ async fn with_details(side: &ReadOnly, kind: Kind, rows: Vec<Value>) -> Result<V
             return Ok(Some(row));
         };
         let response = side.get(&path).await?;
-        let is_gone = match response.status {
-            StatusCode::NOT_FOUND => true,
-            StatusCode::FORBIDDEN => {
-                String::from_utf8_lossy(&response.body).contains("ACL not found")
-            }
-            _ => false,
-        };
-        match is_gone {
+        if response.status == StatusCode::NOT_FOUND
+            || Cause::of_response(&response) == Some(Cause::AclNotFound)
+        {
             // It was deleted after the list was made; or the token was, and then the list is refused, too.
-            true => {
-                side.json::<Vec<Value>>(list_path(kind)).await?;
-                Ok(None)
-            }
-            false => side.decode(&path, response).map(|(row, _)| Some(row)),
+            side.json::<Vec<Value>>(list_path(kind)).await?;
+            return Ok(None);
         }
+        side.decode(&path, response).map(|(row, _)| Some(row))
     };
     let rows = stream::iter(rows)
         .map(whole)

@@ -57,6 +57,8 @@ pub(crate) enum Cause {
     Outage,
     /// Consul does not know the kind of config entry.
     UnknownKind,
+    /// The requested ACL object does not exist, or the token of the request does not.
+    AclNotFound,
     /// The answer is larger than the client accepts.
     TooLarge,
     /// Any other status 500.
@@ -77,9 +79,17 @@ impl Cause {
         }
     }
 
+    /// Decodes an answer. `None` for a success.
+    pub(crate) fn of_response(response: &Response) -> Option<Self> {
+        let status = response.status;
+        (!status.is_success())
+            .then(|| Self::of_answer(status.as_u16(), &String::from_utf8_lossy(&response.body)))
+    }
+
     fn of_answer(status: u16, body: &str) -> Self {
         match status {
             429 | 502..=504 => Self::Outage,
+            403 if body.contains("ACL not found") => Self::AclNotFound,
             _ if body.contains(UNKNOWN_KIND) => Self::UnknownKind,
             500 if OUTAGES.iter().any(|words| body.contains(words)) => Self::Outage,
             500 => Self::Internal,
@@ -91,17 +101,15 @@ impl Cause {
 /// Judges a result.
 pub(crate) fn judge(result: &Result<Response, Error>) -> Verdict {
     let cause = match result {
-        Ok(response) if response.status.is_success() => return Verdict::Final,
-        Ok(response) => Cause::of_answer(
-            response.status.as_u16(),
-            &String::from_utf8_lossy(&response.body),
-        ),
-        Err(error) => Cause::of(error),
+        Ok(response) => Cause::of_response(response),
+        Err(error) => Some(Cause::of(error)),
     };
     match cause {
-        Cause::Outage => Verdict::Outage,
-        Cause::Internal => Verdict::Unclear,
-        Cause::UnknownKind | Cause::TooLarge | Cause::Other => Verdict::Final,
+        Some(Cause::Outage) => Verdict::Outage,
+        Some(Cause::Internal) => Verdict::Unclear,
+        Some(Cause::UnknownKind | Cause::AclNotFound | Cause::TooLarge | Cause::Other) | None => {
+            Verdict::Final
+        }
     }
 }
 
