@@ -46,7 +46,9 @@ pub enum Replication {
     Pending,
     /// The last attempt succeeded.
     Running,
-    /// The last attempt failed with this error.
+    /// The primary does not know the replication token, and said so with this error.
+    TokenUnknown(String),
+    /// The last attempt failed with another error.
     Failed(String),
 }
 
@@ -87,15 +89,13 @@ impl Replication {
             // Consul's zero time stands for never.
             (time.as_second() > 0).then_some(time)
         };
+        let message = status["LastErrorMessage"].as_str().unwrap_or_default();
         match (time("LastSuccess"), time("LastError")) {
             (None, None) => Replication::Pending,
             (success, error) if success >= error => Replication::Running,
-            _ => Replication::Failed(
-                status["LastErrorMessage"]
-                    .as_str()
-                    .unwrap_or_default()
-                    .to_owned(),
-            ),
+            // The API has only text for the cause.
+            _ if message.contains("ACL not found") => Replication::TokenUnknown(message.to_owned()),
+            _ => Replication::Failed(message.to_owned()),
         }
     }
 }
@@ -118,6 +118,11 @@ mod tests {
                 &json!({"LastSuccess": success, "LastError": error, "LastErrorMessage": "no path"}),
             )
         };
+        let unknown = json!({"LastError": late, "LastErrorMessage": "ACL not found"});
+        assert!(matches!(
+            Replication::of(&unknown),
+            Replication::TokenUnknown(_)
+        ));
         assert_eq!(of(never, never), Replication::Pending);
         assert_eq!(of(late, early), Replication::Running);
         assert_eq!(of(early, late), Replication::Failed("no path".to_owned()));

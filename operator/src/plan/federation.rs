@@ -77,7 +77,7 @@ fn connection(state: &ClusterState<'_>) -> Option<Step> {
     match (&datacenter.error, &federation.replication) {
         (Some(error), _) => wait(FederationCheck::Request(error.clone())),
         (None, Replication::Pending) => wait(FederationCheck::Replication(None)),
-        (None, Replication::Failed(error)) => {
+        (None, Replication::Failed(error) | Replication::TokenUnknown(error)) => {
             wait(FederationCheck::Replication(Some(error.clone())))
         }
         (None, Replication::Running) => None,

@@ -196,13 +196,15 @@ impl Kube {
     pub fn reconnect<'a>(&'a mut self, observed: &'a Observed) -> BoxFuture<'a, ()> {
         async move {
             let federation = &observed.federation;
-            let (Some(primary), Some(leader)) = (&self.desired.secondary_of, self.leader_target(observed)) else {
+            let (Some(primary), Some(leader)) =
+                (&self.desired.secondary_of, self.leader_target(observed))
+            else {
                 return;
             };
             let attempt = async {
                 if federation.alive(primary).is_none() {
                     self.join_wan(&leader, &federation.primary_addresses).await
-                } else if matches!(&federation.replication, Replication::Failed(error) if error.contains("ACL not found")) {
+                } else if matches!(federation.replication, Replication::TokenUnknown(_)) {
                     self.reload(std::slice::from_ref(&leader.node)).await
                 } else {
                     Ok(())
@@ -213,7 +215,11 @@ impl Kube {
                 Ok(Err(error)) => one_line(&error.to_string()),
                 Err(_) => silence(),
             };
-            tracing::debug!(cluster = self.name, error, "cannot join the primary datacenter");
+            tracing::debug!(
+                cluster = self.name,
+                error,
+                "cannot join the primary datacenter"
+            );
             if !federation.verified {
                 self.awaited = Some(error);
             }

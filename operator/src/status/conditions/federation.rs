@@ -27,7 +27,9 @@ pub(super) fn federated(state: &ClusterState<'_>, step: &Step) -> ConditionValue
                 format!("{why}; this datacenter serves, but ACLs and config entries cannot change");
             return no("PrimaryUnreachable", message);
         }
-        if let Replication::Failed(error) = &federation.replication {
+        if let Replication::Failed(error) | Replication::TokenUnknown(error) =
+            &federation.replication
+        {
             return no(
                 "ReplicationFailing",
                 format!("ACLs are not replicated from {primary}: {error}"),
