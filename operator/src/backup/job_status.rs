@@ -104,7 +104,7 @@ pub(crate) fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatu
             .find_map(|pod| parse_report(last_words(pod)?));
         return JobStatus::Succeeded { uid, report };
     }
-    if let Some(failed) = condition(job, "Failed") {
+    if let Some(failed) = failed_condition(job) {
         let platform = failed.message.clone().unwrap_or_default();
         let summary = pods.iter().rev().find_map(|pod| failure(pod));
         let stuck = || pods.iter().rev().find_map(|pod| problem(pod));
@@ -167,7 +167,7 @@ pub(crate) fn keep_problem(status: &mut JobStatus, job: &Job, before: &[Conditio
 }
 
 fn is_late(job: &Job) -> bool {
-    condition(job, "Failed").is_some_and(|one| one.reason.as_deref() == Some("DeadlineExceeded"))
+    failed_condition(job).is_some_and(|one| one.reason.as_deref() == Some("DeadlineExceeded"))
 }
 
 /// The pods of a Job, oldest first.
@@ -223,9 +223,15 @@ fn condition<'a>(job: &'a Job, name: &str) -> Option<&'a JobCondition> {
     conditions.find(|found| found.type_ == name && found.status == "True")
 }
 
+/// The condition of a Job that cannot succeed any more. Since Kubernetes 1.31, `Failed` waits until all pods have
+/// terminated, which a pod on a lost node never does.
+fn failed_condition(job: &Job) -> Option<&JobCondition> {
+    condition(job, "Failed").or_else(|| condition(job, "FailureTarget"))
+}
+
 /// When the Job failed for good.
 pub(crate) fn failed_at(job: &Job) -> Option<&Time> {
-    condition(job, "Failed")?.last_transition_time.as_ref()
+    failed_condition(job)?.last_transition_time.as_ref()
 }
 
 /// Whether the Job has succeeded or failed.

@@ -111,6 +111,7 @@ fn advance(input: &Input<'_>, settings: &RestoreTest, status: &mut RestoreTestSt
     let job_name = job::name(&job_owner(input.schedule));
     let mut latest_first = in_order(input.made).into_iter();
     let newest = latest_first.find(|s| phase(s) == JobPhase::Completed);
+    let is_outdated = newest.is_some_and(|newest| name(newest) != tested);
     let (next, message) = match &input.job {
         JobStatus::Absent => return start(input, settings, newest, status),
         JobStatus::Foreign => (
@@ -119,6 +120,7 @@ fn advance(input: &Input<'_>, settings: &RestoreTest, status: &mut RestoreTestSt
                 "Job \"{job_name}\" already exists and is not owned by this resource: delete it"
             ),
         ),
+        JobStatus::Suspended { .. } if is_outdated => return delete(&input.job),
         JobStatus::Suspended { .. } => (JobPhase::Running, "the Job is suspended".to_owned()),
         JobStatus::Running { problem, .. } => {
             let problem = problem.as_ref().map(|problem| format!(": {problem}"));
@@ -133,12 +135,8 @@ fn advance(input: &Input<'_>, settings: &RestoreTest, status: &mut RestoreTestSt
             let text = format!("{tested} was restored into a temporary server");
             (JobPhase::Completed, text)
         }
-        JobStatus::Failed { .. } if is_recorded => {
-            return match newest.is_some_and(|newest| name(newest) != tested) {
-                true => delete(&input.job),
-                false => JobAction::Nothing,
-            };
-        }
+        JobStatus::Failed { .. } if is_recorded && is_outdated => return delete(&input.job),
+        JobStatus::Failed { .. } if is_recorded => return JobAction::Nothing,
         // The retention has deleted its file, or may have with the snapshot that is being taken.
         JobStatus::Failed { .. } if input.made.iter().all(|s| name(s) != tested) => {
             return delete(&input.job);

@@ -103,9 +103,10 @@ pub(crate) fn job_owner(snapshot: &ConsulSnapshot) -> JobOwner<'_> {
 pub(crate) fn decide(input: &Input<'_>) -> Decision {
     let before = input.snapshot.status.clone().unwrap_or_default();
     if before.phase.is_final() {
-        // A successful Job is deleted; a failed one remains for its log.
+        // A successful Job is deleted; a failed one remains for its log. A suspended one must not run later.
         let action = match (&input.job, before.phase) {
-            (JobStatus::Succeeded { uid, .. }, JobPhase::Completed) => {
+            (JobStatus::Succeeded { uid, .. }, JobPhase::Completed)
+            | (JobStatus::Suspended { uid }, JobPhase::Failed) => {
                 JobAction::Delete { uid: uid.clone() }
             }
             _ => JobAction::Nothing,
@@ -196,13 +197,20 @@ pub(crate) fn decide(input: &Input<'_>) -> Decision {
     }
 }
 
-/// Whether a snapshot of a schedule has had no Job for its time limit. The schedule takes no other one meanwhile.
+/// Whether a snapshot of a schedule has waited for its time limit. The schedule takes no other one meanwhile, and
+/// Kubernetes applies no deadline to a suspended Job.
 fn blocks_schedule(input: &Input<'_>) -> bool {
-    let ConsulSnapshot { metadata, spec, .. } = input.snapshot;
+    let ConsulSnapshot {
+        metadata,
+        spec,
+        status,
+    } = input.snapshot;
     let limit = SignedDuration::from_secs(spec.time_limit_seconds);
-    let created = metadata.creation_timestamp.as_ref();
-    created.is_some_and(|created| input.now.duration_since(created.0) > limit)
-        && input.job == JobStatus::Absent
+    let started = status
+        .as_ref()
+        .and_then(|status| status.start_time.as_ref());
+    let since = started.or(metadata.creation_timestamp.as_ref());
+    since.is_some_and(|since| input.now.duration_since(since.0) > limit)
         && job_owner(input.snapshot).schedule.is_some()
         && !input.cluster.is_some_and(hibernates)
 }

@@ -763,3 +763,28 @@ async fn a_cluster_that_lacks_its_restore_expires_no_snapshot() {
     scene.snapshot(name).await;
     assert!(!scene.arguments().concat().contains("-delete="));
 }
+
+#[tokio::test]
+async fn a_job_that_is_suspended_or_on_a_lost_node_does_not_block_its_schedule() {
+    let scene = Scene::new(json!({"servers": 1})).await;
+    let spec = json!({"cluster": "demo", "schedule": "0 * * * *", "destination": claim()});
+    scene.make("ConsulSnapshotSchedule", "nightly", spec);
+    scene.pass(60);
+    let late = json!([{"type": "FailureTarget", "status": "True", "reason": "DeadlineExceeded"}]);
+    for (part, field, value, jobs_left) in [
+        ("spec", "suspend", json!(true), 0),
+        ("status", "conditions", late, 1),
+    ] {
+        scene.schedule().await;
+        let name = scene.names("consulsnapshots").pop().unwrap();
+        scene.snapshot(&name).await;
+        let job = scene.names("jobs").pop().unwrap();
+        scene.platform.world().edit("jobs", &job)[part][field] = value;
+        scene.pass(61);
+        scene.snapshot(&name).await;
+        assert_eq!(scene.snapshot(&name).await["phase"], "Failed", "{field}");
+        assert_eq!(scene.names("jobs").len(), jobs_left);
+    }
+    assert_eq!(scene.schedule().await["failures"], 2);
+    assert_eq!(scene.names("consulsnapshots").len(), 3);
+}

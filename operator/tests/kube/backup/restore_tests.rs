@@ -105,3 +105,14 @@ async fn a_refused_job_is_reported() {
     let message = status["restoreTest"]["message"].to_string();
     assert!(message.contains("admission webhook"), "{message}");
 }
+
+#[tokio::test]
+async fn a_suspended_test_gives_way_to_that_of_the_next_snapshot() {
+    let (scene, _) = scene(json!({})).await;
+    scene.schedule().await;
+    let job = scene.names("jobs").pop().unwrap();
+    scene.platform.world().edit("jobs", &job)["spec"]["suspend"] = json!(true);
+    let second = next_snapshot(&scene).await;
+    scene.schedule().await;
+    assert_eq!(scene.schedule().await["restoreTest"]["snapshot"], second);
+}
