@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use cronexpr::{Crontab, MakeTimestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::fmt::temporal::DateTimeParser;
+use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
@@ -60,40 +62,70 @@ pub(crate) struct Decision {
     pub again: Option<Duration>,
 }
 
+/// A cron expression and its time zone.
+struct Cron {
+    /// Always in UTC. In other zones, `cronexpr` skips times that a change of the clocks leaves out, and loops for ever
+    /// at a change by half an hour.
+    times: Crontab,
+    zone: TimeZone,
+}
+
 /// Parses a cron expression.
 ///
 /// # Errors
 /// One sentence that says what is wrong.
-pub(crate) fn parse(schedule: &str, zone: Option<&str>) -> Result<Crontab, String> {
+fn parse(schedule: &str, zone: Option<&str>) -> Result<Cron, String> {
     let zone = zone.unwrap_or("UTC");
     if schedule.split_whitespace().count() != 5 {
         return Err(format!(
             "\"{schedule}\" is not a cron expression: expected minute, hour, day of month, month, day of week"
         ));
     }
-    cronexpr::parse_crontab(&format!("{schedule} {zone}")).map_err(|error| {
+    let invalid =
+        |why: &str| format!("\"{schedule}\" in time zone {zone} is not a cron expression: {why}");
+    let times = cronexpr::parse_crontab(&format!("{schedule} UTC")).map_err(|error| {
         // The parser's error is a drawing; its last line is the message.
         let text = error.to_string();
         let why = text.lines().last().unwrap_or_default();
-        let why = why.trim().trim_start_matches(['^', ' ']);
-        format!("\"{schedule}\" in time zone {zone} is not a cron expression: {why}")
-    })
+        invalid(why.trim().trim_start_matches(['^', ' ']))
+    })?;
+    let zone = DateTimeParser::new()
+        .parse_time_zone(zone)
+        .map_err(|_| invalid("unknown time zone"))?;
+    Ok(Cron { times, zone })
 }
 
-fn next(cron: &Crontab, after: Timestamp) -> Option<Timestamp> {
-    let next = cron.find_next(MakeTimestamp(after)).ok()?;
-    Some(next.timestamp())
+/// The next scheduled time. One that the clocks skip is due when they change.
+fn next(cron: &Cron, mut after: Timestamp) -> Option<Timestamp> {
+    let mut offset = SignedDuration::from_secs(cron.zone.to_offset(after).seconds().into());
+    let mut changes = cron.zone.following(after);
+    loop {
+        let local = cron
+            .times
+            .find_next(MakeTimestamp(after.checked_add(offset).ok()?))
+            .ok()?
+            .timestamp();
+        let time = local.checked_sub(offset).ok()?;
+        let Some(change) = changes.next().filter(|change| change.timestamp() <= time) else {
+            return Some(time);
+        };
+        offset = SignedDuration::from_secs(change.offset().seconds().into());
+        if local.duration_since(change.timestamp()) < offset {
+            return Some(change.timestamp());
+        }
+        after = change.timestamp() - SignedDuration::from_secs(1);
+    }
 }
 
 /// Delay until the next scheduled time, at most [`SLEEP_MAX`].
-fn until_next(cron: &Crontab, now: Timestamp) -> Option<Duration> {
+fn until_next(cron: &Cron, now: Timestamp) -> Option<Duration> {
     let left = Duration::try_from(next(cron, now)?.duration_since(now)).unwrap_or_default();
     Some(left.clamp(Duration::from_secs(1), SLEEP_MAX))
 }
 
 /// The latest scheduled time after `since` and up to `now`. Several missed times result in one
 /// snapshot.
-fn due(cron: &Crontab, since: Timestamp, now: Timestamp) -> Option<Timestamp> {
+fn due(cron: &Cron, since: Timestamp, now: Timestamp) -> Option<Timestamp> {
     let mut last = None;
     let mut at = since;
     for _ in 0..MISSED_MAX {

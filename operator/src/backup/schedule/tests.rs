@@ -185,3 +185,43 @@ fn snapshots_that_a_recovery_may_need_are_protected() {
         ["s-0002", "s-0003", "s-0004", "s-0005"]
     );
 }
+
+#[test]
+fn a_change_of_the_clocks_skips_no_snapshot() {
+    for (line, zone, after, wanted) in [
+        (
+            "30 2 * * SUN",
+            "Europe/Berlin",
+            "03-22T00:00",
+            "03-28T01:00",
+        ),
+        (
+            "30 2 * * SUN",
+            "Europe/Berlin",
+            "03-28T01:00",
+            "04-04T00:30",
+        ),
+        ("0 3 * * *", "Europe/Berlin", "10-30T12:00", "10-31T02:00"),
+        ("0 * * * *", "Europe/Berlin", "10-31T00:00", "10-31T01:00"),
+        (
+            "0 2 * * *",
+            "America/New_York",
+            "03-13T12:00",
+            "03-14T07:00",
+        ),
+        (
+            "0 3 * * *",
+            "Australia/Lord_Howe",
+            "04-03T00:00",
+            "04-03T16:30",
+        ),
+    ] {
+        let time = |text: &str| at(&format!("2027-{text}:00Z"));
+        let cron = parse(line, Some(zone)).unwrap();
+        assert_eq!(
+            next(&cron, time(after)),
+            Some(time(wanted)),
+            "{line} {zone}"
+        );
+    }
+}
