@@ -17,6 +17,10 @@ pub(crate) struct ConsulObjects {
     /// Policies, roles and tokens, by kind and ID.
     acl: BTreeMap<(String, String), Value>,
     index: u64,
+    /// Whether reads without `dc` get a replica, which has its own indexes and no ACL objects yet.
+    pub(crate) is_secondary: bool,
+    /// Whether requests with `dc` fail.
+    pub(crate) is_primary_away: bool,
     /// The agents' clock.
     pub(crate) now: Timestamp,
 }
@@ -80,6 +84,24 @@ impl ConsulObjects {
 
     /// Answers a request; None if its path belongs to something else.
     pub(super) fn answer(&mut self, call: &Call<'_>) -> Option<Answer> {
+        let is_remote = parameter(call.query, "dc").is_some();
+        if is_remote && self.is_primary_away {
+            return Some(say(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "No path to datacenter",
+            ));
+        }
+        if self.is_secondary && !is_remote && *call.method == Method::GET {
+            let mut replica = Self {
+                entries: self.entries.clone(),
+                ..Self::default()
+            };
+            replica
+                .entries
+                .values_mut()
+                .for_each(|entry| entry.modify_index += 100);
+            return replica.answer(call);
+        }
         if let Some(key) = call.path.strip_prefix("/v1/config") {
             return Some(self.config(call, key.trim_start_matches('/')));
         }

@@ -620,3 +620,37 @@ async fn objects_are_created_once_despite_an_interruption_at_any_request() {
         }
     }
 }
+
+#[tokio::test]
+async fn resources_of_a_secondary_datacenter_are_changed_and_deleted_in_the_primary() {
+    let (kind, path) = (ObjectKind::ConfigEntry, "/v1/config/service-intentions/db");
+    let scene = Scene::with(json!({"servers": 1})).await;
+    let federation = json!({"primaryDatacenter": "east", "secretName": "east"});
+    scene.platform.world().change("federation", federation);
+    scene.platform.world().consul.is_secondary = true;
+    let spec = json!({"kind": "service-intentions", "entry": intention("allow")});
+    scene.make(kind, "db", spec);
+    scene.look(kind, "db").await;
+
+    scene.platform.world().consul.is_primary_away = true;
+    assert_eq!(synced(&scene.look(kind, "db").await).0, "True Synced");
+    scene.change(kind, "db", "entry", intention("deny"));
+    assert_eq!(
+        synced(&scene.look(kind, "db").await).0,
+        "False ClusterUnavailable"
+    );
+    scene.platform.world().consul.is_primary_away = false;
+    scene.look(kind, "db").await;
+    assert_eq!(scene.read(path)["Sources"][0]["Action"], "deny");
+
+    let tokens = scene.platform.world().consul.count("token");
+    scene.make(ObjectKind::Token, "db", json!({}));
+    scene.look(ObjectKind::Token, "db").await;
+    assert_eq!(scene.platform.world().consul.count("token"), tokens + 1);
+    for kind in [kind, ObjectKind::Token] {
+        scene.delete(kind, "db");
+        assert!(scene.look(kind, "db").await.is_null());
+    }
+    assert!(scene.read(path).is_null());
+    assert_eq!(scene.platform.world().consul.count("token"), tokens);
+}

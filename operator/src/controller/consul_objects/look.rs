@@ -60,6 +60,8 @@ pub(super) struct Look<'a> {
     now: Timestamp,
     /// When the token is replaced.
     renewal: Option<Timestamp>,
+    /// The primary datacenter, if the object is read there instead of from the local replica.
+    primary: Option<String>,
 }
 
 impl<'a> Look<'a> {
@@ -78,6 +80,7 @@ impl<'a> Look<'a> {
             declared,
             now: (worker.now)(),
             renewal: None,
+            primary: None,
         }
     }
 
@@ -94,6 +97,12 @@ impl<'a> Look<'a> {
         }
         let cluster = self.worker.cluster(namespace, name).await?;
         let cluster = (*cluster).as_ref();
+        // Writes go to the primary. A replica has other indexes than `cas` needs, and may not have the object to delete yet.
+        if is_deleted || self.declared.kind == ObjectKind::ConfigEntry {
+            self.primary = cluster
+                .and_then(|cluster| cluster.spec.secondary_of())
+                .map(str::to_owned);
+        }
         let ended = match is_deleted {
             true => self.clean_up(cluster).await,
             false => self.synchronise(cluster).await,
@@ -118,6 +127,12 @@ impl<'a> Look<'a> {
                         && self.is_settled() =>
                     {
                         return Ok(Some(pause(&Verdict::synced(), &[], self.now)));
+                    }
+                    // The conditions must not go on describing an earlier spec.
+                    None if matches!(error, Error::Agent(_))
+                        && self.stored.observed_generation != Some(self.declared.generation) =>
+                    {
+                        Verdict::waiting("ClusterUnavailable", one_line(&error.to_string()))
                     }
                     None => return Err(error),
                 }
@@ -319,7 +334,9 @@ impl<'a> Look<'a> {
 
     /// Reads the object in Consul, which had that ID.
     async fn find(&self, connection: &Connection, id: Option<&str>) -> Result<Option<Value>, Halt> {
+        let query = agent_client::query(self.primary.as_deref().map(|name| ("dc", Some(name))));
         for path in self.declared.read_paths(id) {
+            let path = format!("{path}{query}");
             let get = connection.exchange(http::Method::GET, &path, String::new());
             let (status, body) = get.await?;
             match answer_to_read(status, &body) {

@@ -12,11 +12,13 @@ const EXCHANGE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Errors that say nothing about the request. Agents answer with the same status to a bad one, as
 /// Consul does.
-const UNAVAILABLE: [&str; 5] = [
+const UNAVAILABLE: [&str; 7] = [
     // The operator's own token, for a moment after a restore.
     "ACL not found",
     "No cluster leader",
     "No known Consul servers",
+    "No path to datacenter",
+    "Remote DC has no server currently reachable",
     "agent is shutting down",
     "rpc error making call: timed out; the outcome of the request is unknown",
 ];
