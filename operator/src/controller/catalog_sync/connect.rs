@@ -9,8 +9,9 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use serde_json::{Value, json};
 
-use super::consul::Consul;
+use super::consul::{Consul, Transport};
 use super::locked;
+use super::report::Meter;
 use super::task::Task;
 use crate::backup::{data_copy, initial_restore, not_serving};
 use crate::catalog_sync::Blocker;
@@ -33,13 +34,13 @@ pub(super) struct Credentials {
 
 impl Task {
     /// A client with the sync's own token. For a ConsulCluster, the token is created if it is missing.
-    pub(super) async fn connect(&self, owner: &str) -> Result<Consul, Blocker> {
+    pub(super) async fn connect(&self, owner: &str, meter: &Arc<Meter>) -> Result<Consul, Blocker> {
         if let Some(external) = &self.spec.external {
             return connect_external(external, &self.read_credentials(external).await?);
         }
         let (cluster, mut server) = self.server().await?;
         if server.credentials.management.is_some() {
-            let admin = self.client_of(server.clone())?;
+            let admin = meter.retrying(&self.client_of(server.clone())?);
             let token = self
                 .token(&admin, owner, &cluster.spec.agent_datacenter())
                 .await?;
@@ -56,10 +57,14 @@ impl Task {
     /// A client that may remove what the sync has registered under any former spec, and whether it
     /// has the management token of a ConsulCluster.
     pub(super) async fn connect_to_clean_up(&self) -> Result<(Consul, bool), Blocker> {
+        let retrying = |consul: Consul| match self.meters().next() {
+            Some(meter) => meter.retrying(&consul),
+            None => consul,
+        };
         let Some(external) = &self.spec.external else {
             let (_, server) = self.server().await?;
             let has_acls = server.credentials.management.is_some();
-            return Ok((self.client_of(server)?, has_acls));
+            return Ok((retrying(self.client_of(server)?), has_acls));
         };
         // The address may have changed since the namespace was last trusted.
         self.worker.policy.permit(&self.key.namespace, &self.spec)?;
@@ -70,7 +75,7 @@ impl Task {
             }
             other => other?,
         };
-        Ok((connect_external(external, &credentials)?, false))
+        Ok((retrying(connect_external(external, &credentials)?), false))
     }
 
     /// Checks that the cluster may still be written to, and that its Secrets hold the credentials in use.
@@ -143,7 +148,7 @@ impl Task {
 
     fn client_of(&self, server: Target) -> Result<Consul, Blocker> {
         if self.worker.reach == Reach::Proxy {
-            return Ok(Consul::Proxy(self.client(), server));
+            return Ok(Consul::new(Transport::Proxy(self.client(), server)));
         }
         let credentials = &server.credentials;
         let client = || {
@@ -158,7 +163,7 @@ impl Task {
             }
         };
         let client = client().map_err(|e| Blocker::waiting("ClusterUnavailable", e.to_string()));
-        client.map(Consul::Direct)
+        client.map(Transport::Direct).map(Consul::new)
     }
 
     /// The secret ID of the sync's token. It stays in Consul and in memory: no Secret holds it.
@@ -299,7 +304,7 @@ fn connect_external(
     if let Some(token) = &credentials.token {
         client = client.with_token(token).map_err(invalid("tokenSecret"))?;
     }
-    Ok(Consul::Direct(client))
+    Ok(Consul::new(Transport::Direct(client)))
 }
 
 fn host(url: &str) -> String {

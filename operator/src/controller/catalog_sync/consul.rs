@@ -1,11 +1,13 @@
 //! Requests of a sync to one agent.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_types::percent;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
 use crate::catalog_sync::catalog::{Outcome, Registered, Transaction};
 use crate::catalog_sync::{Blocker, excerpt};
@@ -21,9 +23,23 @@ const BODY_BYTES_MAX: usize = 48 << 20;
 const WAIT: &str = "20s";
 /// Reason for a request that a rate limit refused. It has changed nothing.
 pub(super) const RATE_LIMITED: &str = "RateLimited";
+/// Pause before a request that a rate limit refused is sent again.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// Time after which such a request fails, so that the sync tries another server or a changed token.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Is told of each refusal by a rate limit, and returns whether to send the request again.
+type OnRateLimit = dyn Fn(&Blocker) -> bool + Send + Sync;
 
 /// A client of one agent, with a token.
-pub(super) enum Consul {
+pub(super) struct Consul {
+    transport: Transport,
+    on_rate_limit: Arc<OnRateLimit>,
+}
+
+/// How requests reach the agent.
+#[derive(Clone)]
+pub(super) enum Transport {
     Direct(agent_client::Client),
     /// Through the API server's pod proxy.
     Proxy(kube::Client, Target),
@@ -91,8 +107,12 @@ impl Reply {
         if self.status.is_success() {
             return Ok(self);
         }
+        Err(self.error())
+    }
+
+    fn error(&self) -> Blocker {
         let text = String::from_utf8_lossy(&self.body);
-        Err(refusal(&format!("{} {text}", self.status.as_u16())))
+        refusal(&format!("{} {text}", self.status.as_u16()))
     }
 
     pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, Blocker> {
@@ -101,6 +121,38 @@ impl Reply {
 }
 
 impl Consul {
+    /// A client that sends each request once.
+    pub(super) fn new(transport: Transport) -> Self {
+        Self {
+            transport,
+            on_rate_limit: Arc::new(|_: &Blocker| false),
+        }
+    }
+
+    /// The same client, which waits for rate limits. A sequence of requests that started over after each refusal would
+    /// never get beyond the limit's burst.
+    pub(super) fn retrying(
+        &self,
+        on_rate_limit: impl Fn(&Blocker) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            transport: self.transport.clone(),
+            on_rate_limit: Arc::new(on_rate_limit),
+        }
+    }
+
+    /// Pauses before the next attempt of a request, or returns its error if there is none.
+    async fn pause_or_fail(&self, error: Blocker, began: Instant) -> Result<(), Blocker> {
+        if error.reason != RATE_LIMITED
+            || began.elapsed() >= RETRY_TIME_MAX
+            || !(self.on_rate_limit)(&error)
+        {
+            return Err(error);
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+        Ok(())
+    }
+
     pub(super) async fn send(
         &self,
         method: Method,
@@ -112,18 +164,26 @@ impl Consul {
         } else {
             WRITE_TIME_MAX
         };
-        within(limit, self.exchange(method, path, body)).await
+        let began = Instant::now();
+        loop {
+            let reply = within(limit, self.exchange(method.clone(), path, body.clone())).await?;
+            let error = matches!(reply.status.as_u16(), 429 | 500..).then(|| reply.error());
+            match error.filter(|error| error.reason == RATE_LIMITED) {
+                Some(error) => self.pause_or_fail(error, began).await?,
+                None => return Ok(reply),
+            }
+        }
     }
 
     async fn exchange(&self, method: Method, path: &str, body: String) -> Result<Reply, String> {
-        let (status, headers, body) = match self {
-            Self::Direct(client) => {
+        let (status, headers, body) = match &self.transport {
+            Transport::Direct(client) => {
                 let client = client.with_answer_bytes_max(BODY_BYTES_MAX);
                 let response = client.request(method, path, body.into()).await;
                 let response = response.map_err(|e| e.to_string())?;
                 (response.status, response.headers, response.body)
             }
-            Self::Proxy(client, target) => {
+            Transport::Proxy(client, target) => {
                 let request =
                     proxy_request(target, method, path, body).map_err(|e| e.to_string())?;
                 let response = client.send(request.map(kube::client::Body::from)).await;
@@ -185,10 +245,10 @@ impl Consul {
 
     /// The body of a response of many megabytes. [`Consul::get`] would hold it twice for a moment.
     async fn get_large(&self, path: &str) -> Result<Bytes, Blocker> {
-        let Self::Direct(client) = self else {
+        let Transport::Direct(client) = &self.transport else {
             return Ok(self.get(path).await?.body);
         };
-        let read = async {
+        let read = || async {
             let mut stream = client.stream(path).await.map_err(|e| e.to_string())?;
             let mut body = Vec::new();
             while let Some(chunk) = stream.chunk().await.map_err(|e| e.to_string())? {
@@ -197,9 +257,15 @@ impl Consul {
                 }
                 body.extend_from_slice(&chunk);
             }
-            Ok(body.into())
+            Ok(Bytes::from(body))
         };
-        within(READ_TIME_MAX, read).await
+        let began = Instant::now();
+        loop {
+            match within(READ_TIME_MAX, read()).await {
+                Ok(body) => return Ok(body),
+                Err(error) => self.pause_or_fail(error, began).await?,
+            }
+        }
     }
 
     /// The indexes of the services and of the checks of a node, without the content.
@@ -212,5 +278,46 @@ impl Consul {
             self.get(&services).await?.index,
             self.get(&checks).await?.index,
         ])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_testing::{ScriptedAnswer, ScriptedServer};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_rate_limit_repeats_only_the_refused_request() {
+        const LIMITED: ScriptedAnswer = (429, "rate limit exceeded");
+        const EMPTY: ScriptedAnswer = (200, "null");
+        let answers = [
+            LIMITED,
+            EMPTY,
+            LIMITED,
+            EMPTY,
+            EMPTY,
+            LIMITED,
+            EMPTY,
+            (503, "unknown outcome"),
+        ];
+        let server = ScriptedServer::start(&answers).await;
+        let consul = Consul::new(Transport::Direct(
+            agent_client::Client::new(&server.address).unwrap(),
+        ));
+        assert_eq!(
+            consul.node_indexes("n").await.unwrap_err().reason,
+            RATE_LIMITED
+        );
+        let consul = consul.retrying(|_| true);
+        consul.node_indexes("n").await.unwrap();
+        consul.read_node("n").await.unwrap();
+        assert!(
+            consul
+                .put("/v1/txn", &serde_json::Value::Null)
+                .await
+                .is_err()
+        );
+        assert_eq!(server.lines().len(), answers.len());
     }
 }

@@ -1,7 +1,7 @@
 //! Drives the sync from Kubernetes to the catalog.
 
 use std::convert::Infallible;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use k8s_openapi::NamespaceResourceScope;
@@ -31,19 +31,19 @@ const RATE_LIMIT_PAUSE: Duration = Duration::from_millis(500);
 struct Export<'a> {
     task: &'a Task,
     settings: &'a ToConsul,
-    meter: &'a Meter,
-    planner: Mutex<Planner>,
+    meter: &'a Arc<Meter>,
+    planner: Arc<Mutex<Planner>>,
     changed: Notify,
 }
 
 /// Runs for ever.
-pub(super) async fn run(task: &Task, settings: &ToConsul, owner: &str, meter: &Meter) {
+pub(super) async fn run(task: &Task, settings: &ToConsul, owner: &str, meter: &Arc<Meter>) {
     let planner = Planner::new(settings.clone(), owner.to_owned(), task.spec.adopt_existing);
     let export = Export {
         task,
         settings,
         meter,
-        planner: Mutex::new(planner),
+        planner: Arc::new(Mutex::new(planner)),
         changed: Notify::new(),
     };
     let writes = async {
@@ -51,7 +51,7 @@ pub(super) async fn run(task: &Task, settings: &ToConsul, owner: &str, meter: &M
         loop {
             let attempt = async {
                 export
-                    .write(&task.connect(owner).await?, &mut failures)
+                    .write(&task.connect(owner, meter).await?, &mut failures)
                     .await
             };
             let Err(blocker) = attempt.await;
@@ -135,7 +135,8 @@ impl Export<'_> {
         loop {
             if Instant::now() >= verify_at {
                 self.task.check_cluster(credentials.as_ref()).await?;
-                self.unless_limited(self.verify(consul, &mut indexes).await)?;
+                let consul = self.retrying_while_idle(consul, heartbeat.as_ref().map(|it| it.due));
+                self.unless_limited(self.verify(&consul, &mut indexes).await)?;
                 verify_at = Instant::now() + VERIFY_INTERVAL;
             }
             let step = locked(&self.planner).step();
@@ -147,6 +148,7 @@ impl Export<'_> {
                 Step::AwaitLists => {}
                 Step::Blocked(blocker) => return Err(blocker),
                 Step::ReadCatalog => {
+                    let consul = self.meter.retrying(consul);
                     indexes = consul.node_indexes(node).await?;
                     let registered = consul.read_node(node).await?;
                     locked(&self.planner).observe(registered);
@@ -191,6 +193,15 @@ impl Export<'_> {
         }
     }
 
+    /// A client that waits for rate limits until there is something to write, or the session is due for renewal.
+    fn retrying_while_idle(&self, consul: &Consul, renewal: Option<Instant>) -> Consul {
+        let (meter, planner) = (Arc::clone(self.meter), Arc::clone(&self.planner));
+        consul.retrying(move |blocker| {
+            meter.set_blocker("Consul", Some(blocker.clone()));
+            renewal.is_none_or(|due| Instant::now() < due) && locked(&planner).step() == Step::Done
+        })
+    }
+
     /// Reports a refusal by a rate limit, and returns None for it. Connection, session and known catalog stay valid.
     fn unless_limited<T>(&self, result: Result<T, Blocker>) -> Result<Option<T>, Blocker> {
         match result {
@@ -231,7 +242,9 @@ impl Export<'_> {
     async fn beat(&self, consul: &Consul, heartbeat: &mut Heartbeat) -> Result<(), Blocker> {
         self.task.worker.shared.check_leadership()?;
         if !heartbeat.renew(consul).await? {
-            heartbeat.begin(consul).await?;
+            heartbeat
+                .begin(&self.retrying_while_idle(consul, None))
+                .await?;
         }
         let transaction = locked(&self.planner).heartbeat(&heartbeat.name);
         match transaction {

@@ -5,7 +5,7 @@ mod catalog;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt::Debug;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::TryFutureExt as _;
@@ -36,7 +36,7 @@ const WRITES_PER_PLAN: usize = 64;
 
 struct Import<'a> {
     task: &'a Task,
-    meter: &'a Meter,
+    meter: &'a Arc<Meter>,
     planner: Planner,
     /// Each is None while its list is incomplete.
     catalog: Mutex<Option<BTreeMap<String, CatalogService>>>,
@@ -46,7 +46,7 @@ struct Import<'a> {
 }
 
 /// Runs for ever.
-pub(super) async fn run(task: &Task, owner: &str, meter: &Meter) {
+pub(super) async fn run(task: &Task, owner: &str, meter: &Arc<Meter>) {
     let report = |blocker| meter.set_blocker("Consul", Some(blocker));
     let domain = until_ok(|| task.domain().map_err(report)).await;
     let Some(planner) = Planner::new(&task.key, &task.spec, &domain) else {
@@ -111,7 +111,9 @@ impl Import<'_> {
     }
 
     async fn read_catalog(&self, owner: &str, failures: &mut u32) -> Result<Infallible, Blocker> {
-        let consul = self.task.connect(owner).await?;
+        let consul = self
+            .meter
+            .retrying(&self.task.connect(owner, self.meter).await?);
         let credentials = locked(&self.task.credentials).clone();
         let (mut catalog, mut checked) = (Catalog::default(), Instant::now());
         loop {
@@ -126,9 +128,9 @@ impl Import<'_> {
                 checked = Instant::now();
             }
             *failures = 0;
-            self.meter.set_blocker("Consul", None);
+            let was_blocked = self.meter.clear_blocker("Consul");
             let mut shared = locked(&self.catalog);
-            if shared.as_ref() != Some(&services) {
+            if was_blocked || shared.as_ref() != Some(&services) {
                 *shared = Some(services);
                 self.changed.notify_one();
             }

@@ -1,7 +1,7 @@
 //! Shows the progress of a sync in its status, in Events and in metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -10,6 +10,7 @@ use prometheus::{Gauge, IntCounter};
 use tokio::time::Instant;
 
 use super::super::publish;
+use super::consul::Consul;
 use super::task::Task;
 use super::{SyncMetrics, cluster, locked};
 use crate::catalog_sync::status::{Progress, status, summary};
@@ -57,12 +58,26 @@ impl Meter {
     /// Notes why a part does not work, or that it does again.
     pub(super) fn set_blocker(&self, part: &str, blocker: Option<Blocker>) {
         let Some(blocker) = blocker else {
-            locked(&self.blockers).remove(part);
+            self.clear_blocker(part);
             return;
         };
         self.errors.inc();
         self.fall_behind();
         locked(&self.blockers).insert(part.to_owned(), blocker);
+    }
+
+    /// Notes that a part works. Returns whether it had a blocker.
+    pub(super) fn clear_blocker(&self, part: &str) -> bool {
+        locked(&self.blockers).remove(part).is_some()
+    }
+
+    /// A client that waits for rate limits, and reports them here.
+    pub(super) fn retrying(self: &Arc<Self>, consul: &Consul) -> Consul {
+        let meter = Arc::clone(self);
+        consul.retrying(move |blocker| {
+            meter.set_blocker("Consul", Some(blocker.clone()));
+            true
+        })
     }
 
     /// Notes that there is work to do.

@@ -34,8 +34,8 @@ pub(super) struct Task {
     pub(super) credentials: Arc<Mutex<Option<Credentials>>>,
     pub(super) token_lock: tokio::sync::Mutex<()>,
     /// The progress of each direction that is on.
-    pub(super) to_consul: Option<Meter>,
-    pub(super) to_kubernetes: Option<Meter>,
+    pub(super) to_consul: Option<Arc<Meter>>,
+    pub(super) to_kubernetes: Option<Arc<Meter>>,
 }
 
 /// Runs the sync of a resource until the task is aborted.
@@ -54,7 +54,7 @@ pub(super) async fn run(
         if !is_on {
             metrics.forget_direction(&key, direction);
         }
-        is_on.then(|| Meter::new(metrics, &key, direction))
+        is_on.then(|| Arc::new(Meter::new(metrics, &key, direction)))
     };
     let [to_consul, to_kubernetes] = DIRECTIONS;
     let task = Task {
@@ -96,7 +96,7 @@ impl Task {
         self.worker.shared.client.clone()
     }
 
-    pub(super) fn meters(&self) -> impl Iterator<Item = &Meter> {
+    pub(super) fn meters(&self) -> impl Iterator<Item = &Arc<Meter>> {
         self.to_consul.iter().chain(&self.to_kubernetes)
     }
 

@@ -24,6 +24,8 @@ const CONCURRENCY: usize = 8;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// Shortest pause between two reads of the catalog.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// Longest pause. A read that a rate limit has slowed down must not delay the next one, too.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The selected services, and what they were read from.
 #[derive(Default)]
@@ -36,7 +38,7 @@ pub(super) struct Catalog {
     names_index: u64,
     critical_index: u64,
     critical: BTreeSet<CriticalCheck>,
-    /// A busy catalog is read for at most a quarter of the time.
+    /// A busy catalog is read for about a quarter of the time.
     pause: Duration,
     /// When the instances of all services were last read.
     refreshed: Option<Instant>,
@@ -59,7 +61,7 @@ impl Catalog {
         consul: &Consul,
         planner: &Planner,
     ) -> Result<(), Blocker> {
-        tokio::time::sleep(self.pause).await;
+        tokio::time::sleep(self.pause.min(PAUSE_MAX)).await;
         let (names, critical) = tokio::select! {
             names = consul.get_after(NAMES, self.names_index) => (Some(names?), None),
             critical = consul.get_after(CRITICAL, self.critical_index), if planner.needs_backends() => (None, Some(critical?)),
