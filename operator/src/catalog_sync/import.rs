@@ -125,7 +125,7 @@ pub enum Verb {
 /// The difference between the catalog and the Services of the namespace.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Plan {
-    /// Deletions come last. Slices are planned once their Service exists.
+    /// New Services wait for the changes of existing ones, and deleted Services come last. Slices are planned once their Service exists.
     pub writes: Vec<Write>,
     /// What is not synced, or not whole.
     pub failures: BTreeSet<Failure>,
@@ -345,6 +345,12 @@ impl Planner {
                     .push(delete(&key.name, ObjectKind::Service, key, &live.identity));
             }
         }
+        plan.writes
+            .sort_by_key(|write| match (write.kind, &write.verb) {
+                (ObjectKind::EndpointSlice, _) | (ObjectKind::Service, Verb::Patch(_)) => 0,
+                (ObjectKind::Service, Verb::Create(_)) => 1,
+                (ObjectKind::Service, Verb::Delete(_)) => 2,
+            });
         plan
     }
 

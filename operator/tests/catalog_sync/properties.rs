@@ -371,3 +371,22 @@ fn a_removal_keeps_a_node_with_hidden_instances() {
         assert_eq!(catalog.node.is_object(), is_filtered);
     }
 }
+
+#[test]
+fn new_services_do_not_hold_up_the_removal_of_a_dead_endpoint() {
+    let spec = typed(&json!({"toKubernetes": {"serviceType": "ClusterIP"}}));
+    let planner = import::Planner::new(&Key::new("shop", "sync"), &spec, "consul").unwrap();
+    let entry = |name: &str, status: &str| {
+        (
+            name.to_owned(),
+            catalog_service(Vec::new(), &[format!("10.0.0.1 80 {status}")]),
+        )
+    };
+    let mut namespace = Namespace::default();
+    namespace.settle(&planner, &[entry("db", "passing")].into());
+    let plan = namespace.plan(
+        &planner,
+        &[entry("api", "passing"), entry("db", "critical")].into(),
+    );
+    assert_eq!(plan.writes[0].kind, import::ObjectKind::EndpointSlice);
+}

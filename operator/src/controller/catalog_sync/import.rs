@@ -31,8 +31,8 @@ use catalog::Catalog;
 
 /// Between two attempts to write what the API server has refused, and two checks of the cluster.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
-/// Writes after which the sync plans again, so that they follow a recent state of the catalog.
-const WRITES_PER_PLAN: usize = 64;
+/// Time after which the sync plans again, so that its writes follow a recent state of the catalog.
+const PLAN_AGE_MAX: Duration = Duration::from_millis(500);
 
 struct Import<'a> {
     task: &'a Task,
@@ -185,7 +185,11 @@ impl Import<'_> {
             }
             self.meter.fall_behind();
             let mut is_outdated = false;
-            for write in plan.writes.iter().take(WRITES_PER_PLAN) {
+            let planned = Instant::now();
+            for write in &plan.writes {
+                if planned.elapsed() >= PLAN_AGE_MAX {
+                    break;
+                }
                 match self.carry_out(write).await {
                     Ok(()) => {}
                     // The watch brings the newer version. If it never does, the name is somebody else's.
