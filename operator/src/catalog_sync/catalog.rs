@@ -68,7 +68,8 @@ pub(super) struct Entry {
 struct ServiceRow {
     service: String,
     address: String,
-    port: u16,
+    /// The catalog accepts any number, here and as a weight.
+    port: i64,
     ports: Option<Vec<Port>>,
     tags: Option<Vec<String>>,
     meta: Option<BTreeMap<String, String>>,
@@ -78,7 +79,7 @@ struct ServiceRow {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Weights {
-    passing: u64,
+    passing: i64,
 }
 
 #[derive(Default, Deserialize)]
@@ -134,8 +135,12 @@ impl Entry {
     /// The entry that a registration leaves, without checks.
     pub(super) fn of(instance: &Instance) -> Self {
         let template = &instance.template;
-        let (name, tags, weight) = (&template.name, &template.tags, u64::from(template.weight));
-        let (address, port, meta) = (&instance.address, instance.port(), instance.meta());
+        let (name, tags, weight) = (&template.name, &template.tags, i64::from(template.weight));
+        let (address, port, meta) = (
+            &instance.address,
+            i64::from(instance.port()),
+            instance.meta(),
+        );
         Self {
             service: name.as_str().into(),
             is_synced: true,

@@ -66,7 +66,8 @@ struct HealthRow {
 #[serde(rename_all = "PascalCase", default)]
 struct Place {
     address: String,
-    port: u16,
+    /// The catalog accepts any number.
+    port: i64,
 }
 
 #[derive(Deserialize)]
@@ -80,7 +81,7 @@ impl From<HealthRow> for Backend {
         let mut checks = row.checks.iter().flatten();
         Self {
             is_healthy: checks.all(|check| check.status != "critical"),
-            port: row.service.port,
+            port: row.service.port.try_into().unwrap_or(0),
             address: match row.service.address.is_empty() {
                 true => row.node.address,
                 false => row.service.address,

@@ -390,3 +390,25 @@ fn new_services_do_not_hold_up_the_removal_of_a_dead_endpoint() {
     );
     assert_eq!(plan.writes[0].kind, import::ObjectKind::EndpointSlice);
 }
+
+#[test]
+fn an_instance_with_an_invalid_port_holds_up_no_other() {
+    let spec = typed(&json!({"toKubernetes": {"serviceType": "ClusterIP"}}));
+    let import = import::Planner::new(&Key::new("shop", "sync"), &spec, "consul").unwrap();
+    let instances = [80, 70_000, -1].map(|port| format!("10.0.0.1 {port} passing"));
+    let mut namespace = Namespace::default();
+    let plan = namespace.settle(
+        &import,
+        &[("db".to_owned(), catalog_service(Vec::new(), &instances))].into(),
+    );
+    assert_eq!(namespace.services(), ["db:80 10.0.0.1:80"]);
+    assert_eq!(plan.failures.len(), 1);
+
+    let start = || planner(OWNER, &Kubernetes::default(), KINDS.len());
+    let mut catalog = Catalog::default();
+    catalog.settle(&mut start());
+    catalog
+        .services
+        .insert("db".to_owned(), json!({"Service": "db", "Port": 70_000}));
+    assert_eq!(catalog.settle(&mut start()), Step::Done);
+}

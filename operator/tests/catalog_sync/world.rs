@@ -311,7 +311,7 @@ pub(crate) fn catalog_service(tags: Vec<String>, instances: &[String]) -> Catalo
         let [address, port, status] = line.split(' ').collect::<Vec<_>>()[..] else {
             panic!("{line}");
         };
-        let port: u16 = port.parse().unwrap();
+        let port: i64 = port.parse().unwrap();
         typed(
             &json!({"Node": {"Address": address}, "Service": {"Port": port}, "Checks": [{"Status": status}]}),
         )
