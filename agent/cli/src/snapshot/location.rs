@@ -94,6 +94,7 @@ impl Location {
                     false => Retries::COMMAND,
                 };
                 let s3 = Box::new(S3::new(&bucket, flags, io.env, retries)?);
+                s3.check_key(&key)?;
                 Ok(Location::Object { s3, key })
             }
         }

@@ -91,6 +91,21 @@ impl S3 {
         self.bucket.object_url(key)
     }
 
+    /// Refuses a key or prefix whose `..` leads out of the bucket when it becomes a URL.
+    pub(super) fn check_key(&self, key: &str) -> Result<(), String> {
+        if self
+            .address(key)
+            .path()
+            .starts_with(self.address("").path())
+        {
+            return Ok(());
+        }
+        Err(format!(
+            "{} is outside of its bucket: remove \"..\" from the key",
+            self.url(key)
+        ))
+    }
+
     /// Gets an object.
     pub(super) async fn get(&self, key: &str) -> Result<Bytes, String> {
         let sign = |keys: &Credentials| signed(self.bucket.get_object(Some(keys), key), &[]);
@@ -370,6 +385,17 @@ mod tests {
         let china = [KEYS[0], KEYS[1], ("AWS_DEFAULT_REGION", "cn-north-1")];
         let china = s3(&S3Flags::default(), &china).expect("usable");
         assert_eq!(china.endpoint, "https://s3.cn-north-1.amazonaws.com.cn");
+    }
+
+    #[tokio::test]
+    async fn a_key_stays_in_its_bucket() {
+        let (s3, _server) = scripted(&[]).await;
+        for key in ["../o/x", "a/../../bucket2/x", "../"] {
+            assert!(s3.check_key(key).is_err(), "{key}");
+        }
+        for key in ["", "a/../x", "./x", "a..b", "%2e%2e/o/x"] {
+            assert_eq!(s3.check_key(key), Ok(()));
+        }
     }
 
     #[tokio::test]

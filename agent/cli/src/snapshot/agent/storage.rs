@@ -75,7 +75,9 @@ impl Storage {
             Some(bucket) => {
                 let s3 = S3::new(bucket, &settings.s3, &env, Retries::COMMAND)?;
                 let prefix = format!("{}/", settings.aws_s3_key_prefix.trim_end_matches('/'));
-                Place::Bucket(Box::new(s3), prefix.trim_start_matches('/').to_owned())
+                let prefix = prefix.trim_start_matches('/');
+                s3.check_key(prefix)?;
+                Place::Bucket(Box::new(s3), prefix.to_owned())
             }
         };
         Ok(Self {
