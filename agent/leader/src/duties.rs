@@ -453,7 +453,7 @@ impl Duties {
         loop {
             match state.events.try_recv() {
                 Ok(event) => state.nodes.add(&event),
-                Err(TryRecvError::Lagged(_)) => state.nodes.add_all(&self.gossip.member_list()),
+                Err(TryRecvError::Lagged(_)) => state.nodes.add_changed(&self.gossip.member_list()),
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
             }
         }

@@ -4,6 +4,7 @@
 //! gossip. In a small datacenter that slice is everything.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -33,6 +34,8 @@ pub struct Queue {
     /// Those of `due` that gossip has removed. Any other node without a member may be alive: gossip knows few members after
     /// a restart of all servers. Without a wait, its sessions would end, and its services be gone until it returns.
     reaped: BTreeSet<String>,
+    /// The member list at the last [`Queue::add_changed`].
+    added: MemberList,
 }
 
 impl Queue {
@@ -44,8 +47,9 @@ impl Queue {
             next_slice: now,
             elected: now,
             reaped: BTreeSet::new(),
+            added: MemberList::default(),
         };
-        queue.add_all(members);
+        queue.add_changed(members);
         queue
     }
 
@@ -58,9 +62,13 @@ impl Queue {
         self.due.insert(name);
     }
 
-    /// Adds all members, because events were lost.
-    pub fn add_all(&mut self, members: &MemberList) {
-        self.due.extend(members.names_after("").map(str::to_owned));
+    /// Adds the members that have changed since the last call, because events were lost. A mass start loses them many times.
+    pub fn add_changed(&mut self, members: &MemberList) {
+        let before = std::mem::replace(&mut self.added, members.clone());
+        let changed = members
+            .iter()
+            .filter(|new| before.get(new.id).is_none_or(|old| !Arc::ptr_eq(old, new)));
+        self.due.extend(changed.map(|member| member.name.to_lowercase()));
     }
 
     /// Whether [`Queue::next_changes`] has left work for the next call.

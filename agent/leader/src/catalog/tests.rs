@@ -329,8 +329,15 @@ fn of_many_members_the_changed_ones_are_compared_at_once_and_the_others_in_slice
         (count, count / 64)
     );
 
+    // Lost events add no member that is unchanged.
+    queue.add_changed(&members);
+    assert!(!queue.has_more());
+    members = members.iter().cloned().chain([numbered(0, Status::Failed)]).collect();
+    queue.add_changed(&members);
+    assert_eq!(work(&mut queue, &members, &mut store, 0), (1, 1));
+
     let failed = numbered(count - 1, Status::Failed);
-    members = all().chain([failed.clone()]).collect();
+    members = members.iter().cloned().chain([failed.clone()]).collect();
     queue.add(&Event::Failed(failed));
     let node = numbered(count - 2, Status::Alive).name.clone();
     apply(&mut store, Command::Deregister(Deregister::Node { node }));
