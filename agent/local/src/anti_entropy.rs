@@ -175,14 +175,14 @@ impl Driver<'_> {
         if !was_unreachable {
             tracing::warn!(target: "agent", "failed to sync with the catalog, will retry: {text}");
         }
-        let pause = if plan.is_urgent {
-            OUTAGE_PAUSE
+        let (pause, stagger) = if plan.is_urgent {
+            (OUTAGE_PAUSE, Duration::ZERO)
         } else if self.servers.are_known() {
-            OUTAGE_PAUSE + self.stagger()
+            (OUTAGE_PAUSE, self.stagger())
         } else {
-            NO_SERVER_PAUSE
+            (NO_SERVER_PAUSE, Duration::ZERO)
         };
-        Some(Instant::now() + with_jitter(pause, &*self.local.inner.env.random))
+        Some(Instant::now() + with_jitter(pause, &*self.local.inner.env.random) + stagger)
     }
 
     fn plan(&self, version: u64) -> Plan {
