@@ -35,6 +35,8 @@ pub(super) struct Start {
     pub(super) registered: Duration,
     /// Until every real agent listed them.
     pub(super) listed: Duration,
+    /// CPU time of all servers until then.
+    pub(super) server_cpu: Duration,
     /// Of the largest server.
     pub(super) peak_megabytes: f64,
 }
@@ -62,7 +64,7 @@ impl Datacenter {
     }
 
     fn start_hollow_clients(&mut self) -> Start {
-        let begun = Instant::now();
+        let (begun, cpu_before) = (Instant::now(), self.real.used().servers);
         self.hollow.start(1..=self.size);
         let instances = (self.size + REAL_CLIENTS) * SERVICES + SERVERS.len();
         wait("all services", || {
@@ -75,6 +77,7 @@ impl Datacenter {
         Start {
             registered,
             listed: begun.elapsed(),
+            server_cpu: self.real.used().servers.saturating_sub(cpu_before),
             peak_megabytes: megabytes(peak.unwrap_or(0)),
         }
     }
@@ -132,10 +135,11 @@ pub(super) fn restart_servers(fleet: &mut Fleet) -> Duration {
     write_until_accepted(&fleet.cluster.http_clients(&SERVERS), "first")
 }
 
-/// Waits for a condition that may take minutes, and reports how it stands every 10 seconds.
+/// Waits for a condition that may take minutes, and reports its state now and then.
 fn wait(what: &str, condition: impl Fn() -> Result<(), String>) {
     let begun = Instant::now();
     for attempt in 1.. {
+        let asked = Instant::now();
         let Err(state) = condition() else { return };
         assert!(
             begun.elapsed() < WAIT_MAX,
@@ -147,7 +151,8 @@ fn wait(what: &str, condition: impl Fn() -> Result<(), String>) {
                 begun.elapsed()
             );
         }
-        sleep(POLL_INTERVAL);
+        // A check may read the whole catalog, and must not become a part of the load.
+        sleep((asked.elapsed() * 10).clamp(POLL_INTERVAL, POLL_INTERVAL * 4));
     }
 }
 
