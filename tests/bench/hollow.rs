@@ -68,7 +68,10 @@ pub(crate) fn inside() -> Vec<Row> {
         let (mut datacenter, start) = Datacenter::start(size);
         add(datacenter.start_rows(start));
         let is_last = Some(&size) == sizes.last();
-        for step in steps.split_terminator(',').filter(|step| is_last || *step == "rest") {
+        for step in steps
+            .split_terminator(',')
+            .filter(|step| is_last || *step == "rest")
+        {
             add(match step {
                 "rest" => {
                     let rest = Rest::measure(&datacenter.real, size);
@@ -93,7 +96,8 @@ impl Datacenter {
                 .ours(start.registered.as_secs_f64()),
             self.row("the same, until every real agent lists all", "s")
                 .ours(start.listed.as_secs_f64()),
-            self.row("the same: CPU of all servers", "s").ours(start.server_cpu.as_secs_f64()),
+            self.row("the same: CPU of all servers", "s")
+                .ours(start.server_cpu.as_secs_f64()),
             self.failures("the same", 0),
         ]
     }

@@ -93,7 +93,8 @@ fn sha256(bytes: &[u8]) -> String {
 
 /// Decodes a snapshot and the state in it. A snapshot that decodes can be restored.
 fn decode(bytes: &Bytes) -> Result<(About, Store), String> {
-    let bytes = &unwrap_own(bytes).map_err(|error| error.to_string())?;
+    let bytes = &unwrap_own(bytes, agent_env::bounded_file::snapshot_bytes_max())
+        .map_err(|error| error.to_string())?;
     if consul_snapshot::is_archive(bytes) {
         let snapshot = consul_snapshot::read(bytes).map_err(|error| error.to_string())?;
         return Ok((snapshot.about, snapshot.store));

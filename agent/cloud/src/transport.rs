@@ -18,10 +18,10 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_rustls::rustls::ClientConfig;
 use url::Url;
 
-use agent_client::archive::ARCHIVE_BYTES_MAX;
 use agent_client::fetch::Fetch;
 use agent_client::tls::ClientTls;
 use agent_client::with_causes;
+use agent_env::bounded_file::snapshot_bytes_max;
 use agent_env::{BoxStream, Net};
 
 /// Longest time for one request, including its body.
@@ -139,7 +139,7 @@ impl Transport {
                 .collect(),
             tls: Arc::default(),
             time_max: TIME_MAX,
-            body_bytes_max: ARCHIVE_BYTES_MAX,
+            body_bytes_max: snapshot_bytes_max(),
         }
     }
 

@@ -30,11 +30,13 @@ pub enum Error {
     Damaged(String),
     /// The state is too large.
     #[error(
-        "the state in the Consul snapshot has {bytes} bytes, but this agent can restore up to {STATE_BYTES_MAX}"
+        "the state in the Consul snapshot has {bytes} bytes, but this agent can restore up to {bytes_max}"
     )]
     TooLarge {
         /// Its size in bytes.
         bytes: u64,
+        /// The limit.
+        bytes_max: u64,
     },
 }
 
@@ -55,16 +57,19 @@ pub fn is_archive(bytes: &[u8]) -> bool {
 /// # Errors
 /// When the archive is truncated, damaged or too large.
 pub(crate) fn read(archive: &[u8], mut each: impl FnMut(Record)) -> Result<About, Error> {
-    read_with(archive, |state| record::read_all(state, &mut each))
+    read_with(archive, STATE_BYTES_MAX, |state| {
+        record::read_all(state, &mut each)
+    })
 }
 
 /// As [`read`], but passes the state as it is.
 pub(crate) fn read_with(
     archive: &[u8],
+    bytes_max: u64,
     mut read_state: impl FnMut(&mut dyn Read) -> Result<(), Error>,
 ) -> Result<About, Error> {
     // The limit also holds for what a damaged header may announce.
-    let unpacked = GzDecoder::new(archive).take(STATE_BYTES_MAX + 4 * TEXT_BYTES_MAX);
+    let unpacked = GzDecoder::new(archive).take(bytes_max + 4 * TEXT_BYTES_MAX);
     let mut files = tar::Archive::new(unpacked);
     let (mut about, mut sums) = (None, None);
     let mut found = Vec::new();
@@ -82,7 +87,7 @@ pub(crate) fn read_with(
                 let parsed = serde_json::from_str::<About>(&text);
                 about = Some(parsed.map_err(|error| Error::Damaged(format!("{META}: {error}")))?);
             }
-            STATE if bytes > STATE_BYTES_MAX => return Err(Error::TooLarge { bytes }),
+            STATE if bytes > bytes_max => return Err(Error::TooLarge { bytes, bytes_max }),
             STATE => read_state(&mut file)?,
             SUMS => {
                 sums = Some(read_text(&mut file)?);

@@ -49,13 +49,13 @@ pub fn wrap(about: &About, pieces: &[Bytes]) -> io::Result<Vec<u8>> {
 /// The snapshot of this project inside of Consul's container. Returns all other files as they are.
 ///
 /// # Errors
-/// When the container is truncated, damaged or too large.
-pub fn unwrap_own(bytes: &Bytes) -> Result<Bytes, Error> {
+/// When the container is truncated, damaged or holds more than `bytes_max`.
+pub fn unwrap_own(bytes: &Bytes, bytes_max: usize) -> Result<Bytes, Error> {
     if !is_archive(bytes) || version(bytes) != Some(VERSION) {
         return Ok(bytes.clone());
     }
     let mut inside = Vec::new();
-    archive::read_with(bytes, |state| {
+    archive::read_with(bytes, bytes_max as u64, |state| {
         Ok(state.read_to_end(&mut inside).map(drop)?)
     })?;
     Ok(inside.into())
@@ -89,11 +89,11 @@ mod tests {
     fn a_wrapped_snapshot_is_unwrapped_and_others_stay_as_they_are() {
         let pieces = ["ab", "", "c"].map(Bytes::from);
         let wrapped = Bytes::from(wrap(&About::new(1, 2, 3, 4), &pieces).unwrap());
-        assert_eq!(unwrap_own(&wrapped).unwrap(), "abc");
-        assert!(unwrap_own(&wrapped.slice(..wrapped.len() - 9)).is_err());
+        assert_eq!(unwrap_own(&wrapped, 1 << 30).unwrap(), "abc");
+        assert!(unwrap_own(&wrapped.slice(..wrapped.len() - 9), 1 << 30).is_err());
         let of_consul = include_bytes!("../../../tests/consul-snapshots/with-acls.snap");
         for other in [Bytes::from_static(of_consul), Bytes::from("CCSTATE\n")] {
-            assert_eq!(unwrap_own(&other).unwrap(), other);
+            assert_eq!(unwrap_own(&other, 1 << 30).unwrap(), other);
         }
     }
 }

@@ -7,6 +7,13 @@ use std::path::Path;
 /// Limit for all files but snapshots and data for the KV store. The largest is the member list of a huge gossip pool.
 pub const SIZE_MAX_BYTES: u64 = 64 << 20;
 
+/// Limit for a snapshot, which is checked in memory: a quarter of that, and at least 1 GiB. The automatic quota of the state
+/// is lower.
+pub fn snapshot_bytes_max() -> usize {
+    let share = crate::memory_limit().and_then(|bytes| usize::try_from(bytes / 4).ok());
+    share.unwrap_or(0).max(1 << 30)
+}
+
 /// Reads a file of up to [`SIZE_MAX_BYTES`].
 ///
 /// # Errors

@@ -174,11 +174,17 @@ impl Backoff {
     /// The servers of the Raft configuration that have to wait.
     pub(super) fn paused_servers(&self, now: Instant) -> BTreeSet<RaftId> {
         // Every reconciliation calls this, and a mass start adds thousands of members.
-        let first = Subject::Server { id: 0, name: String::new() };
-        let servers = self.0.range(first..).map_while(|(subject, attempts)| match subject {
-            Subject::Server { id, .. } => Some((now < attempts.paused_until).then_some(*id)),
-            _ => None,
-        });
+        let first = Subject::Server {
+            id: 0,
+            name: String::new(),
+        };
+        let servers = self
+            .0
+            .range(first..)
+            .map_while(|(subject, attempts)| match subject {
+                Subject::Server { id, .. } => Some((now < attempts.paused_until).then_some(*id)),
+                _ => None,
+            });
         servers.flatten().collect()
     }
 

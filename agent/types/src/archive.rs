@@ -17,7 +17,7 @@ const MAGIC: [u8; 8] = *b"CCSTATE\n";
 /// First bytes of Consul's archives, which are compressed with gzip.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
-/// Largest snapshot in bytes that can be restored. It is checked in memory.
+/// Largest snapshot in bytes that can be restored on any machine. With much memory, the limit is higher.
 pub const ARCHIVE_BYTES_MAX: usize = 1 << 30;
 
 /// Largest header in bytes.

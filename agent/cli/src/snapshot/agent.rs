@@ -16,8 +16,8 @@ use crate::api::flag_or_variable;
 use crate::child_process::StopSignals;
 use crate::lock::Leadership;
 use crate::{CommandResult, Failure, Io};
-use agent_client::archive::ARCHIVE_BYTES_MAX;
 use agent_client::{Client, Error, escape_path, query};
+use agent_env::bounded_file::snapshot_bytes_max;
 use agent_types::duration::print;
 use settings::Settings;
 use storage::{SaveError, Storage};
@@ -191,7 +191,7 @@ impl SnapshotAgent {
         let client = self
             .client()
             .with_timeout(DOWNLOAD_TIME_MAX)
-            .with_answer_bytes_max(ARCHIVE_BYTES_MAX);
+            .with_answer_bytes_max(snapshot_bytes_max());
         let path = format!("/v1/snapshot{}", query(self.settings.server.params()));
         let response = client
             .get(&path)

@@ -81,7 +81,8 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         .read_any()
         .await
         .map_err(Failure::because(opening))?;
-    let bytes = unwrap_own(&bytes).map_err(Failure::because("Error reading snapshot"))?;
+    let bytes = unwrap_own(&bytes, agent_env::bounded_file::snapshot_bytes_max())
+        .map_err(Failure::because("Error reading snapshot"))?;
     let contents = match consul_snapshot::is_archive(&bytes) {
         true => of_consul(&bytes, &flags),
         false => own(&bytes, &flags),

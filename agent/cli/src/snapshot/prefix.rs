@@ -6,7 +6,7 @@ use crate::history::difference::{self, Difference, Version};
 use crate::omissions::Omissions;
 use crate::{CommandResult, Failure, Io};
 use agent_client::Client;
-use agent_client::archive::ARCHIVE_BYTES_MAX;
+use agent_env::bounded_file::snapshot_bytes_max;
 use agent_state::{KvEntry, Store};
 
 /// Shows the difference, and writes it if `is_confirmed` or the user agrees.
@@ -17,7 +17,7 @@ pub(super) async fn restore(
     is_confirmed: bool,
     io: &mut Io<'_>,
 ) -> CommandResult {
-    let client = &client.with_answer_bytes_max(ARCHIVE_BYTES_MAX);
+    let client = &client.with_answer_bytes_max(snapshot_bytes_max());
     let (differences, omissions) = compare(client, saved, prefix).await?;
     let count = differences.len();
     write!(io.out, "{}", difference::print(&differences, count))?;

@@ -89,7 +89,9 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     drop(saved);
     let size = bytes.len();
     // Agents of release 0.2.0 take every container for a snapshot of Consul.
-    let bytes = agent_consul_snapshot::unwrap_own(&bytes).map_err(Failure::because(failed))?;
+    let bytes =
+        agent_consul_snapshot::unwrap_own(&bytes, agent_env::bounded_file::snapshot_bytes_max())
+            .map_err(Failure::because(failed))?;
     let client = flags.api.client(io)?.with_timeout(TIME_MAX);
     let path = format!("/v1/snapshot{}", query(flags.server.params()));
     let send = || client.put(&path, bytes.clone());

@@ -10,9 +10,10 @@ use super::report::{self, Report};
 use super::{S3_HELP, S3Flags, one_file, retry};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::{CommandResult, Failure, Io, flags};
-use agent_client::archive::{self, ARCHIVE_BYTES_MAX};
+use agent_client::archive;
 use agent_client::query;
 use agent_data_dir::consul_snapshot;
+use agent_env::bounded_file::snapshot_bytes_max;
 
 /// Longest time for the download of the snapshot.
 const TIME_MAX: Duration = Duration::from_secs(600);
@@ -81,7 +82,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let client = client
         .with_timeout(TIME_MAX)
-        .with_answer_bytes_max(ARCHIVE_BYTES_MAX);
+        .with_answer_bytes_max(snapshot_bytes_max());
     let path = format!("/v1/snapshot{}", query(flags.server.params()));
     let response = retry::send_until_accepted(flags.report.is_some(), || client.get(&path))
         .await

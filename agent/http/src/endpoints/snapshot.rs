@@ -14,9 +14,10 @@ use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Body, Response, Value, empty};
 use crate::{Api, Server};
-use agent_client::archive::{self, ARCHIVE_BYTES_MAX};
+use agent_client::archive;
 use agent_consul_snapshot::{unwrap_own, wrap};
 use agent_data_dir::consul_snapshot::{self, RestoreReport};
+use agent_env::bounded_file::snapshot_bytes_max;
 use agent_node::Reply;
 use agent_raft::run_blocking;
 use agent_rpc::formats::used_features;
@@ -34,8 +35,8 @@ const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time since a contact that never was: the longest duration that Go clients can hold.
 const NEVER: Duration = Duration::from_nanos(i64::MAX as u64);
 
-/// What to do about a snapshot above [`ARCHIVE_BYTES_MAX`], which no setting changes.
-const TOO_LARGE_REMEDY: &str = "Copy the data from the running cluster with 'agent migrate', or delete keys there and save a smaller snapshot.";
+/// What to do about a snapshot above [`snapshot_bytes_max`], which no setting changes.
+const TOO_LARGE_REMEDY: &str = "Use an agent with four times as much memory as the snapshot, copy the data from the running cluster with 'agent migrate', or delete keys there and save a smaller snapshot.";
 
 /// A snapshot that can be restored.
 struct Checked {
@@ -143,7 +144,7 @@ async fn raise_indexes<A: Api>(server: &Server<A>, request: &Request) -> Result<
 async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Response, Error> {
     // An unknown datacenter is reported before a large archive has arrived, and whatever the archive is.
     let index = state_index(server, &request).await?;
-    let body = request.body_within(ARCHIVE_BYTES_MAX, None, ARRIVAL_TIME_MAX);
+    let body = request.body_within(snapshot_bytes_max(), None, ARRIVAL_TIME_MAX);
     let body = body.await.map_err(|error| match error.status {
         StatusCode::PAYLOAD_TOO_LARGE => Error {
             text: format!("{} {TOO_LARGE_REMEDY}", error.text).into(),
@@ -230,7 +231,7 @@ fn check(
         let used = used_features(store).map(Feature::tag);
         used.collect::<Vec<_>>()
     };
-    let archive = &unwrap_own(archive).map_err(|error| error.to_string())?;
+    let archive = &unwrap_own(archive, snapshot_bytes_max()).map_err(|error| error.to_string())?;
     if consul_snapshot::is_archive(archive) {
         let mut snapshot = consul_snapshot::read(archive).map_err(|error| error.to_string())?;
         let report = snapshot.report(token, acl);

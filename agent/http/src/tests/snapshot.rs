@@ -141,10 +141,12 @@ async fn an_unknown_datacenter_is_reported_before_the_archive_is_read() {
 #[tokio::test]
 async fn a_snapshot_that_is_too_large_is_refused_with_a_remedy() {
     let bench = TestServer::new();
-    let head = "PUT /v1/snapshot HTTP/1.1\r\nHost: x\r\nContent-Length: 1073741825\r\n\r\n";
+    let max = (agent_env::memory_limit().unwrap_or(0) / 4).max(1 << 30);
+    let size = max + 1;
+    let head = format!("PUT /v1/snapshot HTTP/1.1\r\nHost: x\r\nContent-Length: {size}\r\n\r\n");
     bench.first_answer(head.as_bytes()).await.is(
         413,
-        "Request body(1073741825 bytes) too large, max size: 1073741824 bytes. Copy the data from the running cluster with 'agent migrate', or delete keys there and save a smaller snapshot.",
+        &format!("Request body({size} bytes) too large, max size: {max} bytes. Use an agent with four times as much memory as the snapshot, copy the data from the running cluster with 'agent migrate', or delete keys there and save a smaller snapshot."),
     );
 }
 

@@ -68,7 +68,8 @@ impl Queue {
         let changed = members
             .iter()
             .filter(|new| before.get(new.id).is_none_or(|old| !Arc::ptr_eq(old, new)));
-        self.due.extend(changed.map(|member| member.name.to_lowercase()));
+        self.due
+            .extend(changed.map(|member| member.name.to_lowercase()));
     }
 
     /// Whether [`Queue::next_changes`] has left work for the next call.

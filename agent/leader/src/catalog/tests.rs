@@ -332,7 +332,11 @@ fn of_many_members_the_changed_ones_are_compared_at_once_and_the_others_in_slice
     // Lost events add no member that is unchanged.
     queue.add_changed(&members);
     assert!(!queue.has_more());
-    members = members.iter().cloned().chain([numbered(0, Status::Failed)]).collect();
+    members = members
+        .iter()
+        .cloned()
+        .chain([numbered(0, Status::Failed)])
+        .collect();
     queue.add_changed(&members);
     assert_eq!(work(&mut queue, &members, &mut store, 0), (1, 1));
 

@@ -62,11 +62,12 @@ fn leader(local: &Local, observed: &Observed) -> Result<Client> {
     let client = local.tokens().for_servers(&client)?;
     Ok(client
         .with_timeout(TIME_MAX)
-        .with_answer_bytes_max(archive::ARCHIVE_BYTES_MAX))
+        .with_answer_bytes_max(agent_env::bounded_file::snapshot_bytes_max()))
 }
 
 fn check(bytes: &bytes::Bytes) -> Result<archive::About> {
-    let bytes = &agent_consul_snapshot::unwrap_own(bytes)?;
+    let bytes =
+        &agent_consul_snapshot::unwrap_own(bytes, agent_env::bounded_file::snapshot_bytes_max())?;
     if agent_consul_snapshot::is_archive(bytes) {
         return Ok(agent_consul_snapshot::convert(bytes)?.about);
     }
@@ -163,5 +164,5 @@ fn note(local: &mut Local, phase: JobPhase, message: &str) -> Result<()> {
 }
 
 fn read_file(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
-    agent_env::bounded_file::read_up_to(path, archive::ARCHIVE_BYTES_MAX as u64)
+    agent_env::bounded_file::read_up_to(path, agent_env::bounded_file::snapshot_bytes_max() as u64)
 }
