@@ -381,7 +381,7 @@ impl<A: Api> Server<A> {
                         method = endpoint.methods[by_method],
                         url = endpoint.pattern,
                         %from,
-                        error = %error.text,
+                        error = %audit::without_misplaced_tokens(&error.text),
                         "Request error"
                     );
                 }

@@ -21,7 +21,7 @@ use agent_env::Env;
 use agent_env::NO_ADDRESS;
 use agent_log::audit::{AuditLog, timestamp};
 use identity::{Identities, Identity};
-pub(super) use redact::path_for_log;
+pub(super) use redact::{path_for_log, without_misplaced_tokens};
 
 mod identity;
 mod redact;

@@ -137,7 +137,7 @@ pub(super) fn endpoint(raw_path: &str, token: &str) -> Option<Endpoint> {
     })
 }
 
-/// The path for the agent's log: as it was sent, but without tokens and the arguments of a cloud provider.
+/// The path for the agent's log: as it was sent, but without tokens, IDs of queries and the arguments of a cloud provider.
 pub(in crate::server) fn path_for_log(raw_path: &str) -> String {
     if let Some(route) = LEGACY_ACL
         .into_iter()
@@ -145,8 +145,10 @@ pub(in crate::server) fn path_for_log(raw_path: &str) -> String {
     {
         return format!("{route}{HIDDEN}");
     }
-    match endpoint(raw_path, "") {
-        Some(Endpoint { safe, .. }) if safe.strip_prefix(JOIN) == Some(HIDDEN) => safe,
+    let safe = endpoint(raw_path, "").map_or_else(String::new, |endpoint| endpoint.safe);
+    match safe.strip_suffix(HIDDEN) {
+        Some(JOIN | "/v1/acl/" | "/v1/acl/token/" | "/v1/agent/token/") => safe,
+        _ if safe.starts_with("/v1/query/") => without_id(&without_misplaced_tokens(raw_path)),
         _ => without_misplaced_tokens(raw_path),
     }
 }
@@ -190,7 +192,7 @@ fn without(text: &str, token: &str) -> String {
 }
 
 /// Hides the value of a `token=` that a mistyped URL has made part of something else: `/key&token=`, `?dc=a?token=`.
-fn without_misplaced_tokens(text: &str) -> String {
+pub(in crate::server) fn without_misplaced_tokens(text: &str) -> String {
     const NAME: &str = "token=";
     let parts = text
         .split('&')
@@ -302,6 +304,19 @@ mod tests {
             assert_eq!(path_for_log(path), "/v1/agent/join/<hidden>");
         }
         assert_eq!(path_for_log("/v1/kv/a%3Db"), "/v1/kv/a%3Db");
+    }
+
+    #[test]
+    fn log_has_no_secret_from_a_path() {
+        for (path, wanted) in [
+            ("/v1/acl/token/S/clone", "/v1/acl/token/<hidden>"),
+            ("/v1/acl/tokens/S", "/v1/acl/<hidden>"),
+            ("/v1/agent/token/default/S", "/v1/agent/token/<hidden>"),
+            ("/v1/query/11111111-2222-3333-4444-555555555555/execute", "/v1/query/11111111-<hidden>/execute"),
+            ("/v1/acl/token/self", "/v1/acl/token/self"),
+        ] {
+            assert_eq!(path_for_log(path), wanted);
+        }
     }
 
     #[test]
