@@ -101,7 +101,7 @@ fn parse(bytes: Vec<u8>) -> Result<Vec<Entry>, String> {
 fn join(prefix: &str, key: &str) -> String {
     match prefix.trim_end_matches('/') {
         "" => key.to_owned(),
-        prefix => format!("{prefix}/{key}"),
+        prefix => format!("{prefix}/{}", key.trim_start_matches('/')),
     }
 }
 
@@ -115,6 +115,7 @@ mod tests {
             ("", "a/b", "a/b"),
             ("p", "a", "p/a"),
             ("p/", "a", "p/a"),
+            ("p", "/a", "p/a"),
             ("/", "a", "a"),
         ] {
             assert_eq!(join(prefix, key), wanted);

@@ -126,7 +126,7 @@ async function plan(context, folder, file) {
   const prefix = items.every(({ key }) => key.startsWith(folder)) ? "" : folder;
   const stored = new Map((await readFolder(context, folder)).rows.map((row) => [row.Key, row]));
   const writes = items.flatMap((item) => {
-    const key = prefix + item.key;
+    const key = prefix ? prefix + item.key.replace(/^\/+/, "") : item.key;
     const row = stored.get(key);
     const isUnchanged = row && isSame(item, { flags: row.Flags, value: fromBase64(row.Value ?? "") });
     return isUnchanged ? [] : [{ ...item, key, modified: Number(row?.ModifyIndex ?? 0) }];
