@@ -252,7 +252,7 @@ pub(crate) async fn deregister<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
-    let (body, unknown) = json::decode_with_unknown(&body, bodies::IGNORED_FIELDS)?;
+    let (body, unknown) = json::decode_with_unknown(&body, bodies::IGNORED_IN_DEREGISTRATION)?;
     let Deregistration {
         datacenter,
         node,

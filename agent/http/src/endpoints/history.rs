@@ -27,6 +27,9 @@ pub(crate) async fn history<A: Api>(
     let params = &request.params;
     let scope = scope(server, params, table, name)?;
     match request.method.as_str() {
+        "DELETE" if params.is_set("deleted") => Err(Error::bad_request(
+            "A purge cannot be limited by ?deleted: purge each key, or all keys with ?recurse",
+        )),
         "DELETE" => {
             change(
                 server,

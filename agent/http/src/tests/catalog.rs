@@ -500,3 +500,12 @@ async fn a_check_of_a_session_keeps_its_name() {
     assert_eq!(shown[0]["Type"], "session");
     assert_eq!(shown[0]["Definition"], definition);
 }
+
+#[tokio::test]
+async fn a_deregistration_by_service_name_does_not_remove_the_node() {
+    let bench = TestServer::new();
+    bench.put("/v1/catalog/register", WEB).await.is(200, "true");
+    let body = r#"{"Node":"n","ServiceName":"web"}"#;
+    assert_eq!(bench.put("/v1/catalog/deregister", body).await.status, 400);
+    assert_eq!(bench.get("/v1/catalog/nodes").await.json()[0]["Node"], "n");
+}

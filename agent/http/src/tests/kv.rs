@@ -459,3 +459,9 @@ async fn a_blocking_query_with_extra_slashes_sees_the_key_appear() {
     };
     tokio::join!(bench.get(&path), create).0.is(200, "new");
 }
+
+#[tokio::test]
+async fn a_purge_of_deleted_keys_is_not_taken_for_one_of_all_keys() {
+    let bench = TestServer::new();
+    assert_eq!(bench.delete("/v1/history/kv/?deleted").await.status, 400);
+}

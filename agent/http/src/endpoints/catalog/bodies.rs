@@ -27,6 +27,9 @@ pub(crate) const IGNORED_FIELDS: &[&str] = &[
     "writerequest",
 ];
 
+/// The same for a deregistration, in which a field of a service must not pass unnoticed.
+pub(super) const IGNORED_IN_DEREGISTRATION: &[&str] = &["address", "token", "writerequest"];
+
 #[derive(Deserialize, Default)]
 #[serde(default)]
 pub(crate) struct Deregistration {
