@@ -20,7 +20,7 @@ mod headers;
 
 use headers::has_effective;
 pub(super) use headers::{
-    BodyMeta, FILTERED_BY_ACLS, Headers, INDEX, effective, set_leader_headers,
+    BodyMeta, FILTERED_BY_ACLS, Headers, INDEX, effective, mark_filtered, set_leader_headers,
 };
 
 /// How a request reads, by its parameters and the agent's settings.

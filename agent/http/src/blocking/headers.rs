@@ -55,7 +55,7 @@ impl Headers {
     pub(crate) fn filtered<A: Api>(self, server: &Server<A>, filtered: bool) -> Self {
         Self {
             filtered,
-            anonymous: filtered && server.api().secret() == ANONYMOUS_SECRET,
+            anonymous: filtered && is_anonymous(server),
             ..self
         }
     }
@@ -130,7 +130,7 @@ pub(crate) struct BodyMeta {
 
 impl BodyMeta {
     /// `consistency_level` is empty for transactions.
-    pub(crate) fn of(reply: &Reply, consistency_level: &'static str) -> Self {
+    pub(crate) fn of<A: Api>(server: &Server<A>, reply: &Reply, consistency_level: &'static str) -> Self {
         Self {
             index: reply.index.max(1),
             last_contact: u64::try_from(reply.last_contact.as_nanos()).unwrap_or(u64::MAX),
@@ -138,9 +138,21 @@ impl BodyMeta {
             consistency_level,
             not_modified: false,
             backend: 0,
-            results_filtered_by_acls: false,
+            results_filtered_by_acls: reply.filtered && !is_anonymous(server),
         }
     }
+}
+
+/// Says whether ACLs removed entries, in a response without [`Headers`].
+pub(crate) fn mark_filtered<A: Api>(server: &Server<A>, mut response: Response, is_filtered: bool) -> Response {
+    if is_filtered && !is_anonymous(server) {
+        response.set(FILTERED_BY_ACLS, Value::Static("true"));
+    }
+    response
+}
+
+fn is_anonymous<A: Api>(server: &Server<A>) -> bool {
+    server.api().secret() == ANONYMOUS_SECRET
 }
 
 /// Adds the headers about the leader to a response that has no others of [`Headers`].

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::catalog::named;
 use super::host;
+use crate::blocking::mark_filtered;
 use crate::error::Error;
 use crate::request::{Params, Request};
 use crate::response::{Body, Response, Value, empty};
@@ -133,9 +134,11 @@ pub(crate) fn members<A: Api>(server: &Server<A>, request: &Request) -> Result<R
         server.api().members()
     };
     let seen = |member: &&Arc<Member>| server.can_read(Resource::Node, node_of(member, is_wan));
+    let is_filtered = !members.iter().all(|member| seen(&member));
     let shown = members.iter().filter(seen);
     let members = filter.apply(shown.map(|member| MemberView::of(member)));
-    Ok(server.json(&request.params, &members))
+    let response = server.json(&request.params, &members);
+    Ok(mark_filtered(server, response, is_filtered))
 }
 
 /// The node name of a member. Members of the WAN pool are named `NODE.DATACENTER`.

@@ -6,7 +6,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::catalog::named;
-use crate::blocking::{check_scope, wait};
+use crate::blocking::{check_scope, mark_filtered, wait};
 use crate::error::Error;
 use crate::request::{Params, Request};
 use crate::response::{Response, Value};
@@ -108,10 +108,11 @@ fn look<A: Api>(server: &Server<A>, params: &Params) -> (Response, u64) {
     if let Some(name) = params.non_empty("name") {
         found.retain(|event| event.name == name);
     }
+    let total = found.len();
     found.retain(|event| server.can_read(Resource::Event, &event.name));
     let index = found.last().map_or(1, |event| events::index_of(event.id));
     let views: Vec<_> = found.iter().map(|event| EventView::of(event)).collect();
     let mut response = server.json(params, &views);
     response.set("X-Consul-Index", Value::Number(index));
-    (response, index)
+    (mark_filtered(server, response, found.len() < total), index)
 }

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::catalog::named;
-use crate::blocking::{check_scope, wait};
+use crate::blocking::{check_scope, mark_filtered, wait};
 use crate::error::Error;
 use crate::json;
 use crate::request::{Params, Request};
@@ -51,13 +51,13 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: &Request) -> Result<
     let filter = ResultFilter::from_params(params, &schema::AGENT_SERVICE)?;
     check_scope(server.settings(), params)?;
     let services = server.api().local().services();
-    let shown: BTreeMap<&String, AgentService<'_>> = services
-        .iter()
-        .filter(|(_, own)| server.can_read(Resource::Service, &own.row.service))
+    let (readable, hidden): (Vec<_>, Vec<_>) = services.iter().partition(|(_, own)| server.can_read(Resource::Service, &own.row.service));
+    let shown: BTreeMap<&String, AgentService<'_>> = readable.into_iter()
         .map(|(id, own)| (id, AgentService::of(&own.row, server.settings())))
         .filter(|(_, service)| filter.matches(service))
         .collect();
-    Ok(server.json(params, &shown))
+    let response = server.json(params, &shown);
+    Ok(mark_filtered(server, response, !hidden.is_empty()))
 }
 
 /// `GET /v1/agent/service/ID`. `?hash=` waits until the service's content hash differs.
@@ -151,16 +151,16 @@ pub(crate) fn checks<A: Api>(server: &Server<A>, request: &Request) -> Result<Re
     let filter = ResultFilter::from_params(params, &schema::CHECK)?;
     check_scope(server.settings(), params)?;
     let checks = server.api().local().checks();
-    let shown: BTreeMap<_, _> = checks
-        .iter()
-        .filter(|(_, own)| match own.row.service_name.as_str() {
+    let (readable, hidden): (Vec<_>, Vec<_>) = checks.iter().partition(|(_, own)| match own.row.service_name.as_str() {
             "" => server.can_read(Resource::Node, &own.row.node),
             service => server.can_read(Resource::Service, service),
-        })
+        });
+    let shown: BTreeMap<_, _> = readable.into_iter()
         .map(|(id, own)| (id, agent_state::views::CheckView::of(&own.row)))
         .filter(|(_, check)| filter.matches(check))
         .collect();
-    Ok(server.json(params, &shown))
+    let response = server.json(params, &shown);
+    Ok(mark_filtered(server, response, !hidden.is_empty()))
 }
 
 /// `PUT /v1/agent/check/register`: adds or replaces a check.

@@ -303,7 +303,8 @@ impl<A: Api> prepared::Reader for RequestReader<'_, A> {
         let found = read.find(server, &query).await?;
         let headers = read.headers(server, &found, found.index(&query));
         let mut reply = found.reply(&query).await;
-        self.last = Some((headers, BodyMeta::of(&reply, effective(read.consistency()))));
+        let meta = BodyMeta::of(self.server, &reply, effective(read.consistency()));
+        self.last = Some((headers.filtered(self.server, reply.filtered), meta));
         reply.answer = translated(server, reply.answer);
         Ok(reply)
     }

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::catalog::bodies::{CheckBody, ServiceBody};
 use super::catalog::{external_node, unexpected};
 use super::session::parse_id;
-use crate::blocking::{BodyMeta, check_scope, read_now, reply_now, set_leader_headers};
+use crate::blocking::{BodyMeta, check_scope, mark_filtered, read_now, reply_now, set_leader_headers};
 use crate::error::Error;
 use crate::json;
 use crate::request::Request;
@@ -133,14 +133,14 @@ async fn read<A: Api>(
     ops: Vec<TxnOp>,
 ) -> Result<Response, Error> {
     let (reply, _) = reply_now(server, &request.params, Query::Txn(ops)).await?;
-    let meta = BodyMeta::of(&reply, "");
+    let meta = BodyMeta::of(server, &reply, "");
     let mut response = match &reply.answer {
         Answer::Txn(Ok(results)) => done(server, request, results, Some(meta)),
         Answer::Txn(Err(errors)) => failed(server, request, errors, Some(meta)),
         _ => return Err(unexpected()),
     };
     set_leader_headers(&mut response, &reply);
-    Ok(response)
+    Ok(mark_filtered(server, response, reply.filtered))
 }
 
 fn done<A: Api>(

@@ -6,12 +6,13 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::catalog::unexpected;
-use crate::blocking::{BodyMeta, Read, read_now};
+use crate::blocking::{BodyMeta, Read, reply_now};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, Value};
 use crate::server::route::{Operator, Route};
 use crate::{Api, Server};
+use agent_node::Reply;
 use agent_state::{Answer, NodeInfo, Query, Service};
 
 /// The service kinds that are counted separately, with Consul's names.
@@ -78,11 +79,11 @@ pub(crate) async fn usage<A: Api>(
     let mut reply = found.reply(&query).await;
     let headers = headers.filtered(server, reply.filtered);
     reply.last_contact = Duration::ZERO;
-    let meta = BodyMeta::of(&reply, "leader");
+    let meta = BodyMeta::of(server, &reply, "leader");
     let Answer::NodeInfos(nodes) = reply.answer else {
         return Err(unexpected());
     };
-    let mut all = vec![(server.datacenter().to_owned(), nodes)];
+    let mut all = vec![(server.datacenter().to_owned(), nodes, reply.filtered)];
     let mut missing = Vec::new();
     if params.has("global") {
         for datacenter in server.api().datacenters().await? {
@@ -92,10 +93,10 @@ pub(crate) async fn usage<A: Api>(
                     remote
                         .authorize_remotely(Route::Operator(Operator::Usage), "GET")
                         .await?;
-                    read_now(&remote, params, Query::NodeInfos { node: None }).await
+                    reply_now(&remote, params, Query::NodeInfos { node: None }).await
                 };
                 match nodes.await {
-                    Ok(Answer::NodeInfos(nodes)) => all.push((datacenter.name, nodes)),
+                    Ok((Reply { answer: Answer::NodeInfos(nodes), filtered, .. }, _)) => all.push((datacenter.name, nodes, filtered)),
                     Ok(_) => return Err(unexpected()),
                     Err(error) => missing.push(format!(
                         "{} is not counted: {}",
@@ -105,9 +106,12 @@ pub(crate) async fn usage<A: Api>(
             }
         }
     }
+    for (name, ..) in all.iter().filter(|(.., is_filtered)| *is_filtered) {
+        missing.push(format!("in {name}, only the nodes and services that this token may read are counted"));
+    }
     let usage = all
         .iter()
-        .map(|(name, nodes)| (name.as_str(), count(nodes)))
+        .map(|(name, nodes, _)| (name.as_str(), count(nodes)))
         .collect();
     let shown = Usage { usage, meta };
     let mut response = headers.add_to(server.json(params, &shown));

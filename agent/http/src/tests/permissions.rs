@@ -167,3 +167,33 @@ async fn intentions_of_a_service_are_shown_whatever_their_other_end_is() {
         assert_eq!(names, wanted, "{by}");
     }
 }
+
+#[tokio::test]
+async fn responses_say_when_acls_have_shortened_them() {
+    let bench = TestServer::with_acls();
+    bench.put("/v1/agent/service/register", WEB).await;
+    let instance = r#"{"Node":"n","Address":"10.0.0.1","Service":{"Service":"web"}}"#;
+    bench.put("/v1/catalog/register", instance).await;
+    bench.put("/v1/kv/a", "1").await;
+    let query = r#"{"Name":"q","Service":{"Service":"web"}}"#;
+    bench.send("POST", "/v1/query", query).await;
+    bench.fake.events.push(Arc::default());
+    for wanted in ["", "true"] {
+        for (method, path, body) in [
+            ("GET", "/v1/agent/services", ""),
+            ("GET", "/v1/agent/checks", ""),
+            ("GET", "/v1/agent/members", ""),
+            ("GET", "/v1/event/list", ""),
+            ("GET", "/v1/query/q/execute", ""),
+            ("PUT", "/v1/txn", r#"[{"KV":{"Verb":"get","Key":"a"}}]"#),
+        ] {
+            let response = bench.send(method, path, body).await;
+            let header = response.header("x-consul-results-filtered-by-acls");
+            assert_eq!(header, wanted, "{path}");
+        }
+        bench.grant(r#"operator = "read""#);
+    }
+    let usage = bench.get("/v1/operator/usage").await;
+    assert_eq!(usage.json()["ResultsFilteredByACLs"], true);
+    assert!(usage.header("x-consul-usage-warning").contains("may read"));
+}
