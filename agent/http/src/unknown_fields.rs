@@ -37,6 +37,11 @@ impl FromIterator<String> for UnknownFields {
 }
 
 impl UnknownFields {
+    /// These fields and more.
+    pub(super) fn and(self, more: impl Iterator<Item = String>) -> Self {
+        self.0.into_iter().chain(more).collect()
+    }
+
     /// The same fields in another spelling.
     pub(super) fn map(self, spell: impl Fn(&str) -> String) -> Self {
         Self(self.0.iter().map(|name| spell(name)).collect())

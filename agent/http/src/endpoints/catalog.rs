@@ -237,6 +237,7 @@ pub(crate) async fn register<A: Api>(
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
     let (body, unknown) = json::decode_with_unknown::<Registration>(&body, bodies::IGNORED_FIELDS)?;
+    let unknown = unknown.and(body.unknown_fields());
     let server = &named_in_body(server, &request.params, &body.datacenter);
     let command = Command::Register(Box::new(body.into_command(server.datacenter())?));
     server.admit_command(&request, &command)?;

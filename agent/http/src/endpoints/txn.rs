@@ -72,6 +72,7 @@ fn decode(body: &[u8]) -> Result<(Vec<OpBody>, UnknownFields), String> {
     let mut of_keys = bodies.iter().filter_map(|body| body.kv.as_ref());
     let deletes_all = of_keys.any(|kv| kv.verb == "delete-tree" && kv.key.is_empty());
     unknown.refuse(|_| deletes_all)?;
+    let unknown = unknown.and(bodies.iter().flat_map(OpBody::ignored_fields));
     Ok((bodies, unknown))
 }
 
@@ -265,7 +266,7 @@ fn is_write(op: &KvOp) -> bool {
     }
 }
 
-/// An operation. Exactly one field is set.
+/// An operation. Only the first field that is set counts.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct OpBody {
@@ -311,23 +312,14 @@ struct NodeBody {
 struct ServiceOpBody {
     verb: String,
     node: String,
-    service: Indexed<ServiceBody>,
+    service: ServiceBody,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct CheckOpBody {
     verb: String,
-    check: Indexed<CheckBody>,
-}
-
-/// A catalog object with its `ModifyIndex`.
-#[derive(Deserialize, Default)]
-#[serde(default)]
-struct Indexed<T> {
-    #[serde(flatten)]
-    row: T,
-    modifyindex: u64,
+    check: CheckBody,
 }
 
 #[derive(Deserialize, Default)]
@@ -344,6 +336,19 @@ struct SessionBody {
 }
 
 impl OpBody {
+    /// The fields that were decoded, but have no effect.
+    fn ignored_fields(&self) -> impl Iterator<Item = String> {
+        let kinds = [
+            self.kv.as_ref().map(|_| "KV"),
+            self.node.as_ref().map(|_| "Node"),
+            self.service.as_ref().map(|_| "Service"),
+            self.check.as_ref().map(|_| "Check"),
+            self.session.as_ref().map(|_| "Session"),
+        ];
+        let surplus = kinds.into_iter().flatten().skip(1).map(str::to_owned);
+        surplus.chain(self.check.iter().flat_map(|op| op.check.unknown_fields()))
+    }
+
     fn into_op(self, datacenter: &str) -> Result<TxnOp, String> {
         let Self {
             kv,
@@ -427,6 +432,10 @@ impl KvBody {
     }
 }
 
+fn modify_index(sent: Option<&Json>) -> Result<u64, String> {
+    sent.map_or(Some(0), Json::as_u64).ok_or_else(|| "ModifyIndex must be an unsigned integer".to_owned())
+}
+
 fn row_verb(verb: &str, index: u64, what: &str) -> Result<CatalogVerb, String> {
     match verb {
         "get" => Ok(CatalogVerb::Get),
@@ -474,14 +483,14 @@ impl ServiceOpBody {
             node,
             service,
         } = self;
-        let verb = row_verb(&verb, service.modifyindex, "Service")?;
+        let verb = row_verb(&verb, modify_index(service.modifyindex.as_ref())?, "Service")?;
         if node.is_empty() {
             return Err("Must provide node".to_owned());
         }
         let service = match verb {
-            CatalogVerb::Set | CatalogVerb::Cas(_) => service.row.into_row().map_err(text)?,
+            CatalogVerb::Set | CatalogVerb::Cas(_) => service.into_row().map_err(text)?,
             // By its id, or by its name where that is the id.
-            _ => service.row.into_id().map_err(text)?,
+            _ => service.into_id().map_err(text)?,
         };
         Ok(TxnOp::Service {
             verb,
@@ -494,12 +503,12 @@ impl ServiceOpBody {
 impl CheckOpBody {
     fn into_op(self) -> Result<TxnOp, String> {
         let Self { verb, check } = self;
-        let verb = row_verb(&verb, check.modifyindex, "Check")?;
-        let node = check.row.node.clone();
+        let verb = row_verb(&verb, modify_index(check.modifyindex.as_ref())?, "Check")?;
+        let node = check.node.clone();
         if node.is_empty() {
             return Err("Must provide node".to_owned());
         }
-        let check = Box::new(check.row.into_row(&node).map_err(text)?);
+        let check = Box::new(check.into_row(&node).map_err(text)?);
         Ok(TxnOp::Check { verb, check })
     }
 }

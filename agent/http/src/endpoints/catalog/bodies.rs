@@ -72,6 +72,8 @@ pub(crate) struct ServiceBody {
     proxy: Option<Value>,
     connect: Option<Value>,
     locality: Option<Locality>,
+    /// For transactions. A registration accepts any value.
+    pub(crate) modifyindex: Option<Value>,
 }
 
 #[derive(Deserialize, Default)]
@@ -115,6 +117,8 @@ pub(crate) struct CheckBody {
     timeout: String,
     exposedport: u16,
     definition: Option<Value>,
+    /// For transactions. A registration accepts any value.
+    pub(crate) modifyindex: Option<Value>,
 }
 
 /// The response to fields that clients could not read.
@@ -123,6 +127,11 @@ fn undecodable(reason: String) -> Error {
 }
 
 impl Registration {
+    /// The unknown fields in the definitions of its checks.
+    pub(super) fn unknown_fields(&self) -> impl Iterator<Item = String> {
+        self.check.iter().chain(&self.checks).flat_map(CheckBody::unknown_fields)
+    }
+
     pub(super) fn into_command(self, datacenter: &str) -> Result<Register, Error> {
         if self.node.is_empty() {
             return Err(Error::internal("Must provide node"));
@@ -218,6 +227,11 @@ impl ServiceBody {
 }
 
 impl CheckBody {
+    /// The unknown fields in its definition.
+    pub(crate) fn unknown_fields(&self) -> impl Iterator<Item = String> {
+        self.definition.iter().flat_map(check_definition::unknown_fields)
+    }
+
     pub(crate) fn into_row(self, node: &str) -> Result<Check, Error> {
         if !self.node.is_empty() && !self.node.eq_ignore_ascii_case(node) {
             return Err(Error::internal(format!(
