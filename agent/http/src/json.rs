@@ -101,6 +101,9 @@ fn as_sent(body: &[u8], key: &str) -> String {
         .to_owned()
 }
 
+/// The longest duration that Go clients can read, in nanoseconds.
+pub(super) const NANOSECONDS_MAX: u64 = i64::MAX as u64;
+
 /// A duration as Go writes it: a text with units, or a number of nanoseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct JsonDuration(pub(super) Duration);
@@ -184,7 +187,7 @@ fn folded(body: &[u8]) -> Result<Value, String> {
 }
 
 /// Objects whose content is not changed.
-const OPAQUE: [&str; 3] = ["config", "definition", "state"];
+const OPAQUE: [&str; 4] = ["arguments", "config", "definition", "state"];
 
 fn fold(value: &mut Value) {
     match value {
@@ -201,7 +204,7 @@ fn fold(value: &mut Value) {
                     if OPAQUE.contains(&key.as_str()) {
                         return Some((key, value));
                     }
-                    if DATA.contains(&key.as_str()) {
+                    if DATA.contains(&key.as_str()) || key == "tags" {
                         fold_values(&mut value);
                     } else {
                         fold(&mut value);
@@ -214,9 +217,16 @@ fn fold(value: &mut Value) {
     }
 }
 
+/// Folds the values of a map or list of data. As in Go, `null` is an empty string there.
 fn fold_values(value: &mut Value) {
-    if let Value::Object(fields) = value {
-        fields.values_mut().for_each(fold);
+    let fold_one = |one: &mut Value| match one {
+        Value::Null => *one = "".into(),
+        _ => fold(one),
+    };
+    match value {
+        Value::Object(fields) => fields.values_mut().for_each(fold_one),
+        Value::Array(items) => items.iter_mut().for_each(fold_one),
+        _ => {}
     }
 }
 

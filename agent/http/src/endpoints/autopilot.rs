@@ -120,7 +120,7 @@ fn time(sent: Option<Value>, default: Duration) -> Result<Duration, String> {
         }
         Some(Value::Number(number)) => number
             .as_u64()
-            .map(Duration::from_nanos)
+            .map(|nanoseconds| Duration::from_nanos(nanoseconds.min(json::NANOSECONDS_MAX)))
             .ok_or_else(|| format!("time: invalid duration {number}")),
         Some(other) => Err(format!("time: invalid duration {other}")),
     }

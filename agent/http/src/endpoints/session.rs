@@ -255,7 +255,7 @@ fn lock_delay(value: Option<&Value>) -> Result<u64, Error> {
     Ok(match nanoseconds {
         seconds if seconds < LOCK_DELAY_NANOSECONDS_MIN => seconds * 1_000_000_000,
         short if short < as_nanoseconds(LOCK_DELAY_MIN) => 0,
-        nanoseconds => nanoseconds,
+        nanoseconds => nanoseconds.min(json::NANOSECONDS_MAX),
     })
 }
 
