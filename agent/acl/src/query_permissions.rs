@@ -350,7 +350,11 @@ impl ResolvedToken {
             TxnResult::Kv(entry) => self.may(Resource::Key, entry.key(), Read),
             TxnResult::Node(node) => self.may(Resource::Node, &node.node, Read),
             TxnResult::Service(row) => self.may(Resource::Service, &row.service, Read),
-            TxnResult::Check(check) => self.sees_check(check),
+            // The writer of a service's check gets its result, also without `node:read`.
+            TxnResult::Check(check) => {
+                let service = check.service_name.as_str();
+                self.sees_check(check) || (!service.is_empty() && self.may(Resource::Service, service, Write))
+            }
         }
     }
 

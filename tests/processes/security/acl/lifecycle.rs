@@ -159,3 +159,20 @@ fn an_identity_rule_gives_no_access_to_an_intention_which_is_denied_and_not_miss
         assert_eq!(server.send(&token.secret, method, path, &Null).status, 403);
     }
 }
+
+#[test]
+fn a_transaction_that_writes_returns_only_what_its_token_may_see() {
+    let server = AclServer::new();
+    server.manage("PUT", "kv/secret", &json!(1));
+    let instance = json!({"Node": "n", "Address": "127.0.0.9", "Service": {"Service": "web"}});
+    server.manage("PUT", "catalog/register", &instance);
+    let token = server.token("web", r#"service "web" { policy = "write" }"#);
+    let ops = json!([
+        {"KV": {"Verb": "get-tree", "Key": "s"}},
+        {"Node": {"Verb": "get", "Node": {"Node": "n"}}},
+        {"Check": {"Verb": "set", "Check": {"Node": "n", "CheckID": "c", "ServiceID": "web"}}},
+    ]);
+    let text = server.send(&token.secret, "PUT", "txn", &ops).text();
+    let reply: serde_json::Value = serde_json::from_str(&text).expect("JSON");
+    assert_eq!(reply["Results"][0]["Check"]["CheckID"], "c", "{text}");
+}

@@ -51,33 +51,29 @@ pub(crate) async fn transact<A: Api>(
         Outcome::TxnFailed(errors) => errors,
         outcome => return Ok(outcome),
     };
-    // For each operation its position in the request, and for each node among the results whether the request has asked for it.
-    let (mut repeated, mut positions, mut is_asked) = (Vec::new(), Vec::new(), Vec::new());
+    // For each operation its position in the request, and the nodes whose ID is removed.
+    let (mut repeated, mut positions, mut freed) = (Vec::new(), Vec::new(), Vec::new());
     for (position, mut op) in ops.into_iter().enumerate() {
-        if let TxnOp::Node { verb, node } = &mut op {
-            if errors.iter().any(|error| error.op_index == position)
-                && let Some(removal) = Box::pin(id_removal(server, *verb, node)).await?
-            {
-                repeated.push(removal);
-                is_asked.push(false);
-                *verb = CatalogVerb::Set;
-            }
-            if !matches!(verb, CatalogVerb::Delete | CatalogVerb::DeleteCas(_)) {
-                is_asked.push(true);
-            }
+        if let TxnOp::Node { verb, node } = &mut op
+            && errors.iter().any(|error| error.op_index == position)
+            && let Some(removal) = Box::pin(id_removal(server, *verb, node)).await?
+        {
+            repeated.push(removal);
+            freed.push(node.node.to_lowercase());
+            *verb = CatalogVerb::Set;
         }
         repeated.push(op);
         positions.resize(repeated.len(), position);
     }
-    if !is_asked.contains(&false) {
+    if freed.is_empty() {
         return Ok(Outcome::TxnFailed(errors));
     }
     let mut outcome = server.propose(Command::Txn(repeated)).await?;
     match &mut outcome {
         Outcome::Txn(results) => {
-            let mut is_asked = is_asked.into_iter();
+            let is_removal = |node: &Node| node.id.is_none() && freed.contains(&node.node.to_lowercase());
             results.retain(|result| {
-                !matches!(result, TxnResult::Node(_)) || is_asked.next() == Some(true)
+                !matches!(result, TxnResult::Node(node) if is_removal(node))
             });
         }
         Outcome::TxnFailed(errors) => {
