@@ -353,7 +353,8 @@ impl ResolvedToken {
             // The writer of a service's check gets its result, also without `node:read`.
             TxnResult::Check(check) => {
                 let service = check.service_name.as_str();
-                self.sees_check(check) || (!service.is_empty() && self.may(Resource::Service, service, Write))
+                self.sees_check(check)
+                    || (!service.is_empty() && self.may(Resource::Service, service, Write))
             }
         }
     }

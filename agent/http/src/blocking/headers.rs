@@ -130,7 +130,11 @@ pub(crate) struct BodyMeta {
 
 impl BodyMeta {
     /// `consistency_level` is empty for transactions.
-    pub(crate) fn of<A: Api>(server: &Server<A>, reply: &Reply, consistency_level: &'static str) -> Self {
+    pub(crate) fn of<A: Api>(
+        server: &Server<A>,
+        reply: &Reply,
+        consistency_level: &'static str,
+    ) -> Self {
         Self {
             index: reply.index.max(1),
             last_contact: u64::try_from(reply.last_contact.as_nanos()).unwrap_or(u64::MAX),
@@ -144,7 +148,11 @@ impl BodyMeta {
 }
 
 /// Says whether ACLs removed entries, in a response without [`Headers`].
-pub(crate) fn mark_filtered<A: Api>(server: &Server<A>, mut response: Response, is_filtered: bool) -> Response {
+pub(crate) fn mark_filtered<A: Api>(
+    server: &Server<A>,
+    mut response: Response,
+    is_filtered: bool,
+) -> Response {
     if is_filtered && !is_anonymous(server) {
         response.set(FILTERED_BY_ACLS, Value::Static("true"));
     }

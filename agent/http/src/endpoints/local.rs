@@ -51,8 +51,11 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: &Request) -> Result<
     let filter = ResultFilter::from_params(params, &schema::AGENT_SERVICE)?;
     check_scope(server.settings(), params)?;
     let services = server.api().local().services();
-    let (readable, hidden): (Vec<_>, Vec<_>) = services.iter().partition(|(_, own)| server.can_read(Resource::Service, &own.row.service));
-    let shown: BTreeMap<&String, AgentService<'_>> = readable.into_iter()
+    let (readable, hidden): (Vec<_>, Vec<_>) = services
+        .iter()
+        .partition(|(_, own)| server.can_read(Resource::Service, &own.row.service));
+    let shown: BTreeMap<&String, AgentService<'_>> = readable
+        .into_iter()
         .map(|(id, own)| (id, AgentService::of(&own.row, server.settings())))
         .filter(|(_, service)| filter.matches(service))
         .collect();
@@ -151,11 +154,15 @@ pub(crate) fn checks<A: Api>(server: &Server<A>, request: &Request) -> Result<Re
     let filter = ResultFilter::from_params(params, &schema::CHECK)?;
     check_scope(server.settings(), params)?;
     let checks = server.api().local().checks();
-    let (readable, hidden): (Vec<_>, Vec<_>) = checks.iter().partition(|(_, own)| match own.row.service_name.as_str() {
-            "" => server.can_read(Resource::Node, &own.row.node),
-            service => server.can_read(Resource::Service, service),
-        });
-    let shown: BTreeMap<_, _> = readable.into_iter()
+    let (readable, hidden): (Vec<_>, Vec<_>) =
+        checks
+            .iter()
+            .partition(|(_, own)| match own.row.service_name.as_str() {
+                "" => server.can_read(Resource::Node, &own.row.node),
+                service => server.can_read(Resource::Service, service),
+            });
+    let shown: BTreeMap<_, _> = readable
+        .into_iter()
         .map(|(id, own)| (id, agent_state::views::CheckView::of(&own.row)))
         .filter(|(_, check)| filter.matches(check))
         .collect();

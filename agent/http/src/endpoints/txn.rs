@@ -11,7 +11,9 @@ use uuid::Uuid;
 use super::catalog::bodies::{CheckBody, ServiceBody};
 use super::catalog::{external_node, unexpected};
 use super::session::parse_id;
-use crate::blocking::{BodyMeta, check_scope, mark_filtered, read_now, reply_now, set_leader_headers};
+use crate::blocking::{
+    BodyMeta, check_scope, mark_filtered, read_now, reply_now, set_leader_headers,
+};
 use crate::error::Error;
 use crate::json;
 use crate::request::Request;
@@ -433,7 +435,8 @@ impl KvBody {
 }
 
 fn modify_index(sent: Option<&Json>) -> Result<u64, String> {
-    sent.map_or(Some(0), Json::as_u64).ok_or_else(|| "ModifyIndex must be an unsigned integer".to_owned())
+    sent.map_or(Some(0), Json::as_u64)
+        .ok_or_else(|| "ModifyIndex must be an unsigned integer".to_owned())
 }
 
 fn row_verb(verb: &str, index: u64, what: &str) -> Result<CatalogVerb, String> {
@@ -483,7 +486,11 @@ impl ServiceOpBody {
             node,
             service,
         } = self;
-        let verb = row_verb(&verb, modify_index(service.modifyindex.as_ref())?, "Service")?;
+        let verb = row_verb(
+            &verb,
+            modify_index(service.modifyindex.as_ref())?,
+            "Service",
+        )?;
         if node.is_empty() {
             return Err("Must provide node".to_owned());
         }

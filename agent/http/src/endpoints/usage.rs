@@ -96,7 +96,14 @@ pub(crate) async fn usage<A: Api>(
                     reply_now(&remote, params, Query::NodeInfos { node: None }).await
                 };
                 match nodes.await {
-                    Ok((Reply { answer: Answer::NodeInfos(nodes), filtered, .. }, _)) => all.push((datacenter.name, nodes, filtered)),
+                    Ok((
+                        Reply {
+                            answer: Answer::NodeInfos(nodes),
+                            filtered,
+                            ..
+                        },
+                        _,
+                    )) => all.push((datacenter.name, nodes, filtered)),
                     Ok(_) => return Err(unexpected()),
                     Err(error) => missing.push(format!(
                         "{} is not counted: {}",
@@ -107,7 +114,9 @@ pub(crate) async fn usage<A: Api>(
         }
     }
     for (name, ..) in all.iter().filter(|(.., is_filtered)| *is_filtered) {
-        missing.push(format!("in {name}, only the nodes and services that this token may read are counted"));
+        missing.push(format!(
+            "in {name}, only the nodes and services that this token may read are counted"
+        ));
     }
     let usage = all
         .iter()

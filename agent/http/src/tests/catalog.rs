@@ -516,7 +516,10 @@ async fn null_is_an_empty_tag_or_value_and_arguments_keep_their_case() {
     let proxy = json!({"EnvoyExtensions": [{"Name": "builtin/lua", "Arguments": {"Script": "x"}}]});
     let service = json!({"Service": "s", "Tags": [null], "Meta": {"a": null}, "Proxy": proxy});
     let body = json!({"Node": "n", "Address": "10.0.0.1", "Service": service}).to_string();
-    bench.put("/v1/catalog/register", body).await.is(200, "true");
+    bench
+        .put("/v1/catalog/register", body)
+        .await
+        .is(200, "true");
     let shown = &bench.get("/v1/catalog/node/n").await.json()["Services"]["s"];
     assert_eq!(shown["Tags"][0], "");
     assert_eq!(shown["Meta"]["a"], "");

@@ -121,7 +121,12 @@ async fn bad_requests_are_refused_in_consuls_words() {
 #[tokio::test]
 async fn a_huge_lock_delay_leaves_the_list_readable_for_go() {
     let bench = TestServer::new();
-    bench.put("/v1/catalog/register", r#"{"Node":"n","Address":"10.0.0.1"}"#).await;
+    bench
+        .put(
+            "/v1/catalog/register",
+            r#"{"Node":"n","Address":"10.0.0.1"}"#,
+        )
+        .await;
     let body = json!({"Node": "n", "Checks": [], "LockDelay": u64::MAX});
     bench.put("/v1/session/create", body.to_string()).await;
     assert!(bench.get("/v1/session/list").await.json()[0]["LockDelay"].is_i64());

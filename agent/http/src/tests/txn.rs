@@ -292,7 +292,8 @@ async fn null_is_an_empty_transaction() {
 #[tokio::test]
 async fn ignored_fields_of_services_and_checks_are_named() {
     let bench = TestServer::new();
-    let check = json!({"Node": "n", "Name": "c", "Stauts": "passing", "Definition": {"Intervall": "5s"}});
+    let check =
+        json!({"Node": "n", "Name": "c", "Stauts": "passing", "Definition": {"Intervall": "5s"}});
     let node = json!({"Node": "n", "Address": "10.0.0.1", "Check": check});
     let ops = json!([
         {"Service": {"Verb": "set", "Node": "n", "Service": {"Service": "s", "Prot": 80}}},
@@ -300,10 +301,17 @@ async fn ignored_fields_of_services_and_checks_are_named() {
     ]);
     for (path, body, names) in [
         ("/v1/catalog/register", node, r#""Stauts", "Intervall""#),
-        ("/v1/txn", ops, r#""Prot", "Stauts", "Session", "Intervall""#),
+        (
+            "/v1/txn",
+            ops,
+            r#""Prot", "Stauts", "Session", "Intervall""#,
+        ),
     ] {
         let response = bench.put(path, body.to_string()).await;
         let warning = response.header("x-consul-body-warning");
-        assert!(response.status == 200 && warning.ends_with(names), "{response:?}");
+        assert!(
+            response.status == 200 && warning.ends_with(names),
+            "{response:?}"
+        );
     }
 }

@@ -129,7 +129,10 @@ fn undecodable(reason: String) -> Error {
 impl Registration {
     /// The unknown fields in the definitions of its checks.
     pub(super) fn unknown_fields(&self) -> impl Iterator<Item = String> {
-        self.check.iter().chain(&self.checks).flat_map(CheckBody::unknown_fields)
+        self.check
+            .iter()
+            .chain(&self.checks)
+            .flat_map(CheckBody::unknown_fields)
     }
 
     pub(super) fn into_command(self, datacenter: &str) -> Result<Register, Error> {
@@ -229,7 +232,9 @@ impl ServiceBody {
 impl CheckBody {
     /// The unknown fields in its definition.
     pub(crate) fn unknown_fields(&self) -> impl Iterator<Item = String> {
-        self.definition.iter().flat_map(check_definition::unknown_fields)
+        self.definition
+            .iter()
+            .flat_map(check_definition::unknown_fields)
     }
 
     pub(crate) fn into_row(self, node: &str) -> Result<Check, Error> {

@@ -37,9 +37,15 @@ const FIELDS: [(&str, Form); 26] = [
 
 /// The fields with a value that [`normalize`] drops.
 pub(super) fn unknown_fields(definition: &Value) -> impl Iterator<Item = String> {
-    let is_known = |key: &str| FIELDS.iter().any(|(name, _)| name.eq_ignore_ascii_case(key));
+    let is_known = |key: &str| {
+        FIELDS
+            .iter()
+            .any(|(name, _)| name.eq_ignore_ascii_case(key))
+    };
     let fields = definition.as_object().into_iter().flatten();
-    fields.filter(move |(key, value)| !is_known(key) && !is_empty(value)).map(|(key, _)| key.clone())
+    fields
+        .filter(move |(key, value)| !is_known(key) && !is_empty(value))
+        .map(|(key, _)| key.clone())
 }
 
 /// The fields that are set, under Consul's names. As in Consul, others are dropped.

@@ -71,10 +71,9 @@ pub(crate) async fn transact<A: Api>(
     let mut outcome = server.propose(Command::Txn(repeated)).await?;
     match &mut outcome {
         Outcome::Txn(results) => {
-            let is_removal = |node: &Node| node.id.is_none() && freed.contains(&node.node.to_lowercase());
-            results.retain(|result| {
-                !matches!(result, TxnResult::Node(node) if is_removal(node))
-            });
+            let is_removal =
+                |node: &Node| node.id.is_none() && freed.contains(&node.node.to_lowercase());
+            results.retain(|result| !matches!(result, TxnResult::Node(node) if is_removal(node)));
         }
         Outcome::TxnFailed(errors) => {
             for error in errors.iter_mut() {

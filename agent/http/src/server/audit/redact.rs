@@ -312,7 +312,10 @@ mod tests {
             ("/v1/acl/token/S/clone", "/v1/acl/token/<hidden>"),
             ("/v1/acl/tokens/S", "/v1/acl/<hidden>"),
             ("/v1/agent/token/default/S", "/v1/agent/token/<hidden>"),
-            ("/v1/query/11111111-2222-3333-4444-555555555555/execute", "/v1/query/11111111-<hidden>/execute"),
+            (
+                "/v1/query/11111111-2222-3333-4444-555555555555/execute",
+                "/v1/query/11111111-<hidden>/execute",
+            ),
             ("/v1/acl/token/self", "/v1/acl/token/self"),
         ] {
             assert_eq!(path_for_log(path), wanted);
