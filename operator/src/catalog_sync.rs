@@ -75,6 +75,8 @@ pub struct Blocker {
     pub message: String,
     /// Whether it lasts until an administrator acts.
     pub is_stalled: bool,
+    /// Whether a rate limit refused a request, which has then changed nothing.
+    pub is_rate_limited: bool,
 }
 
 impl Blocker {
@@ -84,6 +86,7 @@ impl Blocker {
             reason,
             message: message.into(),
             is_stalled: false,
+            is_rate_limited: false,
         }
     }
 

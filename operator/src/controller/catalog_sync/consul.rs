@@ -21,8 +21,6 @@ const READ_TIME_MAX: Duration = Duration::from_secs(30);
 const BODY_BYTES_MAX: usize = 48 << 20;
 /// Longest wait of a blocking query.
 const WAIT: &str = "20s";
-/// Reason for a request that a rate limit refused. It has changed nothing.
-pub(super) const RATE_LIMITED: &str = "RateLimited";
 /// Pause before a request that a rate limit refused is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Time after which such a request fails, so that the sync tries another server or a changed token.
@@ -68,7 +66,10 @@ pub(super) fn refusal(text: &str) -> Blocker {
         let message = format!(
             "Consul refused a request: {text}. Raise the limit, or limit the client that uses it up"
         );
-        return Blocker::waiting(RATE_LIMITED, message);
+        return Blocker {
+            is_rate_limited: true,
+            ..Blocker::waiting("ConsulUnavailable", message)
+        };
     }
     match text.contains("Permission denied") || text.contains("ACL not found") {
         true => Blocker::stalled(
@@ -143,7 +144,7 @@ impl Consul {
 
     /// Pauses before the next attempt of a request, or returns its error if there is none.
     async fn pause_or_fail(&self, error: Blocker, began: Instant) -> Result<(), Blocker> {
-        if error.reason != RATE_LIMITED
+        if !error.is_rate_limited
             || began.elapsed() >= RETRY_TIME_MAX
             || !(self.on_rate_limit)(&error)
         {
@@ -168,7 +169,7 @@ impl Consul {
         loop {
             let reply = within(limit, self.exchange(method.clone(), path, body.clone())).await?;
             let error = matches!(reply.status.as_u16(), 429 | 500..).then(|| reply.error());
-            match error.filter(|error| error.reason == RATE_LIMITED) {
+            match error.filter(|error| error.is_rate_limited) {
                 Some(error) => self.pause_or_fail(error, began).await?,
                 None => return Ok(reply),
             }
@@ -305,10 +306,7 @@ mod tests {
         let consul = Consul::new(Transport::Direct(
             agent_client::Client::new(&server.address).unwrap(),
         ));
-        assert_eq!(
-            consul.node_indexes("n").await.unwrap_err().reason,
-            RATE_LIMITED
-        );
+        assert!(consul.node_indexes("n").await.unwrap_err().is_rate_limited);
         let consul = consul.retrying(|_| true);
         consul.node_indexes("n").await.unwrap();
         consul.read_node("n").await.unwrap();

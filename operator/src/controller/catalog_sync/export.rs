@@ -9,7 +9,7 @@ use kube::{Api, Resource, ResourceExt as _};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::consul::{Consul, RATE_LIMITED, refusal};
+use super::consul::{Consul, refusal};
 use super::heartbeat::Heartbeat;
 use super::report::Meter;
 use super::task::Task;
@@ -205,7 +205,7 @@ impl Export<'_> {
     /// Reports a refusal by a rate limit, and returns None for it. Connection, session and known catalog stay valid.
     fn unless_limited<T>(&self, result: Result<T, Blocker>) -> Result<Option<T>, Blocker> {
         match result {
-            Err(blocker) if blocker.reason == RATE_LIMITED => {
+            Err(blocker) if blocker.is_rate_limited => {
                 self.meter.set_blocker("Consul", Some(blocker));
                 Ok(None)
             }
