@@ -33,19 +33,62 @@ const KUBERNETES_TYPES: [(&str, &str); 10] = [
     ("volumes", "Volume"),
 ];
 
+/// An object with fewer fields is repeated, because a link would not be shorter.
+const LINKED_FIELDS_MIN: usize = 3;
+
+/// The objects whose fields have rows already, each with a link to them.
+#[derive(Default)]
+struct Described(Vec<(JSONSchemaProps, String)>);
+
+impl Described {
+    /// A link to an earlier object with the same fields. Otherwise, records this one under `link`.
+    fn earlier(&mut self, object: &JSONSchemaProps, link: String) -> Option<String> {
+        if object.properties.as_ref()?.len() < LINKED_FIELDS_MIN {
+            return None;
+        }
+        let same = self.0.iter().find(|(other, _)| {
+            other.properties == object.properties && other.required == object.required
+        });
+        let earlier = same.map(|(_, link)| format!("Same fields as {link}."));
+        if earlier.is_none() {
+            self.0.push((object.clone(), link));
+        }
+        earlier
+    }
+}
+
+/// The `spec` or `status` of a resource.
+#[derive(Clone, Copy)]
+struct Section<'a> {
+    kind: &'a str,
+    part: &'a str,
+}
+
+impl Section<'_> {
+    fn link(self, path: &str) -> String {
+        let Self { kind, part } = self;
+        format!("[`{path}` of {kind}](#{}-{part})", kind.to_lowercase())
+    }
+}
+
 /// Renders the whole page.
 ///
 /// # Errors
 /// The serializer's own; none is known to be possible.
 pub(super) fn page() -> anyhow::Result<String> {
     let mut page = HEAD.to_owned();
+    let mut described = Described::default();
     for (_, manifest) in crate::crd::manifests()? {
-        resource(&mut page, &serde_yaml::from_str(&manifest)?)?;
+        resource(&mut page, &mut described, &serde_yaml::from_str(&manifest)?)?;
     }
     Ok(page)
 }
 
-fn resource(page: &mut String, crd: &CustomResourceDefinition) -> std::fmt::Result {
+fn resource(
+    page: &mut String,
+    described: &mut Described,
+    crd: &CustomResourceDefinition,
+) -> std::fmt::Result {
     let names = &crd.spec.names;
     let short_names = names.short_names.iter().flatten();
     let short_names: Vec<_> = short_names.map(|name| format!("`{name}`")).collect();
@@ -65,9 +108,17 @@ fn resource(page: &mut String, crd: &CustomResourceDefinition) -> std::fmt::Resu
         let fields = root.properties.iter().flatten();
         for (part, schema) in fields.filter(|(_, schema)| schema.properties.is_some()) {
             writeln!(page, "\n### {} `{part}`\n", names.kind)?;
-            writeln!(page, "| Field | Type | Default | Limits | Description |")?;
-            writeln!(page, "| --- | --- | --- | --- | --- |")?;
-            rows(page, "", schema)?;
+            let section = Section {
+                kind: &names.kind,
+                part,
+            };
+            if let Some(earlier) = described.earlier(schema, section.link(part)) {
+                writeln!(page, "{earlier}")?;
+            } else {
+                writeln!(page, "| Field | Type | Default | Limits | Description |")?;
+                writeln!(page, "| --- | --- | --- | --- | --- |")?;
+                rows(page, described, section, "", schema)?;
+            }
             // Of the resource itself: only its spec is written by people, and so are its labels and names.
             let own = (part == "spec").then_some(root);
             let rules: Vec<_> = own.into_iter().chain([schema]).flat_map(rules).collect();
@@ -83,7 +134,13 @@ fn resource(page: &mut String, crd: &CustomResourceDefinition) -> std::fmt::Resu
 }
 
 /// Writes a row for each field of an object, each followed by the fields that it has itself.
-fn rows(page: &mut String, prefix: &str, object: &JSONSchemaProps) -> std::fmt::Result {
+fn rows(
+    page: &mut String,
+    described: &mut Described,
+    section: Section<'_>,
+    prefix: &str,
+    object: &JSONSchemaProps,
+) -> std::fmt::Result {
     for (name, field) in object.properties.iter().flatten() {
         let path = format!("{prefix}{name}");
         let own = KUBERNETES_TYPES.iter().find(|(field, _)| field == name);
@@ -103,15 +160,30 @@ fn rows(page: &mut String, prefix: &str, object: &JSONSchemaProps) -> std::fmt::
             (Some((_, kind)), None) => (format!("Kubernetes {kind}"), Vec::new()),
             (None, _) => (type_name(field), limits(field)),
         };
-        let cells = [default, limits.join("; "), text(field)].map(|cell| cell.replace('|', "\\|"));
-        writeln!(page, "| `{path}` | {kind} | {} |", cells.join(" | "))?;
+        // The column has the default already.
+        let mut text = text(field);
+        for value in [default.as_str(), default.trim_matches('`')] {
+            text = text.replace(&format!(" Default: {value}. "), " ");
+            if let Some(start) = text.strip_suffix(&format!(" Default: {value}.")) {
+                text.truncate(start.len());
+            }
+        }
         // An object of any shape names only fields that it refuses: a rule lists them.
-        if own.is_some() || field.x_kubernetes_preserve_unknown_fields == Some(true) {
+        let mut has_rows =
+            own.is_none() && field.x_kubernetes_preserve_unknown_fields != Some(true);
+        let object = items(field).unwrap_or(field);
+        if has_rows && let Some(earlier) = described.earlier(object, section.link(&path)) {
+            write!(text, " {earlier}")?;
+            has_rows = false;
+        }
+        let cells = [default, limits.join("; "), text].map(|cell| cell.replace('|', "\\|"));
+        writeln!(page, "| `{path}` | {kind} | {} |", cells.join(" | "))?;
+        if !has_rows {
             continue;
         }
         match items(field) {
-            Some(item) => rows(page, &format!("{path}[]."), item)?,
-            None => rows(page, &format!("{path}."), field)?,
+            Some(item) => rows(page, described, section, &format!("{path}[]."), item)?,
+            None => rows(page, described, section, &format!("{path}."), field)?,
         }
     }
     Ok(())
@@ -213,5 +285,14 @@ mod tests {
         }
         // Named in the schema only to be refused.
         assert!(!page.contains("`config.data_dir`"));
+    }
+
+    #[test]
+    fn an_object_of_several_resources_has_its_rows_once() {
+        let page = page().unwrap();
+        assert_eq!(page.matches("toConsul.nodePortAddress` |").count(), 1);
+        assert!(page.contains(
+            "Same fields as [`catalogSync.toConsul` of ConsulCluster](#consulcluster-spec)."
+        ));
     }
 }
