@@ -45,7 +45,11 @@ const ROWS: &[(&str, Status, &str)] = &[
         Differs,
         "`create -replace` prints what it has replaced; `create -deny -file` refuses a file that allows; times are those of the API",
     ),
-    ("join", Same, ""),
+    (
+        "join",
+        Differs,
+        "a secondary replicates from a primary that was rebuilt without its data only after `-wan -accept-primary`",
+    ),
     ("keygen", Same, ""),
     (
         "kv",
