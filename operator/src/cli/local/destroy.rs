@@ -30,8 +30,9 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let mut local = locate::driver(ClusterDir::open(&dir)?)?;
     let name = local.desired().name.clone();
     down::stop_all(&mut local, &mut progress).await?;
+    let prefix = local.cluster().spec.prefix(&name).to_owned();
     drop(local);
-    ClusterDir::open(&dir)?.destroy()?;
+    ClusterDir::open(&dir)?.destroy(&prefix)?;
     progress.print(&format!("deleted {name} and its data in {}", dir.display()));
     Ok(())
 }
@@ -45,7 +46,7 @@ fn agreed(dir: &std::path::Path) -> Result<bool> {
         );
     }
     print!(
-        "Delete {} with all data of its servers? [y/N] ",
+        "Delete the cluster in {} with all data of its servers? [y/N] ",
         dir.display()
     );
     std::io::stdout().flush()?;

@@ -79,6 +79,7 @@ pub(super) fn cluster(cluster_dir: &ClusterDir, state: &State) -> anyhow::Result
     let servers: Vec<_> = cluster_dir
         .agents("")
         .into_iter()
+        .filter(|name| cluster_dir.data(name).join("node-id").exists())
         .filter_map(|name| slot(&name, "-server-"))
         .collect();
     let Some((prefix, _)) = servers.first() else {
@@ -148,8 +149,12 @@ mod tests {
         let cluster_dir = ClusterDir::open(dir.path()).unwrap();
         assert!(cluster(&cluster_dir, &State::default()).is_err());
         assert!(check_is_cluster(cluster_dir.path()).is_err());
+        fs::create_dir(cluster_dir.data("app-server-1")).unwrap();
+        assert!(cluster(&cluster_dir, &State::default()).is_err());
         for number in 0..4 {
-            fs::create_dir(cluster_dir.data(&format!("demo-server-{number}"))).unwrap();
+            let data = cluster_dir.data(&format!("demo-server-{number}"));
+            fs::create_dir(&data).unwrap();
+            fs::write(data.join("node-id"), "").unwrap();
         }
         let told = cluster(&cluster_dir, &State::default()).unwrap();
         assert_eq!(

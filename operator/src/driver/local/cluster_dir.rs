@@ -324,23 +324,59 @@ impl ClusterDir {
         names
     }
 
-    /// Deletes the directory with all its content.
+    /// Deletes the files of the cluster whose node names start with `prefix`, and then the
+    /// directory if it is empty. `--dir` may name a directory that also has the user's files.
     ///
     /// # Errors
     /// The file system's; a part may have been deleted.
-    pub fn destroy(self) -> Result<(), ClusterDirError> {
-        fs::remove_dir_all(&self.dir).map_err(disk("remove", &self.dir))
+    pub fn destroy(self, prefix: &str) -> Result<(), ClusterDirError> {
+        let entries = fs::read_dir(&self.dir).and_then(Iterator::collect);
+        let mut entries: Vec<fs::DirEntry> = entries.map_err(disk("list", &self.dir))?;
+        entries.retain(|entry| is_cluster_file(&entry.file_name().to_string_lossy(), prefix));
+        // The state goes last, so that the command can be repeated after a failure.
+        entries.sort_by_key(|entry| entry.file_name() == STATE);
+        for path in entries.iter().map(fs::DirEntry::path) {
+            let removed = if path.is_dir() {
+                fs::remove_dir_all(&path)
+            } else {
+                fs::remove_file(&path)
+            };
+            removed.map_err(disk("remove", &path))?;
+        }
+        match fs::remove_dir(&self.dir) {
+            Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
+            removed => removed.map_err(disk("remove", &self.dir)),
+        }
     }
+}
+
+/// Whether the operator creates an entry with this name for the agents with this prefix.
+fn is_cluster_file(name: &str, prefix: &str) -> bool {
+    let of_agent = ["-server-", "-client-"].iter().any(|mode| {
+        let rest = name.strip_prefix(prefix).and_then(|rest| rest.strip_prefix(mode));
+        rest.is_some_and(|rest| {
+            let (ordinal, extension) = rest.split_once('.').unwrap_or((rest, ""));
+            ordinal.parse::<usize>().is_ok() && matches!(extension, "" | "log" | "log.1" | "stopping")
+        })
+    });
+    of_agent || name == LOCK || has_resource(name)
+}
+
+/// Whether this is the name of `state.json` or of a configuration file, or of their temporary files.
+fn has_resource(name: &str) -> bool {
+    let Some((stem, "json" | "json.tmp" | "tmp")) = name.split_once('.') else {
+        return false;
+    };
+    let revision = stem.trim_end_matches("-live").strip_prefix("config-");
+    stem == "state"
+        || revision.is_some_and(|hash| hash.len() == 10 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 /// Files of earlier releases can be read by everybody.
 fn protect(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        let name = entry.file_name();
-        let name = name.to_string_lossy();
-        let begins = name.starts_with("state.") || name.starts_with("config-");
-        let is_ours = begins && (name.ends_with(".json") || name.ends_with(".tmp"));
+        let is_ours = has_resource(&entry.file_name().to_string_lossy());
         if is_ours && entry.metadata()?.permissions().mode() & 0o077 != 0 {
             fs::set_permissions(entry.path(), Permissions::from_mode(0o600))?;
         }
@@ -383,7 +419,7 @@ mod tests {
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         let cluster_dir = ClusterDir::open(&dir).unwrap();
         cluster_dir.save(&State::default()).unwrap();
-        let config = cluster_dir.config("1", b"{}").unwrap();
+        let config = cluster_dir.config(&crate::plan::hash("1"), b"{}").unwrap();
         let state = cluster_dir.path().join(STATE);
         assert_eq!([&parent, &dir].map(|path| mode(path)), [0o700; 2]);
         assert_eq!([&state, &config].map(|path| mode(path)), [0o600; 2]);
@@ -394,6 +430,22 @@ mod tests {
         drop(cluster_dir);
         ClusterDir::open(&dir).unwrap();
         assert_eq!([&state, &config].map(|path| mode(path)), [0o600; 2]);
+    }
+
+    #[test]
+    fn destroy_deletes_only_the_files_of_the_cluster() {
+        let (_dir, cluster_dir) = cluster_dir();
+        let path = cluster_dir.path().to_owned();
+        cluster_dir.save(&State::default()).unwrap();
+        cluster_dir.config("0123456789-live", b"{}").unwrap();
+        fs::create_dir_all(cluster_dir.data("demo-server-0").join("raft")).unwrap();
+        fs::write(cluster_dir.log("demo-client-12"), "").unwrap();
+        let others = ["config-1.json", "demo-server-0.snap", "demo.yaml", "web-server-1"];
+        for name in others {
+            fs::write(path.join(name), "").unwrap();
+        }
+        cluster_dir.destroy("demo").unwrap();
+        assert_eq!(agent_env::Disk::read_dir(&RealDisk, &path).unwrap(), others);
     }
 
     #[test]
