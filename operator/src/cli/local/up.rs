@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
+use agent_types::diagnosis::quote;
 use anyhow::{Result, bail};
 use k8s_openapi::jiff::Timestamp;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -82,12 +83,12 @@ pub(super) async fn run(args: Args) -> Result<()> {
     down::stop_all(&mut up.local, &mut up.progress).await?;
     end?;
     let data = up.local.cluster_dir().path().display().to_string();
-    let file = args.file.map(|file| format!(" {}", file.display()));
-    up.progress.print(&format!(
-        "the data is in {data}\nnext: {} local up{}",
-        own_command(),
-        file.unwrap_or_default()
-    ));
+    let word = |path: &Path| quote(&path.to_string_lossy()).into_owned();
+    let mut next = format!("{} local up", own_command());
+    next.extend(args.file.map(|file| format!(" {}", word(&file))));
+    next.extend(args.resume.then_some(" --resume"));
+    next.extend(args.dir.map(|dir| format!(" --dir {}", word(&dir))));
+    up.progress.print(&format!("the data is in {data}\nnext: {next}"));
     Ok(())
 }
 
@@ -218,7 +219,7 @@ impl Up {
         snapshot::check_restore_file(&cluster)?;
         let mut local = Local::new(cluster_dir, state, program, base, cluster);
         check_addresses(&mut local)?;
-        // From here on `check_ours` recognizes the directory.
+        // From here on `locate::check_is_cluster` recognizes the directory.
         local.save_resource()?;
         let (kept, rests, failure) = (None, None, None);
         let progress = Progress::new();
@@ -299,6 +300,9 @@ impl Up {
                 }
             };
             if interrupt.within(pause).await {
+                if self.detach {
+                    bail!("interrupted before the cluster was ready; its agents keep running");
+                }
                 return Ok(());
             }
             self.follow_file();

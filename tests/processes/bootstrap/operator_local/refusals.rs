@@ -1,6 +1,7 @@
 //! Input that `operator local` rejects, and the error messages.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 
 use tests::{Output, eventually, run};
 
@@ -138,4 +139,17 @@ fn a_downgrade_across_a_data_format_is_rejected_with_an_error() {
     cluster.operator("up", &["--detach"]).success();
     let status = cluster.wait_until_steady(3);
     assert_eq!(status["clusterID"], before, "{status}");
+}
+
+#[test]
+fn an_interrupted_start_says_what_remains() {
+    let cluster = LocalCluster::new("{servers: 1}");
+    let agent = cluster.dir().with_extension("sh");
+    fs::write(&agent, "#!/bin/sh\nkill $PPID\n").unwrap();
+    fs::set_permissions(&agent, fs::Permissions::from_mode(0o700)).unwrap();
+    let agent = agent.to_str().unwrap();
+    let output = cluster.operator("up", &["--detach", "--agent", agent]).failure();
+    assert!(output.contains("before the cluster was ready"), "{output}");
+    let output = cluster.operator("up", &["--agent", agent]).success();
+    assert!(output.contains("cluster.yaml --dir "), "{output}");
 }
