@@ -40,3 +40,11 @@ variant("a script that is missing for good causes one reload only", async (conte
   await page.waitForRequest("**/v1/status/leader");
   assert.equal(await page.evaluate(() => Reflect.get(window, "mark")), 1);
 });
+
+variant("requests carry the browser's credentials, for a reverse proxy that requires a login", async (context) => {
+  const page = await open(context, "dc1/overview");
+  await page.context().addCookies([{ name: "session", value: "1", url: new URL(page.url()).origin }]);
+  const answered = page.waitForResponse(/\/v1\/internal\/ui\/nodes/);
+  await page.getByRole("link", { name: "Nodes", exact: true }).click();
+  assert.equal(await (await answered).request().headerValue("Cookie"), "session=1");
+});

@@ -110,7 +110,6 @@ export async function request(method, path, { query = {}, body, signal, decode, 
     body: encodeBody(body),
     signal,
     cache: "no-store",
-    credentials: "omit",
   });
   const text = await response.text();
   if (!response.ok) {
