@@ -48,7 +48,7 @@ const leader = new Leader(update);
 /** @type {Live<string[]>} */
 const datacenters = new Live("/v1/catalog/datacenters", { signal: always, changed: update, every: DATACENTERS_MS });
 
-const access = new Access(update);
+const access = new Access(update, say);
 
 /** Shows the page again, once for all changes until the next frame. */
 function update() {

@@ -204,3 +204,12 @@ variant("a dialog that is open while the token ends keeps what was typed", async
   await rule.getByRole("button", { name: "Save" }).click();
   await page.getByRole("cell", { name: "typed before" }).waitFor();
 });
+
+variant("a logout that cannot delete the token says so", async (context) => {
+  const page = await openLoggedIn(context, "dc1/acls/tokens");
+  const saved = JSON.stringify({ secret: management, fromLogin: true });
+  await page.evaluate((value) => sessionStorage.setItem("consul-token", value), saved);
+  await page.route("**/v1/acl/logout", (route) => route.fulfill({ status: 500, body: "No cluster leader" }));
+  await page.getByRole("button", { name: "Log out" }).click();
+  await page.getByText("your token may still be valid: No cluster leader").waitFor();
+});

@@ -50,3 +50,14 @@ variant("roles are found by what they have", async (context) => {
   await page.getByRole("row", { name }).waitFor();
   await assertAccessible(page);
 });
+
+variant("a node identity is added beside that of another datacenter", async (context) => {
+  const NodeIdentities = [{ NodeName: "web", Datacenter: "dc2" }];
+  const { ID } = await api("PUT", "/v1/acl/role", { Name: `roles-${randomUUID()}`, NodeIdentities }, asManager);
+  const page = await openLoggedIn(context, `dc1/acls/roles/${ID}`);
+  await page.getByLabel("Kind").selectOption("Node identity");
+  await page.locator("#grant-name").fill("web");
+  await page.getByRole("button", { name: "Save" }).click();
+  await page.getByText("Saved the role.").waitFor();
+  assert.equal((await api("GET", `/v1/acl/role/${ID}`, undefined, asManager)).NodeIdentities.length, 2);
+});

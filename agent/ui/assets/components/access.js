@@ -25,9 +25,13 @@ export class Access {
   /** Open while the user renews the token. @type {LoginForm | undefined} */
   renewal;
 
-  /** @param {() => void} update */
-  constructor(update) {
+  /**
+   * @param {() => void} update
+   * @param {(text: string, isError: boolean) => void} say
+   */
+  constructor(update, say) {
     this.update = update;
+    this.say = say;
     if (config.ACLsEnabled) {
       onTokenChange(() => this.start());
       onTokenEnd((isAction) => this.end(isAction));
@@ -82,7 +86,7 @@ export class Access {
       token()
         ? [
             h("a", { href: address(dc, "login"), title: "Your token" }, name || "Your token"),
-            button("Log out", { onclick: logOut }),
+            button("Log out", { onclick: () => logOut(this.say) }),
           ]
         : h("a", { class: "button", href: loginAddress() }, "Log in"),
     );
@@ -127,10 +131,15 @@ export class Access {
   }
 }
 
-async function logOut() {
+/** @param {Access["say"]} say */
+async function logOut(say) {
   if (token()?.fromLogin && !isEnded()) {
-    // The token may have expired meanwhile: then there is nothing left to delete.
-    await request("POST", "/v1/acl/logout").catch(() => undefined);
+    await request("POST", "/v1/acl/logout").catch((error) => {
+      // The token may have expired meanwhile: then there is nothing left to delete.
+      if (!isEnded()) {
+        say(`You are logged out, but your token may still be valid: ${error.message}`, true);
+      }
+    });
   }
   removeToken();
 }

@@ -51,6 +51,7 @@ export function grantName(context, { kind, id, name, template }) {
 }
 
 /** @param {Grant} grant */
-export function grantKey({ kind, name, template }) {
-  return JSON.stringify([kind, name, template]);
+export function grantKey({ kind, name, template, datacenters }) {
+  // A node identity has one datacenter, so a name may occur once for each.
+  return JSON.stringify([kind, name, template, kind === "node" ? datacenters : []]);
 }

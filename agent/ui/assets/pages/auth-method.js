@@ -50,7 +50,7 @@ function show({ DisplayName, Description, MaxTokenTTL, TokenLocality, TokenNameF
     facts([
       ["Display name", DisplayName],
       ["Description", Description],
-      ["Maximum token TTL", MaxTokenTTL === "0s" ? "never" : MaxTokenTTL],
+      ["Maximum token TTL", MaxTokenTTL === "0s" ? "none" : MaxTokenTTL],
       ["Token locality", TokenLocality],
       ["Token name format", TokenNameFormat],
     ]),
