@@ -33,6 +33,9 @@ const HEADERS_MAX: usize = 1000;
 /// What people write into paths and queries, and what a request line cannot have.
 const ILLEGAL: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
+/// The same for paths alone. Source: Go.
+const ILLEGAL_IN_PATH: &AsciiSet = &ILLEGAL.add(b'{').add(b'}').add(b'|').add(b'^').add(b'\\');
+
 /// Looks up an environment variable.
 pub type Variables<'a> = dyn Fn(&str) -> Option<String> + Sync + 'a;
 
@@ -60,7 +63,9 @@ pub fn parse_url(text: &str) -> io::Result<Uri> {
     let authority = text.find("://").map_or(0, |at| at + 3);
     let path = text[authority..].find(['/', '?']);
     let (origin, rest) = text.split_at(path.map_or(text.len(), |at| authority + at));
-    let escaped = format!("{origin}{}", percent_encode(rest.as_bytes(), ILLEGAL));
+    let (path, query) = rest.split_at(rest.find('?').unwrap_or(rest.len()));
+    let path = percent_encode(path.as_bytes(), ILLEGAL_IN_PATH);
+    let escaped = format!("{origin}{path}{}", percent_encode(query.as_bytes(), ILLEGAL));
     let uri: Uri = escaped.parse().map_err(io::Error::other)?;
     let after_address = host_header(&uri).rsplit(']').next().unwrap_or_default();
     match after_address.rsplit_once(':') {

@@ -115,6 +115,7 @@ fn check_grpc_status(headers: &hyper::HeaderMap) -> io::Result<()> {
         None | Some("0") => Ok(()),
         Some(code) => {
             let why = text("grpc-message").unwrap_or_default();
+            let why = agent_types::percent::decode(why).unwrap_or(why.into());
             Err(other(format!("rpc error: code = {code} desc = {why}")))
         }
     }

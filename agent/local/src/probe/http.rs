@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use hyper::header::{ACCEPT, HeaderValue};
+use hyper::header::{ACCEPT, CONNECTION, HOST, HeaderValue};
 use hyper::{Request, StatusCode, Uri};
 
 use super::connect::with_either_trust;
@@ -72,13 +72,19 @@ async fn get(
     let mut request = Request::builder().method(check.method.as_str()).uri(uri);
     for (name, values) in &check.header {
         for value in values {
-            request = request.header(name, value);
+            request = request.header(name, value.as_bytes());
         }
     }
     let request = request.body(Bytes::from(check.body.clone()));
     let mut request = request.map_err(io::Error::other)?;
     let accepted = HeaderValue::from_static("text/plain, text/*, */*");
-    request.headers_mut().entry(ACCEPT).or_insert(accepted);
+    let headers = request.headers_mut();
+    headers.entry(ACCEPT).or_insert(accepted);
+    // A body without a length ends only when the server closes the connection.
+    headers.entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
+    if headers.get(HOST).is_some_and(HeaderValue::is_empty) {
+        headers.remove(HOST);
+    }
     let fetch = Fetch {
         net: &*env.net,
         tls: &|| tls.load(&[b"http/1.1"]),

@@ -68,6 +68,17 @@ async fn http_check_follows_the_status_code() {
 }
 
 #[tokio::test]
+async fn http_check_sends_a_request_that_strict_servers_accept() {
+    let address = serve(&["HTTP/1.1 200 OK\r\n\r\n{}"]).await;
+    let check = json!({"HTTP": format!("http://{address}/a|b?c|d"), "Header": {"Host": [""], "X-A": ["ä"]}});
+    let (_, output) = run(check).await;
+    let host = format!("Host: {address}");
+    for part in ["GET /a%7Cb?c|d ", "Connection: close", "X-A: ä", &host] {
+        assert!(output.contains(part), "{part}: {output}");
+    }
+}
+
+#[tokio::test]
 async fn http_check_accepts_several_spaces_before_the_status_code() {
     let address = serve(&["HTTP/1.1   200 OK\r\nConnection: close\r\n\r\n"]).await;
     let (status, output) = run(json!({"HTTP": format!("http://{address}")})).await;

@@ -69,13 +69,14 @@ fn request(handler: &HttpHandler, input: String, index: u64) -> io::Result<Reque
         .uri(parse_url(&handler.url)?);
     for (name, values) in &handler.header {
         for value in values {
-            request = request.header(name, value);
+            request = request.header(name, value.as_bytes());
         }
     }
     let mut request = request.body(input.into()).map_err(io::Error::other)?;
     let headers = request.headers_mut();
     let json = HeaderValue::from_static("application/json");
     headers.entry(CONTENT_TYPE).or_insert(json);
+    headers.entry("connection").or_insert(HeaderValue::from_static("close"));
     headers.entry("x-consul-index").or_insert(index.into());
     Ok(request)
 }
