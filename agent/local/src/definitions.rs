@@ -135,6 +135,9 @@ impl Definitions {
         }
         let mut used: BTreeSet<u16> = table.services.values().map(|own| own.row.port).collect();
         used.extend(self.services.values().map(|(own, _)| own.service.port));
+        for sidecar in sidecars.iter().filter(|sidecar| !sidecar.needs_port()) {
+            used.insert(sidecar.clone().with_port(0).to_service()?.service.port);
+        }
         let range = table.settings.sidecar_ports;
         let mut known = BTreeMap::new();
         for id in sidecars.iter().map(Sidecar::id) {
@@ -160,9 +163,8 @@ impl Definitions {
                 Some(port) => *port,
                 None => choose_port(range, |port| used.contains(&port))?,
             };
-            let raw = sidecar.with_port(port);
-            used.insert(raw.to_service()?.service.port);
-            Ok(raw)
+            used.insert(port);
+            Ok(sidecar.with_port(port))
         };
         sidecars.into_iter().map(assign).collect()
     }

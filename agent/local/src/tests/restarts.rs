@@ -327,3 +327,12 @@ async fn slow_check_keeps_its_listed_status_until_its_next_result_is_due() {
         assert_eq!(status(&local, "service:web"), Critical);
     }
 }
+
+#[tokio::test]
+async fn sidecar_does_not_get_the_configured_port_of_a_later_one() {
+    let files = [("a", 0), ("b", 21000)].map(
+        |(name, port)| json!({"name": name, "connect": {"sidecar_service": {"port": port, "check": {"ttl": "1h"}}}}),
+    );
+    let local = TestAgent::new().restart(&files).await;
+    assert_eq!(local.service("a-sidecar-proxy").unwrap().row.port, 21001);
+}
