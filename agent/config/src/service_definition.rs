@@ -27,6 +27,9 @@ use agent_types::{Secret, name};
 
 use shape::{UnknownKeys, normalize};
 
+/// Most levels of objects and lists in a service. Its file and responses add some, and JSON is read only up to 127.
+const DEPTH_MAX: usize = 120;
+
 /// Why a definition is invalid. The texts are Consul's where Consul has the same check.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -94,6 +97,9 @@ impl RawDefinition {
     /// # Errors
     /// When it is not an object.
     pub fn service(value: Value) -> Result<(Self, Vec<String>), Error> {
+        if depth(&value) > DEPTH_MAX {
+            return Err(Error::Decode(format!("nested more than {DEPTH_MAX} levels deep")));
+        }
         let mut names = Vec::new();
         let unknown = &mut UnknownKeys::Collect(&mut names);
         let mut normalized = normalize(value, shape::SERVICE, unknown).map_err(Error::Decode)?;
@@ -200,6 +206,14 @@ impl RawDefinition {
     /// See [`Error`].
     pub fn to_check(&self) -> Result<CheckDefinition, Error> {
         check::read_standalone(&self.0)
+    }
+}
+
+fn depth(value: &Value) -> usize {
+    match value {
+        Value::Object(fields) => 1 + fields.values().map(depth).max().unwrap_or(0),
+        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
+        _ => 0,
     }
 }
 

@@ -265,7 +265,10 @@ impl Driver<'_> {
 
     async fn write(&mut self, writes: Vec<Write>) {
         let node = self.local.node();
-        let send = |write: &Write| self.servers.propose(&write.token, write.command(&node));
+        let send = |write: &Write| match write.command(&node) {
+            Ok(command) => self.servers.propose(&write.token, command),
+            Err(error) => Box::pin(std::future::ready(Err(error))),
+        };
         let outcomes = join_all(writes.iter().map(send)).await;
         self.has_late_write |= outcomes.contains(&Err(Error::Unknown));
         let pacing = Pacing {

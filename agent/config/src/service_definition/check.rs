@@ -19,6 +19,9 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Minimum time after which a critical service may be deregistered.
 const DEREGISTER_MIN: Duration = Duration::from_secs(60);
 
+/// Largest effective `OutputMaxSize`, in bytes. A failure must fit into a write to the catalog with its output.
+const OUTPUT_MAX: i64 = 1 << 20;
+
 /// The validated definition of a check.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CheckDefinition {
@@ -328,7 +331,7 @@ pub(super) fn read(value: &Value) -> Result<CheckDefinition, Error> {
             interval => interval.max(INTERVAL_MIN),
         },
         configured_timeout: fields.timeout.0,
-        output_max: usize::try_from(fields.outputmaxsize)
+        output_max: usize::try_from(fields.outputmaxsize.min(OUTPUT_MAX))
             .ok()
             .filter(|n| *n > 0),
         deregister_after: (!deregister.is_zero()).then(|| deregister.max(DEREGISTER_MIN)),

@@ -373,3 +373,12 @@ fn a_list_of_the_mesh_with_a_single_block_is_a_list() {
         Err("proxy: Upstreams: LocalBindPort: expected a number, found a string".to_owned())
     );
 }
+
+#[test]
+fn definitions_fit_into_a_file_and_a_write() {
+    let check = json!({"Name": "c", "TTL": "1s", "OutputMaxSize": 1 << 30});
+    let check = RawDefinition::check(check).unwrap().0.to_check().unwrap();
+    assert_eq!(check.output_max, Some(1 << 20));
+    let config = (0..125).fold(json!(1), |inner, _| json!({"a": inner}));
+    assert!(RawDefinition::service(json!({"Name": "s", "Proxy": {"Config": config}})).is_err());
+}

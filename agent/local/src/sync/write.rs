@@ -3,7 +3,12 @@
 use super::changes::{Change, Content};
 use super::{Cause, Refusal, Row};
 use crate::table::CatalogToken;
+use agent_rpc::Error;
 use agent_state::{Check, Command, Deregister, Node, Register, Service};
+
+/// Largest command, in bytes. One that exceeds a frame (64 MiB) could be neither forwarded nor replicated. A small
+/// registration can make one, because each check repeats the tags of its service.
+const COMMAND_BYTES_MAX: usize = 16 << 20;
 
 /// Changes that are sent together. Only [`Content::Rows`] share a command.
 #[derive(Debug)]
@@ -13,7 +18,8 @@ pub(crate) struct Write {
 }
 
 impl Write {
-    pub(crate) fn command(&self, node: &Node) -> Command {
+    /// The command, or a refusal if it is too large.
+    pub(crate) fn command(&self, node: &Node) -> Result<Command, Error> {
         let mut register = Register {
             node: node.clone(),
             skip_node_update: true,
@@ -35,14 +41,20 @@ impl Write {
                 }
                 Content::Removal => {
                     let (node, id) = (register.node.node, change.row.id().to_owned());
-                    return Command::Deregister(match change.row {
+                    return Ok(Command::Deregister(match change.row {
                         Row::Service(_) => Deregister::Service { node, id },
                         _ => Deregister::Check { node, id },
-                    });
+                    }));
                 }
             }
         }
-        Command::Register(Box::new(register))
+        if postcard::experimental::serialized_size(&register).is_ok_and(|size| size > COMMAND_BYTES_MAX) {
+            return Err(Error::Refused(format!(
+                "the write exceeds {} MiB: use fewer checks, or shorter tags and outputs",
+                COMMAND_BYTES_MAX >> 20
+            )));
+        }
+        Ok(Command::Register(Box::new(register)))
     }
 
     pub(super) fn rows(&self) -> usize {

@@ -130,7 +130,7 @@ impl TestTable {
 
     fn send(&mut self, writes: Vec<Write>) {
         let round = writes.into_iter().map(|write| {
-            let command = write.command(&self.table.node);
+            let command = match write.command(&self.table.node) { Ok(command) => command, Err(error) => return (write, Err(error)), };
             let denied = self
                 .holder(&write.token)
                 .check_command(&self.store, &command)

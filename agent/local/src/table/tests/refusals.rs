@@ -59,6 +59,17 @@ impl TestTable {
 }
 
 #[test]
+fn oversized_service_is_not_sent_and_holds_up_no_other() {
+    let mut test = TestTable::new();
+    let checks = vec![json!({"TTL": "1h"}); 50];
+    test.put(json!({"Name": "huge", "Tags": ["x".repeat(400_000)], "Checks": checks}));
+    test.put_passing("web");
+    test.sync();
+    assert_eq!(test.passing("web"), 1);
+    assert_eq!(test.unsynced(), [(Row::Service("huge".into()), Cause::Rejected, false)]);
+}
+
+#[test]
 fn refused_row_retries_alone() {
     let mut test = TestTable::new();
     test.refuse = |command| {
@@ -232,7 +243,7 @@ fn write_of_unknown_outcome_is_undone_without_a_read() {
     test.sync();
     test.put_passing("web");
     let write = test.next_writes().remove(0);
-    test.apply(write.command(&TestTable::own()));
+    test.apply(write.command(&TestTable::own()).unwrap());
     test.record(vec![(write, Err(Error::Unknown))]);
     test.table.drop_service("web", test.now);
     assert_eq!((test.push(), test.passing("web")), (1, 0));
