@@ -65,7 +65,10 @@ pub fn parse_url(text: &str) -> io::Result<Uri> {
     let (origin, rest) = text.split_at(path.map_or(text.len(), |at| authority + at));
     let (path, query) = rest.split_at(rest.find('?').unwrap_or(rest.len()));
     let path = percent_encode(path.as_bytes(), ILLEGAL_IN_PATH);
-    let escaped = format!("{origin}{path}{}", percent_encode(query.as_bytes(), ILLEGAL));
+    let escaped = format!(
+        "{origin}{path}{}",
+        percent_encode(query.as_bytes(), ILLEGAL)
+    );
     let uri: Uri = escaped.parse().map_err(io::Error::other)?;
     let after_address = host_header(&uri).rsplit(']').next().unwrap_or_default();
     match after_address.rsplit_once(':') {

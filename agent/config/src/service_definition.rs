@@ -98,7 +98,9 @@ impl RawDefinition {
     /// When it is not an object.
     pub fn service(value: Value) -> Result<(Self, Vec<String>), Error> {
         if depth(&value) > DEPTH_MAX {
-            return Err(Error::Decode(format!("nested more than {DEPTH_MAX} levels deep")));
+            return Err(Error::Decode(format!(
+                "nested more than {DEPTH_MAX} levels deep"
+            )));
         }
         let mut names = Vec::new();
         let unknown = &mut UnknownKeys::Collect(&mut names);

@@ -83,6 +83,37 @@ pub trait File: Send + Sync {
     }
 }
 
+/// Creates a directory with its parents, so that their names survive a power loss.
+///
+/// Also syncs the names that exist: a process that was killed may have created them without a sync.
+pub fn create_dir_durably(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+    let ancestors = || {
+        path.ancestors().map(|one| {
+            if one.as_os_str().is_empty() {
+                Path::new(".")
+            } else {
+                one
+            }
+        })
+    };
+    let missing = ancestors().take_while(|one| !disk.exists(one)).count();
+    disk.create_dir_all(path)?;
+    for (level, parent) in ancestors().skip(1).enumerate() {
+        match disk.sync_dir(parent) {
+            // No agent has written to this parent: it is another user's, or on a file system such as SquashFS.
+            Err(error)
+                if level >= missing
+                    && matches!(
+                        error.kind(),
+                        PermissionDenied | InvalidInput | ReadOnlyFilesystem | Unsupported
+                    ) => {}
+            result => result?,
+        }
+    }
+    Ok(())
+}
+
 /// Replaces the content of a file atomically: after a crash, it has either the old or the new content.
 ///
 /// Writes `NAME.tmp` in the same folder, syncs it, renames it and syncs the folder.

@@ -31,8 +31,8 @@ pub use backoff::{Backoff, doubled, with_jitter};
 pub use clock::{Clock, SystemClock};
 pub use descriptors::{DescriptorPermit, DescriptorUse, Descriptors, raise_descriptor_limit};
 pub use disk::{
-    Disk, DiskActivity, File, MonitoredDisk, PendingCall, RealDisk, simulate_sync_delay,
-    write_atomic,
+    Disk, DiskActivity, File, MonitoredDisk, PendingCall, RealDisk, create_dir_durably,
+    simulate_sync_delay, write_atomic,
 };
 pub use file_lock::FileLock;
 pub use in_process::{InProcess, NO_ADDRESS};

@@ -20,7 +20,7 @@
 
 use std::io;
 use std::ops::{Bound, RangeBounds, RangeInclusive};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -164,7 +164,10 @@ impl LogStore {
             segment_bytes: options.segment_bytes.clamp(1024, 1024 * 1024 * 1024),
             ..options
         };
-        create_folder(&*disk, folder)?;
+        agent_env::create_dir_durably(&*disk, folder).map_err(|source| Error::CreateFolder {
+            path: folder.to_owned(),
+            source,
+        })?;
         let mut found = replay::read(&*disk, folder, options.cache_bytes)?;
         let end = found.as_mut().map(LogEnd::of);
         let index = found.map_or_else(
@@ -519,34 +522,6 @@ fn half_open(range: &impl RangeBounds<u64>) -> (u64, u64) {
         Bound::Unbounded => u64::MAX,
     };
     (start, end)
-}
-
-/// Creates `folder` with its parents and makes their names durable.
-///
-/// Also syncs folders that exist: a process that was killed may have created them without a sync.
-pub(super) fn create_folder(disk: &dyn Disk, folder: &Path) -> Result<(), Error> {
-    let is_path = |path: &&Path| !path.as_os_str().is_empty();
-    let missing = folder
-        .ancestors()
-        .take_while(|path| is_path(path) && !disk.exists(path))
-        .count();
-    disk.create_dir_all(folder)
-        .map_err(|source| Error::CreateFolder {
-            path: PathBuf::from(folder),
-            source,
-        })?;
-    for (above, parent) in folder.ancestors().skip(1).filter(is_path).enumerate() {
-        match allocator::sync_folder(disk, parent) {
-            // Not writable for this process, so not created by it either.
-            Err(Error::SyncFolder { source, .. })
-                if above >= missing && source.kind() == io::ErrorKind::PermissionDenied => {}
-            result => result?,
-        }
-    }
-    if folder.is_relative() {
-        allocator::sync_folder(disk, Path::new("."))?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

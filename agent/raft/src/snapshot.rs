@@ -24,7 +24,7 @@ use arc_swap::ArcSwapOption;
 use serde::{Deserialize, Serialize};
 
 use super::codec::{self, WireLogId, WireStoredMembership};
-use super::log::{Spares, create_folder};
+use super::log::Spares;
 use super::types::{LogId, SnapshotMeta, StoredMembership};
 use agent_env::{Disk, File};
 
@@ -152,9 +152,9 @@ impl SnapshotStore {
     /// # Errors
     /// A file operation failed.
     pub fn open_keeping(disk: Arc<dyn Disk>, folder: &Path, keep: usize) -> Result<Self, Error> {
-        create_folder(&*disk, folder).map_err(|source| Error::CreateFolder {
+        agent_env::create_dir_durably(&*disk, folder).map_err(|source| Error::CreateFolder {
             path: folder.to_owned(),
-            source: source.into(),
+            source,
         })?;
         let inner = Inner {
             disk,

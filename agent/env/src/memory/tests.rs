@@ -177,3 +177,14 @@ fn without_descriptors_only_open_files_work() {
     disk.set_out_of_descriptors(false);
     assert_eq!(disk.read(path).unwrap(), b"xy");
 }
+
+#[test]
+fn durable_directory_survives_a_power_loss_with_unsynced_parents() {
+    for path in ["/a/b/c", "a/b/c"].map(Path::new) {
+        let disk = MemoryDisk::new();
+        disk.create_dir_all(Path::new("/a")).unwrap();
+        crate::create_dir_durably(&disk, path).unwrap();
+        disk.crash(Keep::Nothing);
+        assert!(disk.exists(path));
+    }
+}

@@ -204,7 +204,9 @@ impl<T: Clone> Directory<T> {
     }
 
     fn write_temporary(&self, id: &str, encoded: &Value) -> io::Result<Arc<dyn File>> {
-        create_durably(&*self.disk, &self.path)?;
+        if !self.disk.exists(&self.path) {
+            agent_env::create_dir_durably(&*self.disk, &self.path)?;
+        }
         let file = self.disk.create(&self.temporary(id))?;
         file.write_all_at(encoded.to_string().as_bytes(), 0)?;
         Ok(file)
@@ -225,16 +227,6 @@ impl<T: Clone> Directory<T> {
     fn temporary(&self, id: &str) -> PathBuf {
         self.file(id).with_extension("tmp")
     }
-}
-
-/// Creates a directory and its parents, so that they survive a power loss.
-fn create_durably(disk: &dyn Disk, path: &Path) -> io::Result<()> {
-    let Some(parent) = path.parent().filter(|_| !disk.exists(path)) else {
-        return Ok(());
-    };
-    create_durably(disk, parent)?;
-    disk.create_dir_all(path)?;
-    disk.sync_dir(parent)
 }
 
 /// Turns a shortage into an error, and leaves other results as they are.

@@ -81,7 +81,9 @@ async fn get(
     let headers = request.headers_mut();
     headers.entry(ACCEPT).or_insert(accepted);
     // A body without a length ends only when the server closes the connection.
-    headers.entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
+    headers
+        .entry(CONNECTION)
+        .or_insert(HeaderValue::from_static("close"));
     if headers.get(HOST).is_some_and(HeaderValue::is_empty) {
         headers.remove(HOST);
     }

@@ -130,7 +130,10 @@ impl TestTable {
 
     fn send(&mut self, writes: Vec<Write>) {
         let round = writes.into_iter().map(|write| {
-            let command = match write.command(&self.table.node) { Ok(command) => command, Err(error) => return (write, Err(error)), };
+            let command = match write.command(&self.table.node) {
+                Ok(command) => command,
+                Err(error) => return (write, Err(error)),
+            };
             let denied = self
                 .holder(&write.token)
                 .check_command(&self.store, &command)

@@ -76,7 +76,9 @@ fn request(handler: &HttpHandler, input: String, index: u64) -> io::Result<Reque
     let headers = request.headers_mut();
     let json = HeaderValue::from_static("application/json");
     headers.entry(CONTENT_TYPE).or_insert(json);
-    headers.entry("connection").or_insert(HeaderValue::from_static("close"));
+    headers
+        .entry("connection")
+        .or_insert(HeaderValue::from_static("close"));
     headers.entry("x-consul-index").or_insert(index.into());
     Ok(request)
 }

@@ -88,7 +88,8 @@ pub(super) async fn run(args: Args) -> Result<()> {
     next.extend(args.file.map(|file| format!(" {}", word(&file))));
     next.extend(args.resume.then_some(" --resume"));
     next.extend(args.dir.map(|dir| format!(" --dir {}", word(&dir))));
-    up.progress.print(&format!("the data is in {data}\nnext: {next}"));
+    up.progress
+        .print(&format!("the data is in {data}\nnext: {next}"));
     Ok(())
 }
 

@@ -353,10 +353,13 @@ impl ClusterDir {
 /// Whether the operator creates an entry with this name for the agents with this prefix.
 fn is_cluster_file(name: &str, prefix: &str) -> bool {
     let of_agent = ["-server-", "-client-"].iter().any(|mode| {
-        let rest = name.strip_prefix(prefix).and_then(|rest| rest.strip_prefix(mode));
+        let rest = name
+            .strip_prefix(prefix)
+            .and_then(|rest| rest.strip_prefix(mode));
         rest.is_some_and(|rest| {
             let (ordinal, extension) = rest.split_once('.').unwrap_or((rest, ""));
-            ordinal.parse::<usize>().is_ok() && matches!(extension, "" | "log" | "log.1" | "stopping")
+            ordinal.parse::<usize>().is_ok()
+                && matches!(extension, "" | "log" | "log.1" | "stopping")
         })
     });
     of_agent || name == LOCK || has_resource(name)
@@ -369,7 +372,9 @@ fn has_resource(name: &str) -> bool {
     };
     let revision = stem.trim_end_matches("-live").strip_prefix("config-");
     stem == "state"
-        || revision.is_some_and(|hash| hash.len() == 10 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
+        || revision.is_some_and(|hash| {
+            hash.len() == 10 && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
+        })
 }
 
 /// Files of earlier releases can be read by everybody.
@@ -440,7 +445,12 @@ mod tests {
         cluster_dir.config("0123456789-live", b"{}").unwrap();
         fs::create_dir_all(cluster_dir.data("demo-server-0").join("raft")).unwrap();
         fs::write(cluster_dir.log("demo-client-12"), "").unwrap();
-        let others = ["config-1.json", "demo-server-0.snap", "demo.yaml", "web-server-1"];
+        let others = [
+            "config-1.json",
+            "demo-server-0.snap",
+            "demo.yaml",
+            "web-server-1",
+        ];
         for name in others {
             fs::write(path.join(name), "").unwrap();
         }

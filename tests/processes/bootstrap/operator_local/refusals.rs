@@ -148,7 +148,9 @@ fn an_interrupted_start_says_what_remains() {
     fs::write(&agent, "#!/bin/sh\nkill $PPID\n").unwrap();
     fs::set_permissions(&agent, fs::Permissions::from_mode(0o700)).unwrap();
     let agent = agent.to_str().unwrap();
-    let output = cluster.operator("up", &["--detach", "--agent", agent]).failure();
+    let output = cluster
+        .operator("up", &["--detach", "--agent", agent])
+        .failure();
     assert!(output.contains("before the cluster was ready"), "{output}");
     let output = cluster.operator("up", &["--agent", agent]).success();
     assert!(output.contains("cluster.yaml --dir "), "{output}");

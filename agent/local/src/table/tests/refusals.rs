@@ -66,7 +66,10 @@ fn oversized_service_is_not_sent_and_holds_up_no_other() {
     test.put_passing("web");
     test.sync();
     assert_eq!(test.passing("web"), 1);
-    assert_eq!(test.unsynced(), [(Row::Service("huge".into()), Cause::Rejected, false)]);
+    assert_eq!(
+        test.unsynced(),
+        [(Row::Service("huge".into()), Cause::Rejected, false)]
+    );
 }
 
 #[test]

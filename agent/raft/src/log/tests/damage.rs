@@ -1,5 +1,7 @@
 //! Damaged log files are reported with file and offset, and not mistaken for an interrupted write.
 
+use std::path::PathBuf;
+
 use super::segment::HEADER_BYTES;
 use super::*;
 
