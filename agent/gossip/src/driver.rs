@@ -80,6 +80,7 @@ pub(crate) enum Command {
         reply: oneshot::Sender<Result<Exchange, String>>,
     },
     /// Compares the state with that of a member.
+    #[cfg(feature = "hollow")]
     Compare { with: Identity },
     /// Replaces the tags of this node.
     SetTags {
@@ -406,6 +407,7 @@ impl Driver {
             } => {
                 let _ = reply.send(self.answer(kind, request));
             }
+            #[cfg(feature = "hollow")]
             Command::Compare { with } => self.compare(with),
             Command::SetTags { tags, reply } => {
                 self.set_tags(tags);

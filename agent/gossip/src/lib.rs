@@ -49,6 +49,7 @@ mod encryption;
 mod events;
 mod foca_codec;
 mod holder;
+#[cfg(feature = "hollow")]
 pub mod hollow;
 mod identity;
 mod keyring;

@@ -45,7 +45,7 @@ pub use security::certificates::LeafWatch;
 pub use security::keyring::skipped_by_keyring;
 pub use security::tokens::TokenUse;
 pub use start::encryption as gossip_encryption;
-pub use start::{StartError, start, start_hollow};
+pub use start::{StartError, start, start_with_gossip};
 pub use telemetry::gauges::Gauge;
 
 use crate::recent_events::Events;

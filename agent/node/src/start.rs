@@ -31,7 +31,6 @@ use super::security::certificates::own_certificate::{renew_own_certificate, warn
 use super::{Inner, Node, Phase, Server};
 use agent_config::{AclReplication, Bootstrap, Config};
 use agent_env::{Env, text_file, write_atomic};
-use agent_gossip::hollow::HollowPool;
 use agent_gossip::{self, Gossip, Tags};
 use agent_leader::peers::server_addr;
 use agent_leader::{AclDuty, Duties};
@@ -109,13 +108,14 @@ pub async fn start(env: Env, config: Config, raft_runtime: Handle) -> Result<Nod
     start_speaking(transport::CURRENT, env, config, raft_runtime).await
 }
 
-/// Starts a client whose gossip is a member of a hollow pool, for benchmarks.
-pub async fn start_hollow(env: Env, config: Config, pool: &HollowPool) -> Result<Node, StartError> {
+/// Starts a client whose LAN pool `gossip` provides, for benchmarks.
+pub async fn start_with_gossip(
+    env: Env,
+    config: Config,
+    gossip: impl FnOnce(Env, agent_gossip::Settings) -> Gossip,
+) -> Result<Node, StartError> {
     let join = |env, config: Arc<Config>, id, tags| {
-        std::future::ready(Ok((
-            pool.add(env, gossip_settings(&config, id, tags)),
-            None,
-        )))
+        std::future::ready(Ok((gossip(env, gossip_settings(&config, id, tags)), None)))
     };
     start_with(transport::CURRENT, env, config, Handle::current(), join).await
 }

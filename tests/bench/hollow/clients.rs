@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent::config::{self, Config, FlagSettings, Format, Machine, SourceFile};
-use agent::node::{Node, ReadOptions, start_hollow};
+use agent::node::{Node, ReadOptions, start_with_gossip};
 use agent_env::{BoxStream, Datagrams, Env, Listener, MemoryDisk, Net, RealNet};
 use agent_gossip::hollow::HollowPool;
 use agent_gossip::{Encryption, Settings, Tags};
@@ -115,7 +115,8 @@ impl Clients {
                 environment(Arc::new(OwnAddress { ip, connections })),
                 self.pool.clone(),
             );
-            let start = async move { (number, start_hollow(env, config, &pool).await) };
+            let gossip = move |env, settings| pool.add(env, settings);
+            let start = async move { (number, start_with_gossip(env, config, gossip).await) };
             self.runtime.spawn(start)
         });
         for started in self.runtime.block_on(join_all(starts.collect::<Vec<_>>())) {
