@@ -1,16 +1,18 @@
 //! A running node: starts and stops its tasks, and is the handle that the HTTP API, DNS and the command line use.
 
-mod datacenters;
+mod answer;
 pub mod diagnosis;
 pub mod events;
 mod health;
 mod limits;
+mod listen;
 mod local;
 mod membership;
 pub mod pod;
 pub mod prepared;
 mod proxies;
 pub mod recent_events;
+mod replication;
 mod route;
 mod security;
 mod start;
@@ -30,13 +32,13 @@ use uuid::Uuid;
 pub use agent_rpc::{
     Consistency, Datacenter, Error, PeerRef, PoolKeys, RaftServer, ReadOptions, Reply,
 };
-pub use datacenters::wan::UnreachableDatacenter;
-pub use datacenters::wan::node_of_wan_name;
 pub use health::alarms::Cause;
 pub use health::leadership::{Obstacle, ObstacleKind};
 pub use health::liveness::VitalTask;
 pub use health::observations::ClusterObservations;
 pub use local::ReloadError;
+pub use membership::wan::UnreachableDatacenter;
+pub use membership::wan::node_of_wan_name;
 pub use proxies::OpenStream;
 pub use route::CacheControl;
 pub use route::found::{Found, Version};
@@ -90,7 +92,7 @@ struct Inner {
     node_id: Uuid,
     gossip: Gossip,
     /// WAN pool; `None` on clients and without WAN federation.
-    wan: Option<datacenters::wan::Wan>,
+    wan: Option<membership::wan::Wan>,
     rpc_pool: Arc<Pool>,
     /// Versions of the server protocol.
     versions: Arc<Versions>,
@@ -128,7 +130,7 @@ struct Inner {
     phase: watch::Sender<Phase>,
     /// Whether the process stays after its leave.
     lingers: std::sync::atomic::AtomicBool,
-    dropped: Arc<route::listen::DroppedConnections>,
+    dropped: Arc<listen::DroppedConnections>,
     /// Runtime of Raft and of the server port.
     raft_runtime: tokio::runtime::Handle,
     /// Tasks that are aborted when the node shuts down.
@@ -254,7 +256,7 @@ impl Node {
         let mut found = self.inner.gossip.force_leave(name, prune).await;
         if let Some(wan) = &self.inner.wan {
             let datacenter = &self.config().datacenter;
-            let name = datacenters::wan::wan_name(node_of_wan_name(name, datacenter), datacenter);
+            let name = membership::wan::wan_name(node_of_wan_name(name, datacenter), datacenter);
             found = found.or(wan.gossip.force_leave(&name, prune).await);
         }
         found.map_err(|_| Error::NoSuchMember(name.to_owned()))

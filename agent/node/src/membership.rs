@@ -6,8 +6,8 @@ pub(super) mod formation;
 pub(super) mod join;
 pub(super) mod join_again;
 pub(super) mod leave;
-pub(super) mod server_addresses;
 pub(super) mod versions;
+pub(super) mod wan;
 
 /// Pause of a task that reads all members at each change, for each of them: 5 s among 20,000.
 const PAUSE_PER_MEMBER: std::time::Duration = std::time::Duration::from_micros(250);

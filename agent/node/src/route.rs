@@ -20,19 +20,18 @@ use agent_raft::transport;
 use agent_rpc::{Answer, Mark, Request, Response};
 use agent_state::{Command, Outcome, Session, Stamped};
 
-mod answer;
 mod cache;
 mod cut_off;
 mod forwarded;
 pub(super) mod found;
 mod leader_hint;
-pub(super) mod listen;
 mod local_shortage;
 mod prepared_search;
 mod read;
 mod read_index;
 mod remote_datacenter;
 mod server;
+pub(super) mod server_addresses;
 pub(super) mod snapshot;
 mod stale;
 
@@ -40,6 +39,7 @@ pub use cache::CacheControl;
 pub(super) use cut_off::{LeaderlessSince, watch_leader_contact};
 pub(super) use forwarded::ForwardedReads;
 pub(super) use leader_hint::LeaderHint;
+pub(super) use read::read_answer;
 pub(super) use read_index::ReadIndexes;
 
 /// Timeout of a proposal.

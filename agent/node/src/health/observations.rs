@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::datacenters::wan::PRIMARY_DATACENTER;
+use crate::membership::wan::PRIMARY_DATACENTER;
 use crate::{
     Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions, UnreachableDatacenter,
 };

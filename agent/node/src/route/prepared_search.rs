@@ -12,7 +12,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Error::NoLeader`] if another server must answer.
-    pub(super) fn search_prepared<'a>(
+    pub(crate) fn search_prepared<'a>(
         &'a self,
         server: &'a Server,
         search: &'a PreparedSearch,

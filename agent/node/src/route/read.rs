@@ -162,7 +162,7 @@ impl Node {
 }
 
 /// Wraps the reply to a read.
-pub(super) fn read_answer(reply: Reply) -> Answer {
+pub(crate) fn read_answer(reply: Reply) -> Answer {
     match reply.filtered {
         true => Answer::Filtered(Box::new(reply)),
         false => Answer::Read(Box::new(reply)),

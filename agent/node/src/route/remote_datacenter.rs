@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::cut_off::leaderless_time_max;
 use super::stale::{is_current, only_current};
 use super::{CALL_TIMEOUT, PROPOSE_TIMEOUT};
-use crate::datacenters::wan::WAN_JOIN_PORT;
+use crate::membership::wan::WAN_JOIN_PORT;
 use crate::{Consistency, Datacenter, Error, Node, ReadOptions, Reply};
 use agent_gossip::Status;
 use agent_leader::peers::server_addr;
@@ -210,7 +210,7 @@ impl Node {
 
     /// Answers [`Request::InDatacenter`]. It is forwarded to the leader or the other datacenter if necessary, unlike
     /// other requests, whose senders find the leader themselves.
-    pub(super) async fn answer_in(
+    pub(crate) async fn answer_in(
         &self,
         datacenter: &str,
         forwarded: bool,

@@ -36,7 +36,7 @@ impl Server {
         self.leader_address().filter(|_| is_active)
     }
 
-    pub(super) fn voter_addresses(&self) -> Vec<SocketAddr> {
+    pub(crate) fn voter_addresses(&self) -> Vec<SocketAddr> {
         let status = self.consensus.status();
         status
             .voters
@@ -45,7 +45,7 @@ impl Server {
             .collect()
     }
 
-    pub(super) fn configuration(&self) -> (Vec<RaftServer>, u64) {
+    pub(crate) fn configuration(&self) -> (Vec<RaftServer>, u64) {
         let status = self.consensus.status();
         // Raft remembers the last leader, also across a restart.
         let leader = status.leader.filter(|_| self.consensus.has_active_leader());
@@ -271,7 +271,7 @@ impl Server {
     }
 
     /// The index up to which this leader's state includes every acknowledged write.
-    pub(super) async fn read_index(
+    pub(crate) async fn read_index(
         &self,
         quorum: bool,
         deadline: Instant,
@@ -295,7 +295,7 @@ impl Server {
     }
 
     /// Answers another node's read, which waits at most `options.wait`.
-    pub(super) async fn read_for(
+    pub(crate) async fn read_for(
         &self,
         caller: &Caller,
         query: &Query,
@@ -370,7 +370,7 @@ impl Server {
         Ok(())
     }
 
-    pub(super) async fn answer_as_leader(
+    pub(crate) async fn answer_as_leader(
         &self,
         request: &Request,
         node: &Node,

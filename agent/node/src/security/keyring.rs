@@ -5,8 +5,8 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use tokio::time::Instant;
 
-use crate::datacenters::wan::WAN_JOIN_PORT;
 use crate::limits::Operation;
+use crate::membership::wan::WAN_JOIN_PORT;
 use crate::{Error, Node};
 use agent_gossip::{Gossip, KeyringOp, Member, Status};
 use agent_rpc::{Answer, PoolKeys, Request};

@@ -5,8 +5,8 @@ use std::future::ready;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::time::Instant;
 
-use super::super::{Error, Node, Server};
-use super::read::read_answer;
+use super::route::read_answer;
+use super::{Error, Node, Server};
 use crate::limits::ReplyShare;
 use crate::security::access::Caller;
 use agent_config::{Bootstrap, Config};

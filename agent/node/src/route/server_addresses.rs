@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::formation::peer_of;
-use super::versions::report_incompatible;
 use crate::Node;
+use crate::membership::formation::peer_of;
+use crate::membership::versions::report_incompatible;
 use agent_gossip::{Gossip, Member, Status};
 use agent_leader::peers::server_addr;
 use agent_raft::{AddressBook, PeerNode, RaftId};
