@@ -68,12 +68,13 @@ impl Api for Node {
     fn admit(&self, reader: &Reader, from: IpAddr, now: Instant) -> (bool, Option<Box<Sample>>) {
         match reader {
             Reader::Token(Secret(secret)) => (
-                self.admits_client(secret, Some(from)),
-                self.sample_request(secret, now),
+                self.limiter().admits_client(secret, Some(from)),
+                self.limiter().sample_request(secret, now),
             ),
-            Reader::Dns | Reader::Agent => {
-                (self.admits_dns_client(from), self.sample_dns_query(now))
-            }
+            Reader::Dns | Reader::Agent => (
+                self.limiter().admits_dns_client(from),
+                self.limiter().sample_dns_query(now),
+            ),
         }
     }
 

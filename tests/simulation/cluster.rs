@@ -410,7 +410,10 @@ impl Cluster {
     /// Number of alive members that a host sees in the WAN pool.
     pub(crate) fn alive_wan_members(&self, number: u8) -> usize {
         let node = self.hosts[&number].node.borrow();
-        let members = node.as_ref().map(Node::wan_members).unwrap_or_default();
+        let members = node
+            .as_ref()
+            .map(|node| node.membership().wan_members())
+            .unwrap_or_default();
         members
             .iter()
             .filter(|member| member.status == agent_gossip::Status::Alive)

@@ -27,20 +27,20 @@ use agent_types::coordinate::Coordinate;
 
 use super::GaugeSource;
 
-/// Declares [`Api`] and implements it for [`Node`] by the methods of the same names.
+/// Declares [`Api`] and implements it for [`Node`] by the methods of the same names. `in` names the part that has one.
 macro_rules! api_of_node {
     (
-        $(async fn $waits:ident(&self $(, $argument:ident: $of:ty)*) -> $later:ty;)*
-        $(fn $answers:ident(&self $(, $given:ident: $type:ty)*) -> $now:ty;)*
+        $(async fn $waits:ident(&self $(, $argument:ident: $of:ty)*) -> $later:ty $(, in $owner:ident)?;)*
+        $(fn $answers:ident(&self $(, $given:ident: $type:ty)*) -> $now:ty $(, in $part:ident)?;)*
     ) => {
         /// What the API needs from a node: methods of [`Node`] with the same names. Tests use a fake.
         pub trait Api: Send + Sync + Sized + 'static {
             $(
-                #[doc = concat!("See [`Node::", stringify!($waits), "`].")]
+                #[doc = concat!("See `", stringify!($waits), "` of the node or its part.")]
                 fn $waits(&self $(, $argument: $of)*) -> impl Future<Output = $later> + Send;
             )*
             $(
-                #[doc = concat!("See [`Node::", stringify!($answers), "`].")]
+                #[doc = concat!("See `", stringify!($answers), "` of the node or its part.")]
                 fn $answers(&self $(, $given: $type)*) -> $now;
             )*
             /// See [`Node::find`].
@@ -57,12 +57,12 @@ macro_rules! api_of_node {
         impl Api for Node {
             $(
                 fn $waits(&self $(, $argument: $of)*) -> impl Future<Output = $later> + Send {
-                    Node::$waits(self $(, $argument)*)
+                    self$(.$owner())?.$waits($($argument),*)
                 }
             )*
             $(
                 fn $answers(&self $(, $given: $type)*) -> $now {
-                    Node::$answers(self $(, $given)*)
+                    self$(.$part())?.$answers($($given),*)
                 }
             )*
             fn find<'a>(
@@ -86,17 +86,17 @@ api_of_node! {
     async fn holder(&self) -> Result<Option<SharedResolvedToken>, NodeError>;
     async fn holder_of_report(&self) -> Result<Option<SharedResolvedToken>, NodeError>;
     async fn datacenters(&self) -> Result<Vec<Datacenter>, NodeError>;
-    async fn join_wan(&self, address: &str) -> Result<usize, JoinError>;
-    async fn accept_primary(&self) -> Result<(), NodeError>;
-    async fn force_leave_wan(&self, name: &str, prune: bool) -> Result<(), NodeError>;
+    async fn join_wan(&self, address: &str) -> Result<usize, JoinError>, in membership;
+    async fn accept_primary(&self) -> Result<(), NodeError>, in route;
+    async fn force_leave_wan(&self, name: &str, prune: bool) -> Result<(), NodeError>, in membership;
     async fn propose(&self, command: Command) -> Result<Outcome, NodeError>;
     async fn read(&self, query: Query, options: ReadOptions) -> Result<Reply, NodeError>;
     async fn join(&self, address: &str) -> Result<usize, JoinError>;
     async fn leave(&self) -> Result<(), NodeError>;
-    async fn force_leave(&self, name: &str, prune: bool) -> Result<(), NodeError>;
-    async fn leader_address(&self) -> Result<Option<SocketAddr>, NodeError>;
-    async fn peer_addresses(&self) -> Result<Vec<SocketAddr>, NodeError>;
-    async fn raft_configuration(&self, stale: bool) -> Result<(Vec<RaftServer>, u64), NodeError>;
+    async fn force_leave(&self, name: &str, prune: bool) -> Result<(), NodeError>, in membership;
+    async fn leader_address(&self) -> Result<Option<SocketAddr>, NodeError>, in route;
+    async fn peer_addresses(&self) -> Result<Vec<SocketAddr>, NodeError>, in route;
+    async fn raft_configuration(&self, stale: bool) -> Result<(Vec<RaftServer>, u64), NodeError>, in route;
     async fn remove_peer(&self, peer: PeerRef) -> Result<(), NodeError>;
     async fn transfer_leader(&self, id: Option<Uuid>) -> Result<(), NodeError>;
     async fn verify_state(&self) -> Result<StateReport, NodeError>;
@@ -116,28 +116,28 @@ api_of_node! {
     async fn oidc_callback(&self, callback: OidcCallback) -> Result<LoginResponse, NodeError>;
     async fn logout(&self) -> Result<(), NodeError>;
     async fn leaf(&self, service: &str, min_index: u64, wait: Duration) -> Result<(SharedLeaf, bool), NodeError>;
-    async fn save(&self, stale: bool) -> Result<Snapshot, NodeError>;
+    async fn save(&self, stale: bool) -> Result<Snapshot, NodeError>, in route;
     fn for_datacenter(&self, datacenter: &str) -> Self;
     fn with_token(&self, secret: &str) -> Self;
-    fn sample_request(&self, secret: &str, now: Instant) -> Option<Box<Sample>>;
-    fn admits_client(&self, secret: &str, address: Option<IpAddr>) -> bool;
-    fn is_bad_news(&self, command: &Command) -> bool;
+    fn sample_request(&self, secret: &str, now: Instant) -> Option<Box<Sample>>, in limiter;
+    fn admits_client(&self, secret: &str, address: Option<IpAddr>) -> bool, in limiter;
+    fn is_bad_news(&self, command: &Command) -> bool, in route;
     fn for_audit(&self, secret: &str) -> Self;
     fn as_agent(&self) -> Self;
-    fn set_token(&self, of: TokenUse, secret: &str) -> Result<(), NodeError>;
+    fn set_token(&self, of: TokenUse, secret: &str) -> Result<(), NodeError>, in tokens;
     fn secret(&self) -> String;
     fn initial_token(&self) -> Option<AclToken>;
-    fn announced_primary(&self) -> Option<String>;
-    fn wan_members(&self) -> Vec<Arc<Member>>;
+    fn announced_primary(&self) -> Option<String>, in membership;
+    fn wan_members(&self) -> Vec<Arc<Member>>, in membership;
     fn members(&self) -> Vec<Arc<Member>>;
     fn linger_after_leave(&self) -> ();
-    fn local_member(&self) -> Arc<Member>;
+    fn local_member(&self) -> Arc<Member>, in membership;
     fn local(&self) -> &Local;
     fn events(&self) -> &Events;
-    fn coordinate(&self) -> Coordinate;
+    fn coordinate(&self) -> Coordinate, in membership;
     fn meta(&self) -> BTreeMap<String, String>;
-    fn not_ready(&self) -> Option<String>;
-    fn not_live(&self) -> Option<String>;
+    fn not_ready(&self) -> Option<String>, in own_health;
+    fn not_live(&self) -> Option<String>, in own_health;
     fn servers_support(&self, tag: &str) -> bool;
     fn gauges(&self) -> Vec<Gauge>;
     fn info(&self) -> BTreeMap<String, BTreeMap<String, String>>;

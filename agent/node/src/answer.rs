@@ -5,10 +5,9 @@ use std::future::ready;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::time::Instant;
 
-use super::route::read_answer;
-use super::{Error, Node, Server};
+use super::route::{PROPOSE_TIMEOUT, leaderless_time_max, read_answer};
+use super::{Caller, Error, Node, Server};
 use crate::limits::ReplyShare;
-use crate::security::access::Caller;
 use agent_config::{Bootstrap, Config};
 use agent_rpc::{self as rpc, Answer, Request, Response};
 use agent_state::{Command, Query, Stamped};
@@ -29,9 +28,9 @@ impl Node {
             if let Request::WithToken { request, .. } = &request
                 && let Request::Propose(command) = &**request
             {
-                node.fetch_primary_token_for(command).await;
+                node.route().fetch_primary_token_for(command).await;
             } else {
-                node.fetch_primary_token().await;
+                node.route().fetch_primary_token().await;
             }
         }
         let (caller, request) = match request {
@@ -57,7 +56,7 @@ impl Node {
             return at_once(Err(Error::Refused("this node is a client".to_owned())));
         };
         if let Err(error) = server
-            .check_request(&self.caller, &request)
+            .check_request(&self.scope.caller, &request)
             .and_then(|()| check_command(&request, self.config()))
         {
             return at_once(Err(error));
@@ -72,18 +71,19 @@ impl Node {
                 .map(|keys| Response(keys.map(Answer::Keyring)))
                 .boxed(),
             Request::Propose(bytes) => Box::pin(async move {
-                let proposed = server.propose(&self.caller, bytes, deadline).await;
+                let proposed = server.propose(&self.scope.caller, bytes, deadline).await;
                 Response(proposed.map(Answer::Applied))
             }),
             Request::Read(Query::PreparedSearch(search), options) => Box::pin(async move {
                 Response(
-                    self.search_prepared(server, &search, &options)
+                    self.route()
+                        .search_prepared(server, &search, &options)
                         .await
                         .map(read_answer),
                 )
             }),
             Request::Read(query, options) => Box::pin(async move {
-                match server.read_for(&self.caller, &query, &options).await {
+                match server.read_for(&self.scope.caller, &query, &options).await {
                     Ok(found) => {
                         if found.is_large(&query) {
                             // Counting keys takes time, too.
@@ -118,40 +118,46 @@ impl Node {
             | Request::VerifyState
             | Request::StateUsage { .. }
             | Request::ReplicationProblems
-            | Request::ReplicationStatus) => {
-                Box::pin(async move { server.answer_as_leader(&request, self, deadline).await })
-            }
+            | Request::ReplicationStatus) => Box::pin(async move {
+                server
+                    .answer_as_leader(&request, self.route(), deadline)
+                    .await
+            }),
             Request::StateCheck { to, request } => server
-                .answer_state_request(to, request, self)
+                .answer_state_request(to, request)
                 .map(Response)
                 .boxed(),
             Request::ReadIndex { quorum } => {
                 server.read_index(quorum, deadline).map(Response).boxed()
             }
             request @ (Request::Save { .. } | Request::SnapshotPiece { .. }) => {
-                Box::pin(async move { self.answer_save(server, &request).await })
+                Box::pin(async move { server.answer_save(&request).await })
             }
             Request::InDatacenter {
                 datacenter,
                 forwarded,
                 request,
-            } => Box::pin(async move { self.answer_in(&datacenter, forwarded, *request).await }),
+            } => Box::pin(async move {
+                self.answer_in(server, &datacenter, forwarded, *request)
+                    .await
+            }),
             Request::Datacenters => self
                 .datacenters()
                 .map(|found| Response(found.map(Answer::Datacenters)))
                 .boxed(),
             Request::Status { catalog } => self.answer_status(catalog).map(Response).boxed(),
             Request::Proxies { all_servers } => self
-                .answer_proxies(server, all_servers)
+                .proxies()
+                .answer_proxies(self.route(), server, all_servers)
                 .map(Response)
                 .boxed(),
             Request::Traffic { all_servers } => self
                 .traffic(all_servers)
                 .map(|report| Response(report.map(Box::new).map(Answer::Traffic)))
                 .boxed(),
-            Request::ServerLimits => at_once(Ok(Answer::ServerLimits(self.server_limits()))),
+            Request::ServerLimits => at_once(Ok(Answer::ServerLimits(server.server_limits()))),
             Request::ReportProxies { agent, proxies } => {
-                self.keep_proxy_report(agent, proxies);
+                self.proxies().keep_proxy_report(agent, proxies);
                 at_once(Ok(Answer::Done))
             }
             Request::Fire(_) => at_once(Err(Error::Refused(
@@ -162,33 +168,93 @@ impl Node {
                 Some(why) => Err(Error::NoRoom(why.to_string())),
             }),
             Request::Promise(promise) => {
-                Box::pin(async move { Response(self.promise(server, &promise).await) })
+                Box::pin(async move { Response(server.promise(&promise).await) })
             }
             Request::Release(promise) => server.release(promise).map(Response).boxed(),
             Request::Confirm(promise) => at_once(server.confirm(promise)),
         }
     }
 
-    async fn promise(&self, server: &Server, promise: &rpc::Promise) -> Result<Answer, Error> {
-        let refuse = |why: String| Err(Error::Refused(why));
-        let own = self.inner.config.bootstrap;
-        if !matches!(own, Bootstrap::Expect(n) if n.get() == promise.expect) {
-            return refuse(format!(
-                "this server does not expect {} servers",
-                promise.expect
-            ));
+    /// Answers [`Request::InDatacenter`]. It is forwarded to the leader or the other datacenter if necessary, unlike
+    /// other requests, whose senders find the leader themselves.
+    async fn answer_in(
+        &self,
+        server: &Server,
+        datacenter: &str,
+        forwarded: bool,
+        request: Request,
+    ) -> Response {
+        let own = &self.inner.config.datacenter;
+        if forwarded && datacenter != own {
+            let text = format!("this server is in datacenter '{own}', not in '{datacenter}'");
+            return Response(Err(Error::Refused(text)));
         }
-        if server.consensus.is_initialized().await? {
-            return refuse("this server has raft data".to_owned());
-        }
-        let (cluster, initiator) = (promise.cluster, promise.initiator);
-        let identity = server.consensus.identity();
-        let promised =
-            identity.in_background(move |identity| identity.promise_to(cluster, initiator));
-        match promised.await {
-            Ok(()) => Ok(Answer::Done),
-            Err(error) => refuse(error.to_string()),
-        }
+        let node = self.for_datacenter(datacenter);
+        Response(match request {
+            Request::Propose(command) => {
+                let deadline = Instant::now() + PROPOSE_TIMEOUT;
+                let proposed = node.route().propose_encoded(command, deadline).await;
+                proposed.map(Answer::Applied)
+            }
+            Request::Read(query, options) => {
+                let limit = leaderless_time_max(&options);
+                let read = node.read(query, options);
+                let reply = if datacenter == own {
+                    server.unless_cut_off(limit, read).await
+                } else {
+                    read.await
+                };
+                reply.map(read_answer)
+            }
+            Request::Peers => node.peers().await,
+            Request::RaftConfiguration(led) => {
+                let found = node.route().raft_configuration(!led).await;
+                found.map(|(servers, index)| Answer::RaftConfiguration(servers, index))
+            }
+            Request::Datacenters => node.datacenters().await.map(Answer::Datacenters),
+            Request::Keyring { op, own_only } => {
+                node.keyring(op, own_only).await.map(Answer::Keyring)
+            }
+            Request::Status { catalog } => node.answer_status(catalog).await,
+            Request::Proxies { .. } => node.proxy_status().await.map(Answer::Proxies),
+            Request::Traffic { .. } => node.traffic(true).await.map(Box::new).map(Answer::Traffic),
+            Request::Fire(event) => node.fire(event).await.map(|()| Answer::Done),
+            // Fetched before it gets a slot, so that a silent datacenter blocks no backup of this one.
+            Request::Save { stale } => match node.route().save(stale).await {
+                Ok(saved) => server.hold_snapshot(std::future::ready(Ok(saved))).await,
+                Err(error) => Err(error),
+            },
+            request @ (Request::RemovePeer(_)
+            | Request::TransferLeader(_)
+            | Request::RenewSession(_)
+            | Request::Health
+            | Request::UpdateCoordinate(..)
+            | Request::SignIntermediate(_)
+            | Request::SetCa(_)
+            | Request::Login(_)
+            | Request::Oidc(_)
+            | Request::Logout
+            | Request::VerifyState
+            | Request::StateUsage { .. }
+            | Request::ReplicationProblems
+            | Request::ReplicationStatus) => node.route().call_leader(request).await,
+            // From a client that cannot reach its leader.
+            request @ Request::SignLeaf(_) if datacenter == own && !forwarded => {
+                node.route().call_leader(request).await
+            }
+            // Requests with which servers form a cluster or replicate the log stay within a datacenter.
+            _ => Err(Error::Refused(
+                "this request is not allowed from another datacenter".to_owned(),
+            )),
+        })
+    }
+
+    /// The leader and the voters of this handle's datacenter.
+    async fn peers(&self) -> Result<Answer, Error> {
+        Ok(Answer::Peers {
+            leader: self.route().leader_address().await?,
+            voters: self.route().peer_addresses().await?,
+        })
     }
 }
 
@@ -210,6 +276,28 @@ impl Server {
         match holds {
             true => Ok(Answer::Done),
             false => Err(Error::Refused("not forming that cluster".to_owned())),
+        }
+    }
+
+    async fn promise(&self, promise: &rpc::Promise) -> Result<Answer, Error> {
+        let refuse = |why: String| Err(Error::Refused(why));
+        let own = self.config.bootstrap;
+        if !matches!(own, Bootstrap::Expect(n) if n.get() == promise.expect) {
+            return refuse(format!(
+                "this server does not expect {} servers",
+                promise.expect
+            ));
+        }
+        if self.consensus.is_initialized().await? {
+            return refuse("this server has raft data".to_owned());
+        }
+        let (cluster, initiator) = (promise.cluster, promise.initiator);
+        let identity = self.consensus.identity();
+        let promised =
+            identity.in_background(move |identity| identity.promise_to(cluster, initiator));
+        match promised.await {
+            Ok(()) => Ok(Answer::Done),
+            Err(error) => refuse(error.to_string()),
         }
     }
 }

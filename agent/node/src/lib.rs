@@ -13,8 +13,11 @@ pub mod prepared;
 mod proxies;
 pub mod recent_events;
 mod replication;
+mod requests;
 mod route;
+mod scope;
 mod security;
+mod server;
 mod start;
 mod telemetry;
 #[cfg(test)]
@@ -32,34 +35,40 @@ use uuid::Uuid;
 pub use agent_rpc::{
     Consistency, Datacenter, Error, PeerRef, PoolKeys, RaftServer, ReadOptions, Reply,
 };
+pub use health::Health;
 pub use health::alarms::Cause;
 pub use health::leadership::{Obstacle, ObstacleKind};
 pub use health::liveness::VitalTask;
 pub use health::observations::ClusterObservations;
+pub use limits::Limiter;
 pub use local::ReloadError;
+pub use membership::Membership;
 pub use membership::wan::UnreachableDatacenter;
 pub use membership::wan::node_of_wan_name;
 pub use proxies::OpenStream;
-pub use route::CacheControl;
+pub use proxies::Proxies;
 pub use route::found::{Found, Version};
 pub use route::snapshot::Snapshot;
+pub use route::{CacheControl, Route};
 pub use security::certificates::LeafWatch;
 pub use security::keyring::skipped_by_keyring;
-pub use security::tokens::TokenUse;
+pub use security::tokens::{AgentTokens, TokenUse};
 pub use start::encryption as gossip_encryption;
 pub use start::{StartError, start, start_with_gossip};
 pub use telemetry::gauges::Gauge;
 
+use self::route::Router;
+use self::scope::{Caller, LimitedBy, Scope};
+use self::security::access::resolver::TokenResolver;
+use self::server::Server;
 use crate::recent_events::Events;
+use agent_acl::{Access, Resource, SharedResolvedToken};
 use agent_config::Config;
 use agent_env::Env;
-use agent_gossip::{Gossip, JoinError, Member};
-use agent_leader::autopilot::Stability;
-use agent_leader::{PendingCoordinates, SessionTimers};
+use agent_gossip::{JoinError, Member};
 use agent_local::Local;
-use agent_raft::SharedStore;
-use agent_raft::transport::{Pool, Versions};
-use agent_raft::{Consensus, Inspector, Service};
+use agent_raft::Inspector;
+use agent_state::{AclToken, Command, Outcome, Query};
 use agent_tls::Tls;
 
 /// Lifecycle phase of a node.
@@ -75,119 +84,42 @@ pub enum Phase {
     Failed(String),
 }
 
-/// A running node. Cloning is cheap.
+/// A handle of a running node, with the scope of its requests. Cloning is cheap.
 #[derive(Clone)]
 pub struct Node {
     inner: Arc<Inner>,
-    /// Datacenter that requests of this handle go to; `None` for the agent's own.
-    remote_datacenter: Option<Arc<str>>,
-    /// Whose permissions the requests have.
-    caller: security::access::Caller,
-    limited_by: limits::rates::LimitedBy,
+    scope: Scope,
 }
 
+/// The parts of a node.
 struct Inner {
     env: Env,
     config: Arc<Config>,
-    node_id: Uuid,
-    gossip: Gossip,
-    /// WAN pool; `None` on clients and without WAN federation.
-    wan: Option<membership::wan::Wan>,
-    rpc_pool: Arc<Pool>,
-    /// Versions of the server protocol.
-    versions: Arc<Versions>,
-    /// Certificates for connections between agents, and for the HTTPS API.
     tls: Arc<Tls>,
-    /// Tokens that the agent itself uses.
-    tokens: arc_swap::ArcSwap<agent_config::Tokens>,
-    /// Held while `tokens` and their file are changed. Contains the tokens of the last configuration.
-    changing_tokens: std::sync::Mutex<agent_config::Tokens>,
-    /// Tokens that servers resolved for this client.
-    token_cache: security::access::TokenCache,
-    /// Services and checks that are registered with this agent.
     local: Local,
-    /// User events that this agent received.
+    membership: Arc<Membership>,
+    server: Option<Arc<Server>>,
+    tokens: Arc<AgentTokens>,
+    limiter: Arc<Limiter>,
+    router: Arc<Router>,
+    resolver: Arc<TokenResolver>,
+    health: Arc<Health>,
+    proxies: Arc<Proxies>,
     events: Events,
-    request_limit: limits::request_limit::RequestLimit,
-    /// Rate limits of requests that are answered, and of those that are sent to servers.
-    rates: limits::rates::Rates,
-    /// The requests of the last minute.
-    traffic: Arc<agent_rpc::traffic::Traffic>,
-    /// Quota and history, as last loaded.
-    state_limits: arc_swap::ArcSwap<agent_config::StateLimits>,
-    /// Shared blocking queries and the agent cache.
-    forwarded: route::ForwardedReads,
-    /// Cache of service certificates that this agent requested.
+    /// Service certificates that this agent requested.
     leaves: agent_ca::LeafCache,
-    /// The status of proxies.
-    proxies: proxies::Proxies,
-    /// Why an `auto_encrypt` client has no certificate yet.
-    certificate_error: arc_swap::ArcSwapOption<String>,
-    /// What the watchdog has found stuck.
-    stuck: arc_swap::ArcSwapOption<String>,
-    server: Option<Server>,
-    leader_hint: route::LeaderHint,
     phase: watch::Sender<Phase>,
     /// Whether the process stays after its leave.
     lingers: std::sync::atomic::AtomicBool,
     dropped: Arc<listen::DroppedConnections>,
-    /// Runtime of Raft and of the server port.
-    raft_runtime: tokio::runtime::Handle,
     /// Tasks that are aborted when the node shuts down.
     tasks: std::sync::Mutex<Vec<AbortOnDropHandle<()>>>,
-}
-
-/// State that only a server has.
-struct Server {
-    consensus: Consensus,
-    shared: Arc<SharedStore>,
-    service: Arc<Service>,
-    /// Session TTLs, while this server leads.
-    timers: Arc<SessionTimers>,
-    /// Network coordinates that the leader has not written yet.
-    coordinates: Arc<PendingCoordinates>,
-    /// Health of the servers, while this server leads.
-    stability: Arc<std::sync::Mutex<Stability>>,
-    /// Limit of certificate signing requests, while this server leads.
-    csr_limit: agent_ca::CsrLimit,
-    phase: watch::Receiver<Phase>,
-    /// Number of requests of other nodes that are in progress.
-    in_flight: Arc<std::sync::atomic::AtomicUsize>,
-    /// Memory for large replies to other nodes.
-    reply_memory: limits::ReplyMemory,
-    threads: agent_env::Threads,
-    /// Snapshots that other nodes are fetching.
-    held_snapshots: route::snapshot::HeldSnapshots,
-    /// ACL checks; `None` if ACLs are disabled.
-    authorizer: Option<security::access::Authorizer>,
-    /// The leader's work on tokens.
-    acl_duty: Arc<agent_leader::AclDuty>,
-    /// The features that commands may use.
-    features: Arc<agent_leader::FeatureGate>,
-    /// Durations of the leader's work.
-    timings: Arc<agent_leader::Timings>,
-    /// Status of ACL replication, while this server leads.
-    acl_replication: std::sync::Mutex<agent_acl::replication::ReplicationStatus>,
-    /// Problems of the replication from the primary datacenter, while this server leads.
-    replication_problems: watch::Sender<agent_rpc::ReplicationProblems>,
-    /// Logins with auth methods, while this server leads.
-    logins: security::login::Logins,
-    /// Reads that this server answers as a follower.
-    read_indexes: Arc<route::ReadIndexes>,
-    /// For blocking queries that must not wait on a server that is cut off.
-    leaderless_since: route::LeaderlessSince,
-    /// The size of the state, while this server leads.
-    quota: limits::quota::StateQuota,
-    /// The time that the history records.
-    clock: Arc<dyn agent_env::Clock>,
-    /// Differences between the states of the servers.
-    state_check: health::state_check::StateCheck,
 }
 
 impl Node {
     /// The Consul node id.
     pub fn id(&self) -> Uuid {
-        self.inner.node_id
+        self.membership().id
     }
 
     /// The configuration that the node was started with.
@@ -210,6 +142,45 @@ impl Node {
         &self.inner.env
     }
 
+    /// Sends requests in this handle's scope.
+    pub fn route(&self) -> Route<'_> {
+        self.inner.router.route(&self.scope)
+    }
+
+    /// The gossip pools.
+    pub fn membership(&self) -> &Arc<Membership> {
+        &self.inner.membership
+    }
+
+    /// The agent's own tokens.
+    pub fn tokens(&self) -> &AgentTokens {
+        &self.inner.tokens
+    }
+
+    /// The request limits.
+    pub fn limiter(&self) -> &Limiter {
+        &self.inner.limiter
+    }
+
+    /// This agent's readiness, liveness and alarms.
+    pub fn own_health(&self) -> &Arc<Health> {
+        &self.inner.health
+    }
+
+    /// The status of proxies.
+    pub fn proxies(&self) -> &Proxies {
+        &self.inner.proxies
+    }
+
+    fn server(&self) -> Option<&Server> {
+        self.inner.server.as_deref()
+    }
+
+    /// The cluster of this server's Raft data; `None` on a client.
+    fn own_cluster(&self) -> Option<Uuid> {
+        self.server()?.cluster()
+    }
+
     /// Whether this agent is a server.
     pub fn is_server(&self) -> bool {
         self.inner.server.is_some()
@@ -217,49 +188,15 @@ impl Node {
 
     /// The members of the LAN pool, sorted by name, this node included.
     pub fn members(&self) -> Vec<Arc<Member>> {
-        self.inner.gossip.members()
-    }
-
-    /// The servers among them. Unlike all members, they are quick to get in a pool of any size.
-    pub fn servers(&self) -> Arc<[Arc<Member>]> {
-        self.inner.gossip.servers()
-    }
-
-    /// The servers, and the members that are peers in this Raft status.
-    fn servers_and_peers(&self, status: &agent_raft::Status) -> Vec<Arc<Member>> {
-        let peers = status.peers.values().map(|peer| peer.node_id);
-        self.inner.gossip.member_list().servers_and(peers)
-    }
-
-    /// Number of members of the LAN pool that are alive.
-    fn alive_count(&self) -> usize {
-        let members = self.inner.gossip.member_list();
-        members.count(agent_gossip::Status::Alive)
-    }
-
-    /// This node's own member record.
-    pub fn local_member(&self) -> Arc<Member> {
-        self.inner.gossip.local()
+        self.membership().lan.members()
     }
 
     /// Joins the LAN pool that `address` belongs to, and returns the number of nodes contacted.
     pub async fn join(&self, address: &str) -> Result<usize, JoinError> {
-        self.inner
-            .gossip
+        self.membership()
+            .lan
             .join(address, self.inner.config.ports.serf_lan)
             .await
-    }
-
-    /// Forces a failed member into the left state; with `prune` it is removed from the member list at once.
-    pub async fn force_leave(&self, name: &str, prune: bool) -> Result<(), Error> {
-        tracing::info!(target: "consul", "Force leaving node: node={name}");
-        let mut found = self.inner.gossip.force_leave(name, prune).await;
-        if let Some(wan) = &self.inner.wan {
-            let datacenter = &self.config().datacenter;
-            let name = membership::wan::wan_name(node_of_wan_name(name, datacenter), datacenter);
-            found = found.or(wan.gossip.force_leave(&name, prune).await);
-        }
-        found.map_err(|_| Error::NoSuchMember(name.to_owned()))
     }
 
     /// The blocks that `info` prints, also `Stats` of `/v1/agent/self`.
@@ -269,13 +206,7 @@ impl Node {
 
     /// Read access to this server's Raft state, for tests and metrics; `None` on a client.
     pub fn inspector(&self) -> Option<Inspector> {
-        Some(self.inner.server.as_ref()?.consensus.inspector())
-    }
-
-    /// Why this agent is not ready: a server that is no caught-up voter under a leader, or a client that knows no
-    /// server. `None` if it is ready.
-    pub fn not_ready(&self) -> Option<String> {
-        health::ready::not_ready(self)
+        Some(self.server()?.consensus.inspector())
     }
 
     /// The node's lifecycle phase.
@@ -292,17 +223,17 @@ impl Node {
     /// Stops without leaving the pools: other members see this node fail.
     pub async fn shutdown(&self) {
         self.inner.local.stop().await;
-        self.inner.forwarded.cache.clear();
+        self.inner.router.clear_cache();
         // Tasks first, because one of them would report Raft's shutdown as a failure.
         self.inner
             .tasks
             .lock()
             .expect("no code panics while it holds this lock")
             .clear();
-        if let Some(wan) = &self.inner.wan {
+        if let Some(wan) = &self.membership().wan {
             wan.gossip.shutdown().await;
         }
-        self.inner.gossip.shutdown().await;
+        self.membership().lan.shutdown().await;
         if let Some(server) = &self.inner.server {
             server.consensus.shutdown().await;
         }
@@ -325,5 +256,90 @@ impl Node {
             .lock()
             .expect("no code panics while it holds this lock")
             .push(task);
+    }
+
+    /// The newest events that are addressed to this agent.
+    pub fn events(&self) -> &Events {
+        &self.inner.events
+    }
+
+    /// Resolves the caller's token; `None` if ACLs are disabled or the caller is the agent itself.
+    ///
+    /// # Errors
+    /// If the token does not exist; on a client also if no server resolves it and it is not cached.
+    pub fn holder(&self) -> impl Future<Output = Result<Option<SharedResolvedToken>, Error>> {
+        self.inner.resolver.holder(self.route())
+    }
+
+    /// As [`Node::holder`], but if the servers are slow, a client uses the token that it has cached. Their response then
+    /// only updates the cache.
+    ///
+    /// # Errors
+    /// As [`Node::holder`].
+    pub async fn holder_of_report(&self) -> Result<Option<SharedResolvedToken>, Error> {
+        self.inner.resolver.holder_of_report(self.route()).await
+    }
+
+    /// Checks that the caller has access to a resource of this agent.
+    ///
+    /// # Errors
+    /// As [`Node::holder`], and if the permission is missing.
+    pub async fn need(&self, resource: Resource, name: &str, access: Access) -> Result<(), Error> {
+        match self.holder().await? {
+            Some(holder) => Ok(holder.need(resource, name, access)?),
+            None => Ok(()),
+        }
+    }
+
+    /// The initial management token that a leader with this configuration creates. `None` on a client, and for a datacenter
+    /// that gets its tokens from elsewhere.
+    pub fn initial_token(&self) -> Option<AclToken> {
+        let server = self.server();
+        let server = server.filter(|_| self.scope.remote_datacenter.is_none())?;
+        let env = &self.inner.env;
+        let unix_ms = env.clock.unix_ms();
+        server.acl_duty.new_initial_token(unix_ms, &*env.random)
+    }
+
+    /// Proposes a command through the leader and waits until it is applied.
+    ///
+    /// # Errors
+    /// After [`Error::Unknown`] the command may have been applied; after any other error it was not.
+    pub fn propose(
+        &self,
+        command: Command,
+    ) -> impl Future<Output = Result<Outcome, Error>> + Send + '_ {
+        self.route().propose(command)
+    }
+
+    /// Runs a query, on this server or through another one.
+    pub fn read(
+        &self,
+        query: Query,
+        options: ReadOptions,
+    ) -> impl Future<Output = Result<Reply, Error>> + Send {
+        self.route().read(query, options)
+    }
+
+    /// As [`Node::read`], but leaves it to the caller to build the answer. With `cache`, a read that another agent would
+    /// answer uses the agent cache.
+    pub fn find<'a>(
+        &'a self,
+        query: &'a Query,
+        options: &'a ReadOptions,
+        cache: Option<CacheControl>,
+    ) -> impl Future<Output = Result<Found, Error>> + Send + 'a {
+        self.route().find(query, options, cache)
+    }
+
+    /// Whether [`Node::read`] would answer immediately from this node's own state, and with the same result as at this
+    /// index. Always false while rate limits are enabled, or cached responses would bypass them.
+    pub fn is_unchanged(&self, query: &Query, options: &ReadOptions, index: u64) -> bool {
+        self.route().is_unchanged(query, options, index)
+    }
+
+    /// See [`Route::datacenters`].
+    pub async fn datacenters(&self) -> Result<Vec<Datacenter>, Error> {
+        self.route().datacenters().await
     }
 }

@@ -2,18 +2,20 @@
 //! Those of connections are in `agent_env::connection_limit`.
 
 mod bucket;
+mod limiter;
 mod names;
 mod operations;
 pub(super) mod quota;
 mod rate_limit_entries;
-pub(super) mod rates;
+mod rates;
 mod reply_memory;
-pub(super) mod request_limit;
+mod request_limit;
 mod reserve;
 mod source_rates;
 mod state_task;
 
 use bucket::Bucket;
+pub use limiter::Limiter;
 use names::operation_name;
 pub(super) use operations::Operation;
 use operations::ServerRate;

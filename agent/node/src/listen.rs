@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
+use super::Server;
 use crate::Node;
 use crate::limits::ReplyShare;
 use crate::security::certificates::certify::CertificateRequests;
@@ -133,7 +134,7 @@ impl Handler for Calls {
         let mut unlimited = None;
         let request = Request::decode_marked(&body).map(|(request, mark)| {
             match mark {
-                None => is_admitted = self.node.admits_call(&request, self.from.ip()),
+                None => is_admitted = self.node.limiter().admits_call(&request, self.from.ip()),
                 Some(Mark::Counted) => {}
                 Some(Mark::Unlimited) => {
                     let node = self.node.clone().unlimited();
@@ -141,7 +142,7 @@ impl Handler for Calls {
                 }
             }
             if mark != Some(Mark::Counted) {
-                sample = self.node.sample_call(&request, self.from.ip());
+                sample = self.node.limiter().sample_call(&request, self.from.ip());
             }
             request
         });
@@ -222,14 +223,18 @@ impl Calls {
         share: &ReplyShare,
     ) -> Option<Response> {
         let inner = &self.node.inner;
-        if let Err(refused) = self.node.check_rate_limit_of(self.from, &request) {
+        if let Err(refused) =
+            self.node
+                .limiter()
+                .check_rate_limit_of(&self.node.scope, self.from, &request)
+        {
             return Some(Response(Err(refused)));
         }
         let server = inner.server.as_ref();
         let _counted = server.map(|server| CountGuard::new(&server.in_flight));
         let permit = match &request {
-            Request::Propose(command) => inner.request_limit.proposal(command.len()),
-            _ => inner.request_limit.request(),
+            Request::Propose(command) => inner.limiter.concurrency.proposal(command.len()),
+            _ => inner.limiter.concurrency.request(),
         };
         let Some(_permit) = permit else {
             return Some(Response(Err(crate::Error::Busy)));
@@ -300,7 +305,7 @@ async fn connection(
     let tls = &calls.node.inner.tls;
     let handshake_timeout = calls.node.inner.config.limits.rpc_handshake_timeout;
     let settings = TlsChanges::new(tls);
-    let versions = calls.node.inner.versions.own();
+    let versions = calls.node.membership().versions.own();
     let handshake = async {
         let accepted = if tls.accepts_rpc() && !is_peer(&calls.node, calls.from) {
             // Thousands of clients connect at once when a server returns, and each takes a millisecond.
@@ -333,7 +338,7 @@ async fn connection(
         return Err(transport::Error::Protocol(why.to_owned()));
     }
     let is_server = || {
-        let members = calls.node.servers();
+        let members = calls.node.membership().servers();
         let mut servers = members.iter().filter_map(|member| server_addr(member));
         servers.any(|server| server.ip() == calls.from.ip())
     };
@@ -399,12 +404,19 @@ async fn connection(
 /// The connection, unless it is a probe of `agent takeover`. Only a server that waits for Consul's data looks for those.
 async fn unless_takeover_probe(stream: BoxStream, calls: &Calls) -> Option<BoxStream> {
     let inner = &calls.node.inner;
-    let (Some(server), Some(plan)) = (&inner.server, calls.node.pending_takeover()) else {
+    let (Some(server), Some(plan)) = (
+        &inner.server,
+        calls.node.server().and_then(Server::pending_takeover),
+    ) else {
         return Some(stream);
     };
     let raft_id = server.consensus.identity().raft_id();
-    let other =
-        agent_data_dir::takeover::probe::intercept(stream, plan.cluster(), inner.node_id, raft_id);
+    let other = agent_data_dir::takeover::probe::intercept(
+        stream,
+        plan.cluster(),
+        inner.membership.id,
+        raft_id,
+    );
     let other = tokio::time::timeout(inner.config.limits.rpc_handshake_timeout, other);
     other.await.ok()?.ok()?
 }

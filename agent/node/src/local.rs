@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _};
 use uuid::Uuid;
@@ -10,16 +9,10 @@ use uuid::Uuid;
 use super::{Error, Gauge, Node, ReadOptions, Reply};
 use agent_acl::{Access, Resource};
 use agent_config::Config;
-use agent_gossip::Status;
-use agent_gossip::affiliation::LAST_RESTORE;
 use agent_leader::own_row;
-use agent_leader::peers::server_addr;
 use agent_local::{CatalogToken, Cause, MemberPeriod, Row, Servers, Settings, SyncReport};
 use agent_state::{Command, Outcome, Query};
 use agent_tls::Tls;
-
-/// Interval at which a request that waits looks for a new leader.
-const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Settings of local services and checks, from the configuration.
 pub(super) fn settings(config: &Config, id: Uuid, tls: Arc<Tls>) -> Settings {
@@ -58,23 +51,26 @@ impl Node {
     pub fn reload(&self, config: &Config) -> Result<(), ReloadError> {
         let tls = self.inner.tls.prepare(&config.tls)?;
         // A single server connects to nobody.
-        if !self.is_server() || self.servers().len() > 1 || self.wan_members().len() > 1 {
+        if !self.is_server()
+            || self.membership().servers().len() > 1
+            || self.membership().wan_members().len() > 1
+        {
             let now = (self.inner.env.clock.unix_ms() / 1000).cast_signed();
             self.inner.tls.check_replacement(&tls, now)?;
         }
         let local = self.local();
         local.reload(&config.services, &config.checks)?;
         if self.inner.tls.activate(tls) {
-            self.replace_connections();
+            self.inner.router.replace_connections();
         }
-        self.reload_tokens(&config.acl.tokens);
-        self.inner.rates.reload(config);
-        self.inner.state_limits.store(config.state.clone().into());
+        self.tokens().reload(&config.acl.tokens);
+        self.limiter().rates.reload(config);
         if let Some(server) = &self.inner.server {
+            server.state_limits.store(config.state.clone().into());
             server.quota.due.notify_one();
         }
         local.set_meta(
-            own_row(config, self.inner.node_id)
+            own_row(config, self.membership().id)
                 .meta
                 .into_iter()
                 .collect(),
@@ -82,27 +78,10 @@ impl Node {
         Ok(())
     }
 
-    /// Replaces the connections to servers, because the settings or the certificate for them have changed.
-    pub(super) fn replace_connections(&self) {
-        self.inner.rpc_pool.replace_connections();
-        if let Some(server) = &self.inner.server {
-            server.consensus.replace_connections();
-        }
-    }
-
     /// The secret of the token that has registered a service with this agent.
     pub fn registration_secret(&self, id: &str) -> Option<String> {
         let token = self.local().token_of_service(id)?;
-        Some(self.with_catalog_token(&token).secret())
-    }
-
-    fn with_catalog_token(&self, token: &CatalogToken) -> Self {
-        match token {
-            CatalogToken::Agent => self.with_agent_token(),
-            CatalogToken::Files => self.with_config_file_token(),
-            CatalogToken::Default => self.with_token(""),
-            CatalogToken::Explicit(secret) => self.with_token(&secret.0),
-        }
+        Some(self.tokens().for_catalog(&token).secret().to_owned())
     }
 
     /// The rows that cannot be synced, without the names that the caller may not read.
@@ -150,21 +129,6 @@ impl Node {
             .chain([("agent.unstored", f64::from(u8::from(is_unstored)))])
     }
 
-    /// Returns when this agent knows another leader than the first one that it has known since the call.
-    async fn until_leader_changes(&self) {
-        let mut first = None;
-        loop {
-            let leader = match &self.inner.server {
-                Some(server) => server.leader_address(),
-                None => self.inner.leader_hint.address(),
-            };
-            if leader.is_some_and(|leader| *first.get_or_insert(leader) != leader) {
-                return;
-            }
-            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
-        }
-    }
-
     /// The node's metadata: that of the configuration, and the keys that the agent adds.
     pub fn meta(&self) -> BTreeMap<String, String> {
         self.local().node().meta.clone().into_iter().collect()
@@ -178,14 +142,16 @@ impl Servers for Node {
         query: Query,
         options: ReadOptions,
     ) -> BoxFuture<'_, Result<Reply, Error>> {
-        let own = self.with_catalog_token(token).unlimited();
+        let own = self
+            .with_caller(self.tokens().for_catalog(token))
+            .unlimited();
         async move {
             loop {
                 tokio::select! {
                     biased;
                     reply = own.read(query.clone(), options.clone()) => return reply,
                     // A frozen leader never responds.
-                    () = self.until_leader_changes() => {}
+                    () = self.inner.router.until_leader_changes() => {}
                 }
             }
         }
@@ -197,42 +163,36 @@ impl Servers for Node {
         name: &CatalogToken,
         command: Command,
     ) -> BoxFuture<'_, Result<Outcome, Error>> {
-        let own = self.with_catalog_token(name);
+        let mut own = self.with_caller(self.tokens().for_catalog(name));
+        // Only the leader limits changes of health.
+        if !matches!(&command, Command::Register(rows) if !rows.services.is_empty()) {
+            own = own.without_rate_limits();
+        }
         async move {
             tokio::select! {
                 biased;
-                outcome = own.propose_for_sync(command) => outcome,
+                outcome = own.propose(command) => outcome,
                 // A frozen leader never responds, and the sync can repeat any write.
-                () = self.until_leader_changes() => Err(Error::Unknown),
+                () = self.inner.router.until_leader_changes() => Err(Error::Unknown),
             }
         }
         .boxed()
     }
 
     fn nodes(&self) -> usize {
-        self.alive_count()
+        self.membership().alive_count()
     }
 
     fn are_known(&self) -> bool {
-        self.inner.server.is_some() || !self.alive_servers().is_empty()
+        self.inner.server.is_some() || !self.membership().alive_servers().is_empty()
     }
 
     fn alive(&self) -> BTreeSet<MemberPeriod> {
-        let members = self.servers();
-        let servers = members.iter().filter(|m| server_addr(m).is_some());
-        servers
-            .filter(|m| m.status == Status::Alive)
-            .chain([&self.inner.gossip.local()])
-            .map(|m| MemberPeriod {
-                id: m.id,
-                generation: m.generation,
-                last_restore: m.tags.get(LAST_RESTORE).and_then(|tag| tag.parse().ok()),
-            })
-            .collect()
+        self.membership().alive_periods()
     }
 
     fn servers_changed(&self) -> BoxFuture<'_, ()> {
-        let mut members = self.inner.gossip.watch_servers();
+        let mut members = self.membership().lan.watch_servers();
         members.mark_unchanged();
         async move {
             let joined = async {

@@ -7,7 +7,6 @@ mod list;
 mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -17,10 +16,11 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::limits::Operation;
-use super::{Error, Gauge, Node, Server};
+use super::{AgentTokens, Error, Gauge, Membership, Route, Router, Scope, Server};
+use agent_config::Config;
+use agent_env::Env;
 use agent_gossip::Status;
-use agent_leader::peers::server_addr;
-use agent_local::Servers as _;
+use agent_local::Local;
 use agent_rpc::{Answer, ProxyList, ProxyState, ProxyStatus, Request};
 use agent_state::{CheckStatus, Query};
 pub use streams::OpenStream;
@@ -39,16 +39,6 @@ const REPORT_AGE_MAX: Duration = Duration::from_secs(100);
 /// Timeout of a request to one server. It is shorter than the diagnosis waits for the whole list.
 const ASK_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// What an agent knows about proxies.
-#[derive(Default)]
-pub(super) struct Proxies {
-    streams: Mutex<Streams>,
-    /// Notified when a stream opens or ends.
-    changed: Notify,
-    /// On a server: the last report of each client, by node name.
-    reports: Mutex<BTreeMap<String, Report>>,
-}
-
 /// The proxies of a client, with the time of their arrival.
 type Report = (Instant, Arc<[ProxyStatus]>);
 
@@ -57,20 +47,50 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Node {
-    /// The proxies of this handle's datacenter that its token may read. Works without a leader.
-    ///
-    /// # Errors
-    /// If the token is unknown, or no server of 0.4.0 or later responds.
-    pub async fn proxy_status(&self) -> Result<ProxyList, Error> {
+/// The xDS streams of this agent and, on a server, the reports of clients.
+pub struct Proxies {
+    env: Env,
+    config: Arc<Config>,
+    membership: Arc<Membership>,
+    server: Option<Arc<Server>>,
+    local: Local,
+    streams: Mutex<Streams>,
+    /// Notified when a stream opens or ends.
+    changed: Notify,
+    /// The last report of each client, by node name.
+    reports: Mutex<BTreeMap<String, Report>>,
+}
+
+impl Proxies {
+    pub(crate) fn new(
+        env: &Env,
+        config: &Arc<Config>,
+        membership: &Arc<Membership>,
+        server: Option<&Arc<Server>>,
+        local: &Local,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            env: env.clone(),
+            config: config.clone(),
+            membership: membership.clone(),
+            server: server.cloned(),
+            local: local.clone(),
+            streams: Mutex::default(),
+            changed: Notify::new(),
+            reports: Mutex::default(),
+        })
+    }
+
+    /// The proxies of the target datacenter that the caller may read.
+    pub(super) async fn list(&self, route: Route<'_>) -> Result<ProxyList, Error> {
         let request = || Request::Proxies { all_servers: true };
-        self.check_rate_limit(|| Operation::of_request(&request()))?;
-        let answer = match (&self.remote_datacenter, &self.inner.server) {
-            (None, Some(server)) => return self.gather_proxies(server).await,
-            (None, None) => self.ask_until_accepted(&request(), ASK_TIMEOUT * 3).await,
+        route.check_rate_limit(|| Operation::of_request(&request()))?;
+        let answer = match (&route.scope.remote_datacenter, &self.server) {
+            (None, Some(server)) => return self.gather_proxies(route, server).await,
+            (None, None) => route.ask_until_accepted(&request(), ASK_TIMEOUT * 3).await,
             (Some(datacenter), _) => {
                 let deadline = Instant::now() + ASK_TIMEOUT * 5;
-                self.ask_datacenter(datacenter, request, deadline).await
+                route.ask_datacenter(datacenter, request, deadline).await
             }
         };
         match answer {
@@ -85,25 +105,26 @@ impl Node {
 
     /// Changes the table of the streams that this agent serves.
     pub fn change_streams(&self, change: impl FnOnce(&mut Streams)) {
-        change(&mut lock(&self.inner.proxies.streams));
-        self.inner.proxies.changed.notify_one();
+        change(&mut lock(&self.streams));
+        self.changed.notify_one();
     }
 
     /// The time of this agent's clock, in whole seconds.
     pub fn timestamp(&self) -> Timestamp {
-        let seconds = i64::try_from(self.env().clock.unix_ms() / 1000).unwrap_or(i64::MAX);
+        let seconds = i64::try_from(self.env.clock.unix_ms() / 1000).unwrap_or(i64::MAX);
         Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX)
     }
 
     /// Answers [`Request::Proxies`].
     pub(super) async fn answer_proxies(
         &self,
+        route: Route<'_>,
         server: &Server,
         all_servers: bool,
     ) -> Result<Answer, Error> {
         let list = match all_servers {
-            true => self.gather_proxies(server).await,
-            false => self.known_proxies(server).await,
+            true => self.gather_proxies(route, server).await,
+            false => self.known_proxies(route, server).await,
         };
         list.map(Answer::Proxies)
     }
@@ -111,14 +132,14 @@ impl Node {
     /// Answers [`Request::ReportProxies`].
     pub(super) fn keep_proxy_report(&self, agent: String, mut proxies: Vec<ProxyStatus>) {
         (proxies.iter_mut()).for_each(|proxy| proxy.agent.clone_from(&agent));
-        let mut reports = lock(&self.inner.proxies.reports);
+        let mut reports = lock(&self.reports);
         reports.retain(|_, (arrived, _)| arrived.elapsed() < REPORT_AGE_MAX);
         reports.insert(agent, (Instant::now(), proxies.into()));
     }
 
     /// The gauges of the proxies that this agent serves.
-    pub(super) fn proxy_gauges(&self) -> [Gauge; 5] {
-        let (own, name) = (self.own_proxies(), &self.config().node_name);
+    pub(super) fn gauges(&self) -> [Gauge; 5] {
+        let (own, name) = (self.own_proxies(), &self.config.node_name);
         let count = |is_meant: &dyn Fn(&ProxyStatus) -> bool| {
             own.iter().filter(|one| is_meant(one)).count() as f64
         };
@@ -140,21 +161,17 @@ impl Node {
 
     /// The proxies that are registered with this agent, or that it serves.
     fn own_proxies(&self) -> Vec<ProxyStatus> {
-        let (name, local) = (&self.config().node_name, self.local());
+        let (name, local) = (&self.config.node_name, &self.local);
         let mut registered = local.services();
         registered.retain(|_, one| !one.row.kind.is_empty());
-        let store = self
-            .inner
-            .server
-            .as_ref()
-            .map(|server| server.shared.load());
+        let store = self.server.as_ref().map(|server| server.shared.load());
         let is_registered = |node: &str, id: &str| match node == name {
             true => registered.contains_key(id),
             false => store
                 .as_ref()
                 .is_none_or(|store| store.has_instance(node, id)),
         };
-        let mut own = lock(&self.inner.proxies.streams).statuses(Instant::now(), is_registered);
+        let mut own = lock(&self.streams).statuses(Instant::now(), is_registered);
         let known = own.iter().filter(|one| one.node == *name);
         for one in known {
             registered.remove(&one.id);
@@ -175,30 +192,30 @@ impl Node {
     }
 
     fn with_report_time(&self, mut proxies: Vec<ProxyStatus>) -> Vec<ProxyStatus> {
-        let unix_ms = i64::try_from(self.env().clock.unix_ms()).unwrap_or(i64::MAX);
+        let unix_ms = i64::try_from(self.env.clock.unix_ms()).unwrap_or(i64::MAX);
         let now = Timestamp::from_millisecond(unix_ms).ok();
         proxies.iter_mut().for_each(|one| one.reported_at = now);
         proxies
     }
 
     /// The catalog, joined with this server's streams and the reports that it has.
-    async fn known_proxies(&self, server: &Server) -> Result<ProxyList, Error> {
+    async fn known_proxies(&self, route: Route<'_>, server: &Server) -> Result<ProxyList, Error> {
         // Without the state, it would seem that there are no proxies (safety rule 15).
         if server.consensus.state_age().is_none() {
             return Err(Error::NoLeader);
         }
-        self.fetch_primary_token().await;
+        route.fetch_primary_token().await;
         let store = server.shared.load();
-        let holder = server.holder(&store, &self.caller)?;
+        let holder = server.holder(&store, &route.scope.caller)?;
         if store.is_large(&Query::NodeInfos { node: None }) {
             agent_env::move_to_pool().await;
         }
-        let members = self.members();
+        let members = self.membership.members();
         let alive = members
             .iter()
             .filter(|member| member.status == Status::Alive);
         let reports: Vec<_> = {
-            let reports = lock(&self.inner.proxies.reports);
+            let reports = lock(&self.reports);
             let reports = alive.filter_map(|member| reports.get(&member.name));
             let current = reports.filter(|(arrived, _)| arrived.elapsed() < REPORT_AGE_MAX);
             current.map(|(_, proxies)| proxies.clone()).collect()
@@ -208,79 +225,66 @@ impl Node {
         Ok(list::join(store.proxies(), reported, holder.as_deref()))
     }
 
-    async fn gather_proxies(&self, server: &Server) -> Result<ProxyList, Error> {
-        let servers = self.servers();
-        let others = servers.iter();
-        let others = others.filter(|one| one.status == Status::Alive && one.id != self.id());
+    async fn gather_proxies(&self, route: Route<'_>, server: &Server) -> Result<ProxyList, Error> {
         let (request, deadline) = (
             Request::Proxies { all_servers: false },
             Instant::now() + ASK_TIMEOUT,
         );
-        let asked = others.filter_map(|member| server_addr(member));
-        let asked = asked.map(
-            async |other| match self.ask(other, &request, deadline).await.0 {
-                Ok(Answer::Proxies(list)) => Some(list.proxies),
-                _ => None,
-            },
-        );
+        let asked = self.membership.other_servers().into_iter();
+        let asked =
+            asked.map(
+                async |(_, other)| match route.ask(other, &request, deadline).await.0 {
+                    Ok(Answer::Proxies(list)) => Some(list.proxies),
+                    _ => None,
+                },
+            );
         let asked: Vec<_> = asked.collect();
-        let own = self.known_proxies(server).await?;
+        let own = self.known_proxies(route, server).await?;
         let others = match own.proxies.is_empty() {
             true => Vec::new(),
             false => join_all(asked).await,
         };
-        let members = self.members();
+        let members = self.membership.members();
         let agents = members.iter().map(|member| member.name.as_str());
         Ok(list::merge(own, others, &agents.collect::<BTreeSet<_>>()))
     }
 
-    /// Asks the servers in turn. Those of 0.3.0 refuse a request that they do not know.
-    pub(super) async fn ask_until_accepted(
-        &self,
-        request: &Request,
-        limit: Duration,
-    ) -> Result<Answer, Error> {
-        let mut servers: Vec<SocketAddr> = self.alive_servers();
-        let first = self.env().random.below(servers.len().max(1) as u64);
-        servers.rotate_left(first as usize);
-        let mut answer = Err(Error::NoServers);
-        for server in servers {
-            answer = self.ask(server, request, Instant::now() + limit).await.0;
-            if matches!(answer, Ok(_) | Err(Error::Denied(_))) {
-                break;
-            }
-        }
-        answer
-    }
-}
-
-/// Reports the proxies of a client to a server: at each change of them or of the servers, and at an interval.
-pub(super) async fn report_proxies(node: Node) {
-    let mut registrations = node.local().watch();
-    let (mut reported, mut due) = (None, Instant::now());
-    loop {
-        let current = (node.own_proxies(), node.alive());
-        if current.0.is_empty() {
-            // Servers list only what the catalog has, so nothing needs to be withdrawn.
-            reported = None;
-            tokio::select! {
-                () = node.inner.proxies.changed.notified() => {}
-                Ok(()) = registrations.changed() => {}
-            }
-        } else if reported.as_ref() != Some(&current) || due <= Instant::now() {
-            let request = Request::ReportProxies {
-                agent: node.config().node_name.clone(),
-                proxies: node.with_report_time(current.0.clone()),
-            };
-            let agent = node.with_agent_token();
-            match agent.ask_until_accepted(&request, ASK_TIMEOUT).await {
-                Ok(_) => (reported, due) = (Some(current), Instant::now() + REPORT_INTERVAL),
-                Err(error) => {
-                    tracing::debug!(target: "envoy", "failed to report the status of proxies: {error}");
-                    sleep(RETRY_PAUSE).await;
+    /// Reports the proxies of a client to a server: at each change of them or of the servers, and at an interval.
+    pub(super) async fn report_proxies(
+        self: Arc<Self>,
+        router: Arc<Router>,
+        tokens: Arc<AgentTokens>,
+    ) {
+        let mut registrations = self.local.watch();
+        let (mut reported, mut due) = (None, Instant::now());
+        loop {
+            let current = (self.own_proxies(), self.membership.alive_periods());
+            if current.0.is_empty() {
+                // Servers list only what the catalog has, so nothing needs to be withdrawn.
+                reported = None;
+                tokio::select! {
+                    () = self.changed.notified() => {}
+                    Ok(()) = registrations.changed() => {}
+                }
+            } else if reported.as_ref() != Some(&current) || due <= Instant::now() {
+                let request = Request::ReportProxies {
+                    agent: self.config.node_name.clone(),
+                    proxies: self.with_report_time(current.0.clone()),
+                };
+                let agent = Scope::default().with_caller(tokens.agent());
+                match router
+                    .route(&agent)
+                    .ask_until_accepted(&request, ASK_TIMEOUT)
+                    .await
+                {
+                    Ok(_) => (reported, due) = (Some(current), Instant::now() + REPORT_INTERVAL),
+                    Err(error) => {
+                        tracing::debug!(target: "envoy", "failed to report the status of proxies: {error}");
+                        sleep(RETRY_PAUSE).await;
+                    }
                 }
             }
+            sleep(CHECK_INTERVAL).await;
         }
-        sleep(CHECK_INTERVAL).await;
     }
 }

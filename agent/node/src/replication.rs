@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Error, Node, ReadOptions, Server};
+use super::{AgentTokens, Route, Router, Scope};
+use crate::{Error, ReadOptions, Server};
 use agent_rpc::{Replicated, ReplicationProblem};
 
 mod acl;
@@ -148,11 +149,15 @@ struct Position {
 }
 
 /// Replicates one kind of data whenever it changes, while this server is the leader.
-pub(crate) async fn replicate_from_primary(node: Node, what: Replicated) {
-    let Some(server) = &node.inner.server else {
-        return;
-    };
-    let datacenter = &node.inner.config.primary_datacenter;
+pub(crate) async fn replicate_from_primary(
+    server: Arc<Server>,
+    router: Arc<Router>,
+    tokens: Arc<AgentTokens>,
+    what: Replicated,
+) {
+    let scope = Scope::default().without_rate_limits();
+    let (server, own_route) = (&*server, router.route(&scope));
+    let datacenter = &server.config.primary_datacenter;
     let (mut position, mut last_problem) = (Position::default(), None);
     let report = |problem: Option<ReplicationProblem>| {
         server.replication_problems.send_modify(|all| {
@@ -170,7 +175,10 @@ pub(crate) async fn replicate_from_primary(node: Node, what: Replicated) {
             server.consensus.wait_until(leads).await;
         }
         // The replication token may have changed.
-        let primary = node.with_replication_token().for_datacenter(datacenter);
+        let primary = scope
+            .with_caller(tokens.replication())
+            .for_datacenter(datacenter, &server.config);
+        let primary = router.route(&primary);
         let of_index = |index| Position {
             index,
             ..Position::default()
@@ -178,14 +186,14 @@ pub(crate) async fn replicate_from_primary(node: Node, what: Replicated) {
         let step = async {
             match what {
                 Replicated::ConfigEntries => {
-                    copy_entries(&node, server, &primary, position.index).await
+                    copy_entries(server, own_route, primary, position.index).await
                 }
                 Replicated::Acl => {
-                    let copied = copy_acl(&node, server, &primary, position.index).await;
+                    let copied = copy_acl(server, own_route, primary, position.index).await;
                     copied.map(of_index)
                 }
                 Replicated::CertificateAuthority => {
-                    follow_primary_ca(&node, server, &primary, position).await
+                    follow_primary_ca(server, primary, position).await
                 }
             }
         };
@@ -222,8 +230,8 @@ pub(crate) async fn replicate_from_primary(node: Node, what: Replicated) {
                 }
             }
             Err(ReplicationProblem::Failed(error)) => {
-                let pause = pauses.after(&error, &*node.inner.env.random);
-                match (&node.inner.wan, error) {
+                let pause = pauses.after(&error, &*server.env.random);
+                match (&server.membership.wan, error) {
                     // A join ends the pause.
                     (Some(wan), Error::NoPath | Error::Unreachable) => {
                         let mut members = wan.gossip.watch();
@@ -247,12 +255,12 @@ pub(crate) async fn replicate_from_primary(node: Node, what: Replicated) {
 
 /// Waits for a change after `last_index`, and replicates it.
 async fn copy_entries(
-    node: &Node,
     server: &Server,
-    primary: &Node,
+    own_route: Route<'_>,
+    primary: Route<'_>,
     last_index: u64,
 ) -> Result<Position, ReplicationProblem> {
-    let verified = VerifiedPrimary::new(node, server).await?;
+    let verified = VerifiedPrimary::new(primary, server).await?;
     let query = || Query::Entries {
         kind: String::new(),
     };
@@ -281,14 +289,14 @@ async fn copy_entries(
         };
         steps = confirm_deletions(steps, read).await?;
     }
-    verified.confirm(node, server).await?;
+    verified.confirm(primary, server).await?;
     let steps = steps.into_iter().map(|step| {
         if let ConfigEntryCommand::Delete { kind, name, .. } = &step {
             tracing::info!(target: "consul", "removing a config entry that the primary datacenter does not have: kind={kind} name={name}");
         }
         Command::Entry(step)
     });
-    apply_all(steps, |command| node.propose(command)).await?;
+    apply_all(steps, |command| own_route.propose(command)).await?;
     Ok(Position {
         index: reply.index,
         until_ms: 0,

@@ -8,17 +8,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{Either, ready};
 use tokio::time::Instant;
-use uuid::Uuid;
 
-use super::{Error, Node, PeerRef, RaftServer};
+use super::{Caller, Error, LimitedBy, Limiter, Membership, RaftServer, Scope, Server};
 use crate::limits::Operation;
-use crate::limits::rates::LimitedBy;
-use agent_leader::autopilot::ClusterHealth;
+use agent_config::Config;
+use agent_env::Env;
 use agent_leader::peers::server_addr;
 use agent_raft as raft;
 use agent_raft::transport;
+use agent_raft::transport::Pool;
 use agent_rpc::{Answer, Mark, Request, Response};
-use agent_state::{Command, Outcome, Session, Stamped};
+use agent_state::{Command, Outcome, Stamped};
+use agent_types::Secret;
 
 mod cache;
 mod cut_off;
@@ -36,245 +37,81 @@ pub(super) mod snapshot;
 mod stale;
 
 pub use cache::CacheControl;
-pub(super) use cut_off::{LeaderlessSince, watch_leader_contact};
-pub(super) use forwarded::ForwardedReads;
-pub(super) use leader_hint::LeaderHint;
+pub(super) use cut_off::{LeaderlessSince, leaderless_time_max, watch_leader_contact};
+use forwarded::ForwardedReads;
+use leader_hint::LeaderHint;
 pub(super) use read::read_answer;
 pub(super) use read_index::ReadIndexes;
 
 /// Timeout of a proposal.
-const PROPOSE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const PROPOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Timeout of a request that does not wait for a change.
 const CALL_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// Interval of attempts while there is no leader. That of clients is at least this long for each agent, so that all
-/// together make 10,000 attempts a second.
+/// Retry interval while there is no leader. On clients it grows with the number of agents, so that all of them together
+/// retry at most 10,000 times a second.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LEADER_POLL_PER_AGENT: Duration = Duration::from_micros(100);
 
-/// Number of agents above which a client asks one server of its own, and closes idle connections.
+/// Interval at which anti-entropy checks for a leader change during a request.
+const LEADER_CHANGE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Number of agents above which a client always asks the same server, and closes idle connections.
 const LARGE_DATACENTER: usize = 1024;
 
 /// A connection is closed if it has had no call for this time, or up to twice that.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 
-/// Result of one attempt.
-enum Try<T> {
-    Done(T),
-    /// Nothing was done: try again until the deadline.
-    Again(Error),
+/// Chooses servers for requests, and owns the connections, the known leader and the agent cache.
+pub(crate) struct Router {
+    pub(crate) env: Env,
+    pub(crate) config: Arc<Config>,
+    membership: Arc<Membership>,
+    server: Option<Arc<Server>>,
+    limiter: Arc<Limiter>,
+    rpc_pool: Arc<Pool>,
+    leader_hint: LeaderHint,
+    /// Shared blocking queries and the agent cache.
+    forwarded: ForwardedReads,
 }
 
-impl Node {
-    /// Proposes a command through the leader and waits until it is applied.
-    ///
-    /// # Errors
-    /// After [`Error::Unknown`] the command may have been applied; after any other error it was not.
-    pub fn propose(
-        &self,
-        command: Command,
-    ) -> impl Future<Output = Result<Outcome, Error>> + Send + '_ {
-        let operation = || match (&self.inner.server, &self.remote_datacenter) {
-            (Some(server), None) => Operation::of_write(&command, &server.shared.load()),
-            _ => Operation::of_command(&command),
-        };
-        if let Err(refused) = self.check_rate_limit(operation) {
-            return Either::Right(ready(Err(refused)));
-        }
-        let stamped = Stamped {
-            unix_ms: self.inner.env.clock.unix_ms(),
-            command,
-        };
-        // Not an `async fn`, which would keep the command in memory while it waits.
-        Either::Left(self.propose_encoded(stamped.encode(), Instant::now() + PROPOSE_TIMEOUT))
-    }
-
-    /// As [`Node::propose`], for this agent's own services and checks. Only the leader limits changes of health.
-    pub(super) async fn propose_for_sync(self, command: Command) -> Result<Outcome, Error> {
-        let has_services = matches!(&command, Command::Register(rows) if !rows.services.is_empty());
-        let node = if !has_services {
-            self.without_rate_limits()
-        } else {
-            self
-        };
-        node.propose(command).await
-    }
-
-    async fn propose_encoded(&self, bytes: Bytes, deadline: Instant) -> Result<Outcome, Error> {
-        let _permit = self
-            .inner
-            .request_limit
-            .proposal(bytes.len())
-            .ok_or(Error::Busy)?;
-        let bytes = &bytes;
-        if let Some(datacenter) = &self.remote_datacenter {
-            let request = || Request::Propose(bytes.clone());
-            return match Box::pin(self.ask_datacenter(datacenter, request, deadline)).await? {
-                Answer::Applied(outcome) => Ok(outcome),
-                _ => Err(Error::Unknown),
-            };
-        }
-        self.fetch_primary_token_for(bytes).await;
-        let answer = self
-            .retry_while_leaderless(deadline, || async move {
-                match &self.inner.server {
-                    Some(server) if server.leads() => {
-                        let proposed = server.propose(&self.caller, bytes.clone(), deadline).await;
-                        Response(proposed.map(Answer::Applied))
-                    }
-                    _ => {
-                        // Boxed, to keep the future of a proposal on the leader small.
-                        let request = Request::Propose(bytes.clone());
-                        Box::pin(self.ask_leader(&request, deadline)).await
-                    }
-                }
-            })
-            .await?;
-        match answer {
-            Answer::Applied(outcome) => Ok(outcome),
-            _ => Err(Error::Unknown),
-        }
-    }
-
-    /// Server address of the leader, as far as this node or the server that it asks knows.
-    ///
-    /// # Errors
-    /// If this handle is for another datacenter that is not reachable.
-    pub async fn leader_address(&self) -> Result<Option<SocketAddr>, Error> {
-        self.check_rate_limit(|| Operation::STATUS)?;
-        let deadline = Instant::now() + CALL_TIMEOUT;
-        if let Some(datacenter) = &self.remote_datacenter {
-            return match self
-                .ask_datacenter(datacenter, || Request::Peers, deadline)
-                .await?
-            {
-                Answer::Peers { leader, .. } => Ok(leader),
-                _ => Err(Error::Unknown),
-            };
-        }
-        Ok(self.leader_address_by(deadline).await)
-    }
-
-    async fn leader_address_by(&self, deadline: Instant) -> Option<SocketAddr> {
-        match &self.inner.server {
-            Some(server) => server.active_leader_address(),
-            None => match self.ask_any(&Request::Peers, deadline).await {
-                Response(Ok(Answer::Peers { leader, .. })) => leader,
-                _ => None,
-            },
-        }
-    }
-
-    /// Server addresses of the voters.
-    pub async fn peer_addresses(&self) -> Result<Vec<SocketAddr>, Error> {
-        self.check_rate_limit(|| Operation::STATUS)?;
-        let deadline = Instant::now() + CALL_TIMEOUT;
-        let answer = match (&self.remote_datacenter, &self.inner.server) {
-            (Some(datacenter), _) => {
-                self.ask_datacenter(datacenter, || Request::Peers, deadline)
-                    .await
-            }
-            (None, Some(server)) => return Ok(server.voter_addresses()),
-            (None, None) => self.ask_any(&Request::Peers, deadline).await.0,
-        };
-        match answer? {
-            Answer::Peers { voters, .. } => Ok(voters),
-            _ => Err(Error::Unknown),
-        }
-    }
-
-    /// The Raft configuration, and the log index at which it was set.
-    pub async fn raft_configuration(&self, stale: bool) -> Result<(Vec<RaftServer>, u64), Error> {
-        self.check_rate_limit(|| Operation::RAFT_CONFIGURATION)?;
-        self.fetch_primary_token().await;
-        let deadline = Instant::now() + CALL_TIMEOUT;
-        let answer = match (&self.remote_datacenter, &self.inner.server) {
-            (Some(datacenter), _) => {
-                let request = || Request::RaftConfiguration(!stale);
-                self.ask_datacenter(datacenter, request, deadline).await
-            }
-            (None, Some(server)) if stale => {
-                server.check_request(&self.caller, &Request::RaftConfiguration(false))?;
-                return Ok(server.configuration());
-            }
-            _ => self.ask_for_configuration(stale, deadline).await,
-        };
-        match answer? {
-            Answer::RaftConfiguration(servers, index) => Ok((servers, index)),
-            _ => Err(Error::Unknown),
-        }
-    }
-
-    async fn ask_for_configuration(&self, stale: bool, deadline: Instant) -> Result<Answer, Error> {
-        let request = &Request::RaftConfiguration(!stale);
-        self.retry_while_leaderless(deadline, || async move {
-            match &self.inner.server {
-                Some(server) if server.leads() => {
-                    let checked = server.check_request(&self.caller, request);
-                    let (servers, index) = server.configuration();
-                    Response(checked.map(|()| Answer::RaftConfiguration(servers, index)))
-                }
-                None if stale => self.ask_any(request, deadline).await,
-                _ => self.ask_leader(request, deadline).await,
-            }
+impl Router {
+    pub(crate) fn new(
+        env: &Env,
+        config: &Arc<Config>,
+        membership: &Arc<Membership>,
+        server: Option<&Arc<Server>>,
+        limiter: &Arc<Limiter>,
+        rpc_pool: &Arc<Pool>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            env: env.clone(),
+            config: config.clone(),
+            membership: membership.clone(),
+            server: server.cloned(),
+            limiter: limiter.clone(),
+            rpc_pool: rpc_pool.clone(),
+            leader_hint: LeaderHint::default(),
+            forwarded: ForwardedReads::default(),
         })
-        .await
     }
 
-    /// Removes a server, given by address or by id, from the Raft configuration.
-    pub async fn remove_peer(&self, peer: PeerRef) -> Result<(), Error> {
-        self.call_leader(Request::RemovePeer(peer)).await?;
-        Ok(())
-    }
-
-    /// Transfers leadership to `id`, or to the most up-to-date voter.
-    pub async fn transfer_leader(&self, id: Option<Uuid>) -> Result<(), Error> {
-        self.call_leader(Request::TransferLeader(id)).await?;
-        Ok(())
-    }
-
-    /// Renews a session's TTL on the leader; `None` if the session does not exist.
-    pub async fn renew_session(&self, id: Uuid) -> Result<Option<Arc<Session>>, Error> {
-        match self.call_leader(Request::RenewSession(id)).await? {
-            Answer::Session(session) => Ok(session),
-            _ => Err(Error::Unknown),
+    pub(crate) fn route<'a>(self: &'a Arc<Self>, scope: &'a Scope) -> Route<'a> {
+        Route {
+            router: self,
+            scope,
         }
     }
 
-    /// Health of the servers, from the leader.
-    pub async fn health(&self) -> Result<ClusterHealth, Error> {
-        match self.call_leader(Request::Health).await? {
-            Answer::Health(health) => Ok(health),
-            _ => Err(Error::Unknown),
-        }
-    }
-
-    pub(super) async fn call_leader(&self, request: Request) -> Result<Answer, Error> {
-        self.check_rate_limit(|| Operation::of_request(&request))?;
-        let request = &request;
-        let deadline = Instant::now() + PROPOSE_TIMEOUT;
-        if let Some(datacenter) = &self.remote_datacenter {
-            return self
-                .ask_datacenter(datacenter, || request.clone(), deadline)
-                .await;
-        }
-        self.fetch_primary_token().await;
-        self.retry_while_leaderless(deadline, || async move {
-            match &self.inner.server {
-                Some(server) if server.leads() => {
-                    server.answer_as_leader(request, self, deadline).await
-                }
-                _ => self.ask_leader(request, deadline).await,
-            }
-        })
-        .await
+    /// Drops the entries of the agent cache, and ends their tasks.
+    pub(super) fn clear_cache(&self) {
+        self.forwarded.cache.clear();
     }
 
     /// Repeats `attempt` while there is no leader, until `rpc_hold_timeout` or the request's deadline.
     ///
-    /// That time counts from the first failure: a read may have waited for a change before its connection was lost. Each
-    /// attempt gets the time that remains. Otherwise servers would work on requests whose client has given up.
+    /// The hold timeout starts at the first failure, because a blocking query may have waited long before it.
     pub(super) async fn retry_while_leaderless<T, F>(
         &self,
         mut deadline: Instant,
@@ -284,40 +121,33 @@ impl Node {
         F: Future<Output: Into<Result<T, Error>>>,
     {
         loop {
-            let outcome = match attempt().await.into() {
-                Ok(answer) => Try::Done(Ok(answer)),
+            match attempt().await.into() {
                 Err(error @ (Error::NoLeader | Error::NoServers | Error::NoRoom(_))) => {
-                    Try::Again(error)
-                }
-                Err(error) => Try::Done(Err(error)),
-            };
-            match outcome {
-                Try::Done(result) => return result,
-                Try::Again(error) => {
                     let now = Instant::now();
-                    // Further failures do not move it.
-                    deadline = deadline.min(now + self.inner.config.rpc_hold_timeout);
+                    // Only the first failure shortens the deadline.
+                    deadline = deadline.min(now + self.config.rpc_hold_timeout);
                     if now >= deadline {
                         return Err(error);
                     }
                 }
+                result => return result,
             }
             Box::pin(self.wait_for_leader(deadline)).await;
         }
     }
 
-    /// Waits for the interval, or until a leader is elected.
+    /// Waits for the retry interval, or until a leader is elected.
     async fn wait_for_leader(&self, deadline: Instant) {
-        let clients = if self.is_server() {
+        let clients = if self.config.server {
             0
         } else {
-            self.alive_count() as u32
+            self.membership.alive_count() as u32
         };
         let interval = LEADER_POLL_INTERVAL.max(LEADER_POLL_PER_AGENT * clients);
-        let jitter = self.inner.env.random.time_below(interval);
+        let jitter = self.env.random.time_below(interval);
         let pause =
             tokio::time::sleep_until((Instant::now() + interval / 2 + jitter).min(deadline));
-        match &self.inner.server {
+        match &self.server {
             Some(server) => {
                 // Only a new leader counts. Attempts change the status too, so that two waiting requests would wake
                 // each other forever.
@@ -336,37 +166,294 @@ impl Node {
         }
     }
 
+    /// Picks one of `count` servers. In a large datacenter each client always picks the same one, so that no server has
+    /// connections to all clients.
+    fn pick_server(&self, count: usize) -> usize {
+        if self.membership.alive_count() > LARGE_DATACENTER {
+            crc32c::crc32c(self.membership.id.as_bytes()) as usize % count
+        } else {
+            self.env.random.below(count as u64) as usize
+        }
+    }
+
+    /// Closes the idle connections of a client in a large datacenter. Each takes a descriptor and memory of its server.
+    pub(super) async fn close_idle_connections(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(IDLE_TIME).await;
+            if self.membership.alive_count() > LARGE_DATACENTER {
+                self.rpc_pool.close_idle();
+            }
+        }
+    }
+
+    /// The error when no server can be asked.
+    fn no_server_error(&self) -> Error {
+        let knows_server = self.server.is_some()
+            || self
+                .membership
+                .servers()
+                .iter()
+                .any(|m| server_addr(m).is_some());
+        if knows_server {
+            Error::NoLeader
+        } else {
+            Error::NoServers
+        }
+    }
+
+    /// Replaces the connections to servers, because the settings or the certificate for them have changed.
+    pub(super) fn replace_connections(&self) {
+        self.rpc_pool.replace_connections();
+        if let Some(server) = &self.server {
+            server.consensus.replace_connections();
+        }
+    }
+
+    /// Waits until the known leader is replaced by another one.
+    pub(super) async fn until_leader_changes(&self) {
+        let mut first = None;
+        loop {
+            let leader = match &self.server {
+                Some(server) => server.leader_address(),
+                None => self.leader_hint.address(),
+            };
+            if leader.is_some_and(|leader| *first.get_or_insert(leader) != leader) {
+                return;
+            }
+            tokio::time::sleep(LEADER_CHANGE_INTERVAL).await;
+        }
+    }
+}
+
+/// Sends requests through the router, with one target datacenter and token.
+///
+/// It only borrows, so that a request changes no reference count.
+#[derive(Clone, Copy)]
+pub struct Route<'a> {
+    pub(crate) router: &'a Arc<Router>,
+    pub(crate) scope: &'a Scope,
+}
+
+impl<'a> Route<'a> {
+    /// The same router with another scope.
+    pub(crate) fn with(self, scope: &'a Scope) -> Self {
+        Self { scope, ..self }
+    }
+
+    /// This agent's server; `None` on a client.
+    pub(crate) fn server(self) -> Option<&'a Server> {
+        self.router.server.as_deref()
+    }
+
+    pub(crate) fn check_rate_limit(self, operation: impl Fn() -> Operation) -> Result<(), Error> {
+        self.router.limiter.check_rate_limit(self.scope, operation)
+    }
+
+    /// See [`Node::propose`](crate::Node::propose).
+    pub(crate) fn propose(
+        self,
+        command: Command,
+    ) -> impl Future<Output = Result<Outcome, Error>> + Send + 'a {
+        let operation = || match (self.server(), &self.scope.remote_datacenter) {
+            (Some(server), None) => Operation::of_write(&command, &server.shared.load()),
+            _ => Operation::of_command(&command),
+        };
+        if let Err(refused) = self.check_rate_limit(operation) {
+            return Either::Right(ready(Err(refused)));
+        }
+        let stamped = Stamped {
+            unix_ms: self.router.env.clock.unix_ms(),
+            command,
+        };
+        // Not an `async fn`, which would keep the command in memory while it waits.
+        Either::Left(self.propose_encoded(stamped.encode(), Instant::now() + PROPOSE_TIMEOUT))
+    }
+
+    pub(crate) async fn propose_encoded(
+        self,
+        bytes: Bytes,
+        deadline: Instant,
+    ) -> Result<Outcome, Error> {
+        let _permit = self
+            .router
+            .limiter
+            .concurrency
+            .proposal(bytes.len())
+            .ok_or(Error::Busy)?;
+        let bytes = &bytes;
+        if let Some(datacenter) = &self.scope.remote_datacenter {
+            let request = || Request::Propose(bytes.clone());
+            return match Box::pin(self.ask_datacenter(datacenter, request, deadline)).await? {
+                Answer::Applied(outcome) => Ok(outcome),
+                _ => Err(Error::Unknown),
+            };
+        }
+        self.fetch_primary_token_for(bytes).await;
+        // References, because the future holds three copies of what the closure captures.
+        let (route, until) = (&self, &deadline);
+        let answer = self
+            .router
+            .retry_while_leaderless(deadline, || async move {
+                match route.server() {
+                    Some(server) if server.leads() => {
+                        let proposed = server
+                            .propose(&route.scope.caller, bytes.clone(), *until)
+                            .await;
+                        Response(proposed.map(Answer::Applied))
+                    }
+                    _ => {
+                        // Boxed, to keep the future of a proposal on the leader small.
+                        let request = Request::Propose(bytes.clone());
+                        Box::pin(route.ask_leader(&request, *until)).await
+                    }
+                }
+            })
+            .await?;
+        match answer {
+            Answer::Applied(outcome) => Ok(outcome),
+            _ => Err(Error::Unknown),
+        }
+    }
+
+    /// Server address of the leader, as far as this node or the server that it asks knows.
+    ///
+    /// # Errors
+    /// If the request is for another datacenter that is not reachable.
+    pub async fn leader_address(self) -> Result<Option<SocketAddr>, Error> {
+        self.check_rate_limit(|| Operation::STATUS)?;
+        let deadline = Instant::now() + CALL_TIMEOUT;
+        if let Some(datacenter) = &self.scope.remote_datacenter {
+            return match self
+                .ask_datacenter(datacenter, || Request::Peers, deadline)
+                .await?
+            {
+                Answer::Peers { leader, .. } => Ok(leader),
+                _ => Err(Error::Unknown),
+            };
+        }
+        Ok(self.leader_address_by(deadline).await)
+    }
+
+    async fn leader_address_by(&self, deadline: Instant) -> Option<SocketAddr> {
+        match self.server() {
+            Some(server) => server.active_leader_address(),
+            None => match self.ask_any(&Request::Peers, deadline).await {
+                Response(Ok(Answer::Peers { leader, .. })) => leader,
+                _ => None,
+            },
+        }
+    }
+
+    /// Server addresses of the voters.
+    pub async fn peer_addresses(self) -> Result<Vec<SocketAddr>, Error> {
+        self.check_rate_limit(|| Operation::STATUS)?;
+        let deadline = Instant::now() + CALL_TIMEOUT;
+        let answer = match (&self.scope.remote_datacenter, self.server()) {
+            (Some(datacenter), _) => {
+                self.ask_datacenter(datacenter, || Request::Peers, deadline)
+                    .await
+            }
+            (None, Some(server)) => return Ok(server.voter_addresses()),
+            (None, None) => self.ask_any(&Request::Peers, deadline).await.0,
+        };
+        match answer? {
+            Answer::Peers { voters, .. } => Ok(voters),
+            _ => Err(Error::Unknown),
+        }
+    }
+
+    /// The Raft configuration, and the log index at which it was set.
+    pub async fn raft_configuration(self, stale: bool) -> Result<(Vec<RaftServer>, u64), Error> {
+        self.check_rate_limit(|| Operation::RAFT_CONFIGURATION)?;
+        self.fetch_primary_token().await;
+        let deadline = Instant::now() + CALL_TIMEOUT;
+        let answer = match (&self.scope.remote_datacenter, self.server()) {
+            (Some(datacenter), _) => {
+                let request = || Request::RaftConfiguration(!stale);
+                self.ask_datacenter(datacenter, request, deadline).await
+            }
+            (None, Some(server)) if stale => {
+                server.check_request(&self.scope.caller, &Request::RaftConfiguration(false))?;
+                return Ok(server.configuration());
+            }
+            _ => self.ask_for_configuration(stale, deadline).await,
+        };
+        match answer? {
+            Answer::RaftConfiguration(servers, index) => Ok((servers, index)),
+            _ => Err(Error::Unknown),
+        }
+    }
+
+    async fn ask_for_configuration(&self, stale: bool, deadline: Instant) -> Result<Answer, Error> {
+        let request = &Request::RaftConfiguration(!stale);
+        self.router
+            .retry_while_leaderless(deadline, || async move {
+                match self.server() {
+                    Some(server) if server.leads() => {
+                        let checked = server.check_request(&self.scope.caller, request);
+                        let (servers, index) = server.configuration();
+                        Response(checked.map(|()| Answer::RaftConfiguration(servers, index)))
+                    }
+                    None if stale => self.ask_any(request, deadline).await,
+                    _ => self.ask_leader(request, deadline).await,
+                }
+            })
+            .await
+    }
+
+    pub(crate) async fn call_leader(self, request: Request) -> Result<Answer, Error> {
+        self.check_rate_limit(|| Operation::of_request(&request))?;
+        let request = &request;
+        let deadline = Instant::now() + PROPOSE_TIMEOUT;
+        if let Some(datacenter) = &self.scope.remote_datacenter {
+            return self
+                .ask_datacenter(datacenter, || request.clone(), deadline)
+                .await;
+        }
+        self.fetch_primary_token().await;
+        self.router
+            .retry_while_leaderless(deadline, || async move {
+                match self.server() {
+                    Some(server) if server.leads() => {
+                        server.answer_as_leader(request, self, deadline).await
+                    }
+                    _ => self.ask_leader(request, deadline).await,
+                }
+            })
+            .await
+    }
+
     async fn ask_leader(&self, request: &Request, deadline: Instant) -> Response {
-        let Some(server) = &self.inner.server else {
+        let Some(server) = self.server() else {
             // Boxed, to keep the future of a server's request small.
             return Box::pin(self.ask_leader_as_client(request, deadline)).await;
         };
         match server.leader_address() {
             Some(leader) => self.ask(leader, request, deadline).await,
-            None => Response(Err(self.no_server_error())),
+            None => Response(Err(self.router.no_server_error())),
         }
     }
 
     /// Asks the servers that are alive, in random order, until one answers.
     async fn ask_any(&self, request: &Request, deadline: Instant) -> Response {
         let servers = match request {
-            Request::Datacenters | Request::Keyring { .. } => self.wan_servers(),
-            _ => self.alive_servers(),
+            Request::Datacenters | Request::Keyring { .. } => self.router.membership.wan_servers(),
+            _ => self.router.membership.alive_servers(),
         };
         self.ask_any_with(servers, || Cow::Borrowed(request), deadline)
             .await
     }
 
-    /// As [`Node::ask_any`], with a request that is made for each server.
-    async fn ask_any_with<'a>(
+    /// As [`Self::ask_any`], with a request that is made for each server.
+    async fn ask_any_with<'r>(
         &self,
         mut servers: Vec<SocketAddr>,
-        request: impl Fn() -> Cow<'a, Request>,
+        request: impl Fn() -> Cow<'r, Request>,
         deadline: Instant,
     ) -> Response {
         let mut fallback = None;
         while !servers.is_empty() {
-            let pick = self.pick_server(servers.len());
+            let pick = self.router.pick_server(servers.len());
             let answered = self
                 .ask(servers.swap_remove(pick), &request(), deadline)
                 .await;
@@ -382,47 +469,16 @@ impl Node {
                 Err(Error::RateExceeded) => fallback = Some(answered),
                 _ => return answered,
             }
-            // That may have taken long, and servers may have moved meanwhile.
-            let alive = self.alive_servers();
+            // Servers may have failed or moved during the attempt.
+            let alive = self.router.membership.alive_servers();
             servers.retain(|server| alive.contains(server));
         }
-        fallback.unwrap_or_else(|| Response(Err(self.no_server_error())))
-    }
-
-    /// The position of the server to ask, among so many. In a large datacenter each client keeps to one, which then holds a
-    /// share of the connections and not all.
-    fn pick_server(&self, count: usize) -> usize {
-        if self.alive_count() > LARGE_DATACENTER {
-            crc32c::crc32c(self.id().as_bytes()) as usize % count
-        } else {
-            self.inner.env.random.below(count as u64) as usize
-        }
-    }
-
-    /// Closes the idle connections of a client in a large datacenter. Each takes a descriptor and memory of its server.
-    pub(super) async fn close_idle_connections(self) {
-        loop {
-            tokio::time::sleep(IDLE_TIME).await;
-            if self.alive_count() > LARGE_DATACENTER {
-                self.inner.rpc_pool.close_idle();
-            }
-        }
-    }
-
-    /// The error when no server can be asked.
-    fn no_server_error(&self) -> Error {
-        let knows_server =
-            self.inner.server.is_some() || self.servers().iter().any(|m| server_addr(m).is_some());
-        if knows_server {
-            Error::NoLeader
-        } else {
-            Error::NoServers
-        }
+        fallback.unwrap_or_else(|| Response(Err(self.router.no_server_error())))
     }
 
     /// Sends a request to one server, with the time that remains until `deadline`.
-    pub(super) async fn ask(
-        &self,
+    pub(crate) async fn ask(
+        self,
         server: SocketAddr,
         request: &Request,
         deadline: Instant,
@@ -431,7 +487,7 @@ impl Node {
         answered.unwrap_or(Response(Err(Error::NoLeader)))
     }
 
-    /// As [`Node::ask`], but returns `None` if the request can be sent to another server: this one has not seen it, or
+    /// As [`Self::ask`], but returns `None` if the request can be sent to another server: this one has not seen it, or
     /// it is safe to repeat.
     async fn try_ask(
         &self,
@@ -445,13 +501,14 @@ impl Node {
         }
         let signed = self.with_caller_token(request);
         let sent = signed.as_ref().unwrap_or(request);
-        let mark = if self.is_server() && !matches!(request, Request::InDatacenter { .. }) {
+        let mark = if self.router.config.server && !matches!(request, Request::InDatacenter { .. })
+        {
             Some(Mark::Counted)
         } else {
-            (self.limited_by == LimitedBy::Nobody).then_some(Mark::Unlimited)
+            (self.scope.limited_by == LimitedBy::Nobody).then_some(Mark::Unlimited)
         };
         match sent
-            .send_as(&self.inner.rpc_pool, server, timeout, mark)
+            .send_as(&self.router.rpc_pool, server, timeout, mark)
             .await
         {
             Ok(answered) => Some(answered),
@@ -468,5 +525,46 @@ impl Node {
                 (!can_repeat).then_some(Response(Err(Error::Unknown)))
             }
         }
+    }
+
+    /// Wraps a request with the caller's token before it is sent to a server; `None` if it is sent as it is.
+    pub(crate) fn with_caller_token(self, request: &Request) -> Option<Request> {
+        match (&self.scope.caller, request) {
+            (Caller::Agent, _) | (_, Request::WithToken { .. }) => None,
+            // Without a wrapper, servers that do not support ACLs yet accept it too.
+            (Caller::Token(secret), _) if secret.is_empty() && !self.router.config.acl.enabled => {
+                None
+            }
+            (Caller::Token(secret), request) => Some(Request::WithToken {
+                token: Secret(secret.to_string()),
+                request: Box::new(request.clone()),
+            }),
+        }
+    }
+
+    /// Whether this agent is a server of this route's datacenter, and the command is bad news in its state.
+    pub fn is_bad_news(self, command: &Command) -> bool {
+        let server = self.server();
+        self.scope.remote_datacenter.is_none()
+            && server.is_some_and(|server| server.shared.load().worsens_health(command))
+    }
+
+    /// Asks the servers in turn until one accepts the request. Older servers refuse requests that they do not know.
+    pub(crate) async fn ask_until_accepted(
+        self,
+        request: &Request,
+        limit: Duration,
+    ) -> Result<Answer, Error> {
+        let mut servers: Vec<SocketAddr> = self.router.membership.alive_servers();
+        let first = self.router.env.random.below(servers.len().max(1) as u64);
+        servers.rotate_left(first as usize);
+        let mut answer = Err(Error::NoServers);
+        for server in servers {
+            answer = self.ask(server, request, Instant::now() + limit).await.0;
+            if matches!(answer, Ok(_) | Err(Error::Denied(_))) {
+                break;
+            }
+        }
+        answer
     }
 }

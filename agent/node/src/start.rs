@@ -7,33 +7,35 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use futures::TryFutureExt as _;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use super::events::user_events::follow_user_events;
-use super::health::alarms::watch_alarms;
 use super::health::disk_full::watch_disk;
 use super::health::leadership::watch_leadership;
 use super::health::state_check::check_states;
 use super::limits::follow_rate_limit_entries;
 use super::membership::affiliation::{offer_summary, publish_cluster};
-use super::membership::coordinate::send_coordinate;
 use super::membership::formation::Formation;
 use super::membership::versions;
-use super::membership::wan::{PRIMARY_DATACENTER, WAN_JOIN_PORT, Wan, flood_join};
+use super::membership::wan::{PRIMARY_DATACENTER, WAN_JOIN_PORT, Wan};
 use super::replication::replicate_from_primary;
 use super::route::server_addresses::{follow_remote_servers, follow_servers};
 use super::route::watch_leader_contact;
 use super::security::certificates::certify::follow_mesh_roots;
-use super::security::certificates::own_certificate::{renew_own_certificate, warn_of_expiry};
-use super::{Inner, Node, Phase, Server, listen};
+use super::security::certificates::own_certificate::{CertificateRenewal, warn_of_expiry};
+use super::{
+    AgentTokens, Health, Inner, Limiter, Membership, Node, Phase, Proxies, Router, Scope, Server,
+    TokenResolver, listen,
+};
 use agent_config::{AclReplication, Bootstrap, Config};
 use agent_env::{Env, text_file, write_atomic};
 use agent_gossip::{self, Gossip, Tags};
+use agent_leader::Duties;
 use agent_leader::peers::server_addr;
-use agent_leader::{AclDuty, Duties};
 use agent_local::Local;
 use agent_raft::SharedStore;
 use agent_raft::transport::{self, Pool, Purpose, VersionRange, Versions};
@@ -173,74 +175,79 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     let phase = watch::Sender::new(Phase::Running);
     let mut tags = tags(&config, node_id);
     tags.insert(versions::VERSIONS, own_versions.to_string());
-    let mut server = None;
-    let mut listener = None;
+    let mut raft = None;
     if config.server {
-        let start = open_server(&servers, &config, &addresses, &protocol, phase.subscribe());
-        let (bound, opened) = result_of(raft_runtime.spawn(start)).await?;
-        let identity = opened.consensus.identity();
+        let shared = Arc::new(SharedStore::new(Store::default()));
+        let start = start_raft(
+            servers,
+            config.clone(),
+            addresses.clone(),
+            protocol.clone(),
+            shared.clone(),
+        );
+        let (listener, consensus) = result_of(raft_runtime.spawn(start)).await?;
+        let identity = consensus.identity();
         tags.insert("raft_id".to_owned(), identity.raft_id().to_string());
         if let Some(cluster) = identity.cluster() {
             tags.insert("cluster".to_owned(), cluster.to_string());
         }
-        (server, listener) = (Some(opened), Some(bound));
+        raft = Some((listener, (consensus, shared)));
     }
-    let (gossip, wan) = match join(env.clone(), config.clone(), node_id, tags).await {
+    let (listener, raft) = raft.unzip();
+    let pools = match join(env.clone(), config.clone(), node_id, tags).await {
         Ok(started) => started,
         Err(error) => {
-            if let Some(server) = server {
-                server.consensus.shutdown().await;
+            if let Some((consensus, _)) = raft {
+                consensus.shutdown().await;
             }
             return Err(error.into());
         }
     };
-    let tokens = config.acl.tokens.clone();
-    let rates = super::limits::rates::Rates::new(&config);
-    let state_limits = ArcSwap::from_pointee(config.state.clone());
+    let membership = Membership::new(&env, &config, node_id, pools, protocol);
+    let server = raft.map(|(consensus, shared)| {
+        let phase = phase.subscribe();
+        Server::new(
+            &env,
+            &config,
+            &membership,
+            &rpc_pool,
+            consensus,
+            shared,
+            phase,
+        )
+    });
+    let server = server.as_ref();
+    let tokens = AgentTokens::new(&env, &config, &local);
+    tokens.reload(&config.acl.tokens);
+    let limiter = Limiter::new(&config, &membership, server, &tokens);
+    let router = Router::new(&env, &config, &membership, server, &limiter, &rpc_pool);
+    let health = Health::new(&config, &membership, server, &tls, &phase.subscribe());
     let node = Node {
         inner: Arc::new(Inner {
-            env,
-            config,
-            node_id,
-            gossip,
-            wan,
-            rpc_pool,
-            versions: protocol,
-            tls,
-            tokens: ArcSwap::from_pointee(tokens),
-            changing_tokens: std::sync::Mutex::default(),
-            token_cache: super::security::access::TokenCache::default(),
+            env: env.clone(),
+            config: config.clone(),
+            tls: tls.clone(),
+            membership: membership.clone(),
+            server: server.cloned(),
+            tokens: tokens.clone(),
+            limiter,
+            router: router.clone(),
+            resolver: TokenResolver::new(&env, &config, &membership, &tokens),
+            health: health.clone(),
+            proxies: Proxies::new(&env, &config, &membership, server, &local),
             local,
-            events: crate::recent_events::Events::default(),
-            request_limit: super::limits::request_limit::RequestLimit::default(),
-            rates,
-            traffic: agent_rpc::traffic::Traffic::new(),
-            state_limits,
-            forwarded: super::route::ForwardedReads::default(),
-            leaves: agent_ca::LeafCache::default(),
-            proxies: super::proxies::Proxies::default(),
-            certificate_error: arc_swap::ArcSwapOption::default(),
-            stuck: arc_swap::ArcSwapOption::default(),
-            server,
-            leader_hint: Default::default(),
+            events: Default::default(),
+            leaves: Default::default(),
             lingers: false.into(),
             phase,
             dropped: Arc::default(),
-            raft_runtime,
             tasks: std::sync::Mutex::default(),
         }),
-        remote_datacenter: None,
-        caller: super::security::access::Caller::Agent,
-        limited_by: super::limits::rates::LimitedBy::All,
+        scope: Scope::default(),
     };
-    let mut pools = vec![node.inner.gossip.clone()];
-    pools.extend(node.inner.wan.as_ref().map(|wan| wan.gossip.clone()));
-    let announced = move |address| versions::announced(&pools, address);
-    node.inner.versions.set_lookup(announced);
-    node.check_clusters_of_servers();
-    node.reload_tokens(&node.config().acl.tokens);
-    if let Some(wan) = &node.inner.wan {
-        let (gossip, own) = (wan.gossip.clone(), node.config().datacenter.clone());
+
+    if let Some(wan) = &membership.wan {
+        let (gossip, own) = (wan.gossip.clone(), config.datacenter.clone());
         node.tls().set_datacenter_lookup(move |address| {
             let members = gossip.members();
             let found = members.iter().find(|m| server_addr(m) == Some(address))?;
@@ -248,50 +255,65 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
             (datacenter != own).then(|| datacenter.to_owned())
         });
     }
-    node.spawn_timer(follow_servers(node.clone(), addresses));
-    if let Some(wan) = &node.inner.wan {
-        node.spawn(follow_remote_servers(node.clone(), wan.gossip.clone()));
+    node.spawn_timer(follow_servers(router.clone(), addresses));
+    if let Some(wan) = &membership.wan {
+        node.spawn(follow_remote_servers(router.clone(), wan.gossip.clone()));
     }
-    let user_events = node.inner.gossip.user_events();
+    let user_events = membership.lan.user_events();
     node.spawn(follow_user_events(node.clone(), user_events));
     let (join_attempted, join_watch) = watch::channel(false);
-    if let (Some(server), Some(listener)) = (&node.inner.server, listener) {
-        node.start_server(server, listener, join_watch);
+    if let (Some(server), Some(listener)) = (server, listener) {
+        node.start_server(server, listener, &raft_runtime, join_watch);
     }
-    node.spawn(node.clone().join_at_start(join_attempted));
-    if node.inner.wan.is_some() {
-        node.spawn(node.clone().join_wan_at_start());
-        node.spawn(flood_join(node.clone()));
+    node.spawn_vital(|node| async move {
+        let has_cluster = || node.own_cluster().is_some();
+        node.membership()
+            .join_at_start(join_attempted, has_cluster)
+            .await
+    });
+    if membership.wan.is_some() {
+        node.spawn_vital(|node| async move { node.membership().join_wan_at_start().await });
+        node.spawn(membership.clone().flood_join());
     }
-    let replicate = |what| {
-        node.spawn(replicate_from_primary(
-            node.clone().without_rate_limits(),
-            what,
-        ))
-    };
-    if node.is_server() && node.config().is_secondary() {
-        replicate(Replicated::ConfigEntries);
-        if node.config().connect.enabled {
-            replicate(Replicated::CertificateAuthority);
+    if let Some(server) = server {
+        let replicate = |what| {
+            let task = replicate_from_primary(server.clone(), router.clone(), tokens.clone(), what);
+            node.spawn(task);
+        };
+        if config.is_secondary() {
+            replicate(Replicated::ConfigEntries);
+            if config.connect.enabled {
+                replicate(Replicated::CertificateAuthority);
+            }
+        }
+        if config.acl_replication() != AclReplication::None {
+            replicate(Replicated::Acl);
         }
     }
-    if node.is_server() && node.config().acl_replication() != AclReplication::None {
-        replicate(Replicated::Acl);
+    node.spawn(warn_of_expiry(env.clone(), tls.clone()));
+    node.spawn(health.clone().watch_alarms());
+    if config.auto_encrypt.tls {
+        let renewal = CertificateRenewal {
+            env,
+            config: config.clone(),
+            tls: tls.clone(),
+            membership: membership.clone(),
+            router: router.clone(),
+            tokens: tokens.clone(),
+            health,
+        };
+        node.spawn(renewal.run());
     }
-    node.spawn(warn_of_expiry(node.clone()));
-    node.spawn(watch_alarms(node.clone()));
-    if node.config().auto_encrypt.tls {
-        node.spawn(renew_own_certificate(node.clone().without_rate_limits()));
-    }
-    if node.config().auto_encrypt.allow_tls {
-        node.spawn(follow_mesh_roots(node.clone()));
+    if let Some(server) = server.filter(|_| config.auto_encrypt.allow_tls) {
+        node.spawn(follow_mesh_roots(server.clone(), tls));
     }
     if !node.is_server() {
-        node.spawn(super::proxies::report_proxies(node.clone()));
-        node.spawn(node.clone().close_idle_connections());
+        let proxies = node.inner.proxies.clone();
+        node.spawn(proxies.report_proxies(router.clone(), tokens.clone()));
+        node.spawn(router.clone().close_idle_connections());
     }
-    if !node.config().disable_coordinates {
-        node.spawn(send_coordinate(node.clone()));
+    if !config.disable_coordinates {
+        node.spawn(membership.send_coordinate(router, tokens));
     }
     node.local().start(Arc::new(node.clone()));
     Ok(node)
@@ -300,30 +322,24 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
 impl Node {
     fn start_server(
         &self,
-        server: &Server,
+        server: &Arc<Server>,
         listener: Box<dyn agent_env::Listener>,
+        raft_runtime: &Handle,
         join_attempted: watch::Receiver<bool>,
     ) {
-        let Inner {
-            env,
-            config,
-            gossip,
-            node_id,
-            rpc_pool,
-            ..
-        } = &*self.inner;
+        let (env, config, membership) = (&server.env, &server.config, &server.membership);
         let serve = listen::serve(
             self.clone(),
-            server.service.clone(),
+            server.consensus.service().clone(),
             listener,
             Handle::current(),
         );
-        self.abort_on_shutdown(self.inner.raft_runtime.spawn(serve));
-        offer_summary(self, server);
-        self.spawn(publish_cluster(self.clone()));
-        self.spawn(versions::report_incompatible_clients(self.clone()));
-        self.spawn(watch_leadership(self.clone()));
-        self.spawn(watch_leader_contact(self.clone()));
+        self.abort_on_shutdown(raft_runtime.spawn(serve));
+        offer_summary(server);
+        self.spawn(publish_cluster(server.clone()));
+        self.spawn(membership.clone().report_incompatible_clients());
+        self.spawn(watch_leadership(server.clone()));
+        self.spawn(watch_leader_contact(server.clone()));
         let (mut join, consensus) = (join_attempted.clone(), server.consensus.clone());
         self.spawn(async move {
             if join.wait_for(|attempted| *attempted).await.is_ok() {
@@ -333,16 +349,16 @@ impl Node {
         let formation = Formation {
             env: env.clone(),
             config: config.clone(),
-            node_id: *node_id,
-            gossip: gossip.clone(),
+            node_id: membership.id,
+            gossip: membership.lan.clone(),
             consensus: server.consensus.clone(),
-            rpc_pool: rpc_pool.clone(),
+            rpc_pool: server.rpc_pool.clone(),
             join_attempted,
         };
         self.spawn(formation.run());
         let duties = Duties {
             env: env.clone(),
-            gossip: gossip.clone(),
+            gossip: membership.lan.clone(),
             consensus: server.consensus.clone(),
             shared: server.shared.clone(),
             datacenter: config.datacenter.clone(),
@@ -360,15 +376,22 @@ impl Node {
             timings: server.timings.clone(),
         };
         self.spawn_timer(duties.run());
-        self.spawn(watch_disk(self.clone()));
-        self.spawn(check_states(self.clone()));
-        self.spawn(follow_rate_limit_entries(self.clone()));
-        self.spawn(super::limits::watch_state_size(self.clone()));
-        let (node, consensus) = (self.clone(), server.consensus.clone());
-        self.spawn(async move {
-            let why = consensus.failure().await;
-            node.fail(why);
-        });
+        self.spawn(watch_disk(server.clone()));
+        self.spawn(check_states(server.clone()));
+        let (limiter, router) = (self.inner.limiter.clone(), self.inner.router.clone());
+        self.spawn(follow_rate_limit_entries(server.clone(), limiter));
+        self.spawn(super::limits::watch_state_size(server.clone(), router));
+        let consensus = server.consensus.clone();
+        self.spawn_vital(|_| async move { Err(consensus.failure().await) });
+    }
+
+    /// Spawns a task whose error stops the agent.
+    fn spawn_vital<F>(&self, task: impl FnOnce(Node) -> F)
+    where
+        F: Future<Output = Result<(), String>> + Send + 'static,
+    {
+        let (node, task) = (self.clone(), task(self.clone()));
+        self.spawn(task.unwrap_or_else(move |why| node.fail(why)));
     }
 }
 
@@ -396,55 +419,6 @@ async fn result_of<T>(task: JoinHandle<T>) -> T {
     match task.await {
         Ok(value) => value,
         Err(error) => std::panic::resume_unwind(error.into_panic()),
-    }
-}
-
-/// Opens the server port and starts Raft.
-fn open_server(
-    env: &Env,
-    config: &Arc<Config>,
-    addresses: &AddressBook,
-    protocol: &Arc<Versions>,
-    phase: watch::Receiver<Phase>,
-) -> impl Future<Output = Result<(Box<dyn agent_env::Listener>, Server), StartError>> + Send + 'static
-{
-    let (env, config, addresses) = (env.clone(), config.clone(), addresses.clone());
-    let protocol = protocol.clone();
-    async move {
-        let shared = Arc::new(SharedStore::new(Store::default()));
-        let authorizer = super::security::access::Authorizer::new(&config, &env);
-        let acl_duty = AclDuty::new(&config.acl, config.acl_replication());
-        let (threads, clock) = (env.threads.clone(), env.clock.clone());
-        let started = start_raft(env, config, addresses, protocol, shared.clone());
-        let (bound, consensus) = started.await?;
-        let service = consensus.service().clone();
-        let server = Server {
-            consensus,
-            shared,
-            service,
-            phase,
-            timers: Arc::default(),
-            coordinates: Arc::default(),
-            stability: Arc::default(),
-            csr_limit: agent_ca::CsrLimit::default(),
-            in_flight: Arc::default(),
-            reply_memory: super::limits::ReplyMemory::default(),
-            threads,
-            held_snapshots: Default::default(),
-            authorizer,
-            acl_duty,
-            features: Arc::default(),
-            timings: Arc::default(),
-            acl_replication: Default::default(),
-            replication_problems: watch::Sender::default(),
-            logins: Default::default(),
-            read_indexes: Arc::default(),
-            leaderless_since: Default::default(),
-            quota: Default::default(),
-            clock,
-            state_check: Default::default(),
-        };
-        Ok((bound, server))
     }
 }
 

@@ -212,7 +212,7 @@ async fn info_names_both_sets_of_voters_while_a_removal_cannot_be_committed() {
     voters(&a, 2).await;
     let raft = || a.info().remove("raft").unwrap();
     assert!(!raft().contains_key("voters_outgoing"));
-    let (stays, goes) = (a.inner.node_id.to_string(), b.inner.node_id.to_string());
+    let (stays, goes) = (a.id().to_string(), b.id().to_string());
     let id = status(&b).id;
     b.shutdown().await;
     tokio::select! {
@@ -311,10 +311,11 @@ async fn a_client_writes_through_the_leader_and_reports_when_there_is_none() {
     })
     .await;
     assert!(has(&client, "k", Consistency::Stale).await);
-    let leader = client.leader_address().await.unwrap().unwrap();
+    let leader = client.route().leader_address().await.unwrap().unwrap();
     // A kind of command that no release has yet.
     let newer = agent_rpc::Request::Propose(vec![1_u8, 0, 127].into());
     let refused = client
+        .route()
         .ask(leader, &newer, tokio::time::Instant::now() + HANG)
         .await
         .0;
@@ -414,13 +415,18 @@ async fn each_attempt_gets_the_remaining_time() {
     let deadline = tokio::time::Instant::now() + HANG;
     for _ in 0..3 {
         let left = deadline - tokio::time::Instant::now();
-        let asked = node.ask(server, &agent_rpc::Request::Peers, deadline);
+        let asked = node
+            .route()
+            .ask(server, &agent_rpc::Request::Peers, deadline);
         assert_eq!(asked.await.0.unwrap_err(), Error::NoLeader);
         let timeout = *leaderless.0.lock().unwrap().last().unwrap();
         assert!(timeout <= left, "{timeout:?}, but only {left:?} is left");
     }
     let past = tokio::time::Instant::now();
-    let asked = node.ask(server, &agent_rpc::Request::Peers, past).await;
+    let asked = node
+        .route()
+        .ask(server, &agent_rpc::Request::Peers, past)
+        .await;
     assert_eq!(asked.0.unwrap_err(), Error::NoLeader);
     assert_eq!(
         leaderless.0.lock().unwrap().len(),
@@ -501,11 +507,12 @@ async fn other_datacenters_can_send_only_client_requests() {
     );
     assert_eq!(ask("dc2", false, Request::Peers).await, Err(Error::NoPath));
     assert_eq!(
-        a.for_datacenter("dc2").leader_address().await,
+        a.for_datacenter("dc2").route().leader_address().await,
         Err(Error::NoPath)
     );
     assert_eq!(
         a.for_datacenter("dc1")
+            .route()
             .leader_address()
             .await
             .map(|found| found.is_some()),
@@ -535,10 +542,10 @@ async fn without_the_wan_pool_a_server_knows_only_its_own_datacenter() {
         .start(1, r#", "bootstrap": true, "ports": {"serf_wan": -1}"#)
         .await;
     until("a leads", async || status(&a).is_leader()).await;
-    assert!(a.wan_members().is_empty());
+    assert!(a.membership().wan_members().is_empty());
     assert!(!a.info().contains_key("serf_wan"));
     assert_eq!(a.info()["consul"]["known_datacenters"], "1");
-    let error = a.join_wan("127.0.0.1").await.unwrap_err();
+    let error = a.membership().join_wan("127.0.0.1").await.unwrap_err();
     assert_eq!(error.to_string(), "WAN Federation is disabled");
     let found = a.datacenters().await.unwrap();
     assert_eq!((found.len(), &found[0].places[0].0[..]), (1, "n1"));

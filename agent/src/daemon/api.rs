@@ -122,8 +122,12 @@ impl Bound {
         reloader.attach_dns(Arc::clone(&dns));
         let dns = tokio::spawn(dns.run(self.dns));
         node.measure_leader(&metrics);
-        node.count_requests(&metrics);
-        let members = tokio::spawn(node.clone().count_members(Arc::clone(&metrics)));
+        node.limiter().count_requests(&metrics);
+        let members = tokio::spawn(
+            node.membership()
+                .clone()
+                .count_members(Arc::clone(&metrics)),
+        );
         let (own_api, own_listener) = InProcess::new();
         let watches = Watches::new(env.clone(), Arc::new(own_api));
         reloader.attach_watches(watches.clone());

@@ -150,10 +150,10 @@ impl Shared {
                 names.join(", ")
             )
         });
-        if what == node.not_live() {
+        if what == node.own_health().not_live() {
             return;
         }
-        node.set_not_live(what.clone());
+        node.own_health().set_not_live(what.clone());
         let Some(what) = what else {
             return tracing::warn!(target: "agent", "The agent makes progress again");
         };
@@ -174,7 +174,7 @@ impl Shared {
         };
         loop {
             let agent = self.agent.load_full();
-            if agent.is_none_or(|agent| agent.node.not_live().is_none()) {
+            if agent.is_none_or(|agent| agent.node.own_health().not_live().is_none()) {
                 keep_alive.send();
             }
             sleep(keep_alive.interval()).await;

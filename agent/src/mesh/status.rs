@@ -33,7 +33,7 @@ impl Recorder {
             node: proxy.node_name().to_owned(),
             id: proxy.id().to_owned(),
             state: ProxyState::Behind,
-            since: Some(node.timestamp()),
+            since: Some(node.proxies().timestamp()),
             envoy_version: envoy
                 .version()
                 .map(|one| one.to_string())
@@ -92,7 +92,7 @@ impl Recorder {
     pub(super) fn record_rejection(&mut self, rejection: &Rejection) {
         let Rejection { kind, name, .. } = rejection;
         let shown = ProxyRejection {
-            at: self.node.timestamp(),
+            at: self.node.proxies().timestamp(),
             resource: format!("the {kind:?} {name:?}"),
             message: match kind {
                 // Envoy may quote the private key.
@@ -112,7 +112,9 @@ impl Recorder {
 
     fn publish(&self) {
         let stream = self.stream.clone();
-        self.node.change_streams(|all| all.set(self.number, stream));
+        self.node
+            .proxies()
+            .change_streams(|all| all.set(self.number, stream));
     }
 }
 
@@ -127,12 +129,14 @@ impl Drop for Recorder {
         let status = ProxyStatus {
             state,
             reason: reason.unwrap_or_default(),
-            since: Some(self.node.timestamp()),
+            since: Some(self.node.proxies().timestamp()),
             missing_permissions: Vec::new(),
             accessor_id: None,
             ..std::mem::take(&mut self.stream.status)
         };
-        (self.node).change_streams(|all| all.end(self.number, status, Instant::now()));
+        self.node
+            .proxies()
+            .change_streams(|all| all.end(self.number, status, Instant::now()));
     }
 }
 

@@ -262,7 +262,7 @@ impl Swarm {
     pub(super) fn describe(&self) -> String {
         let describe = |host: u8| {
             let (raft, error) = (self.cluster.raft(host), self.probes.errors.get(&host));
-            let not_ready = self.cluster.ask(host, Node::not_ready);
+            let not_ready = self.cluster.ask(host, |node| node.own_health().not_ready());
             format!("\n  n{host}: {raft:?}\n    not ready: {not_ready:?}; last error: {error:?}")
         };
         self.topology.servers().into_iter().map(describe).collect()

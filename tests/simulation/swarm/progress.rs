@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use agent::node::Node;
 use agent_raft::RaftId;
 
 use super::ending::status;
@@ -44,7 +43,7 @@ impl Swarm {
     }
 
     pub(super) fn is_ready(&self, host: u8) -> bool {
-        self.cluster.ask(host, Node::not_ready) == Some(None)
+        self.cluster.ask(host, |node| node.own_health().not_ready()) == Some(None)
     }
 
     /// The highest commit index in the primary datacenter.

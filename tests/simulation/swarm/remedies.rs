@@ -3,7 +3,6 @@
 //! Commands run as they are printed. Steps in words are recognized by a phrase, and one without a known phrase does
 //! nothing. The person knows only which machines exist, and decides only what a step leaves open.
 
-use agent::node::Node;
 use agent_types::alarm::AlarmKind;
 use agent_types::diagnosis::{Problem, Step};
 
@@ -143,7 +142,9 @@ impl Swarm {
     }
 
     fn give_up_other_history(&mut self, asked: u8) -> Outcome {
-        let alarms = self.cluster.ask(self.best_server(asked), Node::alarms);
+        let alarms = self
+            .cluster
+            .ask(self.best_server(asked), |node| node.own_health().alarms());
         let alarms = alarms.into_iter().flatten();
         let diverged = alarms.filter(|alarm| alarm.kind == AlarmKind::DivergedHistory);
         let others: Vec<u8> = diverged
@@ -158,7 +159,9 @@ impl Swarm {
     fn give_up_other_cluster(&mut self, asked: u8) -> Outcome {
         let best = self.best_server(asked);
         let cluster_of = |swarm: &Self, host: u8| {
-            let member = swarm.cluster.ask(host, Node::local_member)?;
+            let member = swarm
+                .cluster
+                .ask(host, |node| node.membership().local_member())?;
             agent_gossip::affiliation::cluster_of(&member.tags)
         };
         let mut others = self.topology.agents();

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
-use crate::{Error, Node, ReadOptions};
+use crate::{Error, ReadOptions, Route, Router, Scope};
 use agent_env::process_group::{ProcessGroup, separate};
 use agent_gossip::UserEvent;
 use agent_state::{Answer, Command as StateCommand, KvCommand, KvOp, KvWrite, Outcome, Query};
@@ -54,23 +54,23 @@ enum JobError {
 }
 
 /// Runs the job of an event, and logs its failure.
-pub(crate) async fn run_remote_exec(node: Node, event: Arc<UserEvent>) {
+pub(crate) async fn run_remote_exec(router: Arc<Router>, scope: Scope, event: Arc<UserEvent>) {
     let id = event.id;
     tracing::info!(target: "agent", "received remote exec event: id={id}");
-    if let Err(error) = run_job(&node, &event).await {
+    if let Err(error) = run_job(router.route(&scope), &event).await {
         tracing::error!(target: "agent", "remote exec failed: id={id} error={error}");
     }
 }
 
-async fn run_job(node: &Node, event: &UserEvent) -> Result<(), JobError> {
+async fn run_job(route: Route<'_>, event: &UserEvent) -> Result<(), JobError> {
     let payload: EventPayload =
         serde_json::from_slice(&event.payload).map_err(JobError::Payload)?;
     let folder = format!("{}/{}", payload.prefix, payload.session);
-    let spec = read_job(node, &payload, &folder).await?;
+    let spec = read_job(route, &payload, &folder).await?;
     let job = JobRun {
-        node,
+        route,
         session: payload.session,
-        folder: format!("{folder}/{}", node.inner.config.node_name),
+        folder: format!("{folder}/{}", route.router.config.node_name),
     };
     job.write(ACK, Bytes::new()).await?;
     let script = match spec.script.is_empty() {
@@ -83,10 +83,14 @@ async fn run_job(node: &Node, event: &UserEvent) -> Result<(), JobError> {
 }
 
 /// Reads the job. Its key must be locked by the job's session, which proves that the sender may write it.
-async fn read_job(node: &Node, payload: &EventPayload, folder: &str) -> Result<Spec, JobError> {
+async fn read_job(
+    route: Route<'_>,
+    payload: &EventPayload,
+    folder: &str,
+) -> Result<Spec, JobError> {
     let key = format!("{folder}/{JOB}");
     let query = Query::KvGet { key: key.clone() };
-    let reply = node.read(query, ReadOptions::default()).await?;
+    let reply = route.read(query, ReadOptions::default()).await?;
     match reply.answer {
         Answer::Kv(Some(entry)) if entry.meta().session == Some(payload.session) => {
             serde_json::from_slice(entry.value()).map_err(JobError::Job)
@@ -121,7 +125,7 @@ fn write_script(text: &[u8]) -> std::io::Result<Script> {
 
 /// A job that runs on this node.
 struct JobRun<'a> {
-    node: &'a Node,
+    route: Route<'a>,
     session: Uuid,
     folder: String,
 }
@@ -135,7 +139,7 @@ impl JobRun<'_> {
         };
         let key_shown = key.clone();
         match self
-            .node
+            .route
             .propose(StateCommand::Kv(KvCommand { key, op }))
             .await?
         {

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::membership::formation::peer_of;
-use crate::{Node, Server};
+use crate::{Health, Server};
 use agent_config::Bootstrap;
-use agent_gossip::Conflict;
 use agent_gossip::affiliation::{CLUSTER, Outsider};
 use agent_raft::{Divergence, RaftId};
 use agent_types::alarm::{Alarm, AlarmKind};
@@ -38,11 +38,11 @@ pub enum Cause {
     Unknown,
 }
 
-impl Node {
+impl Health {
     /// The current alarms with their causes.
     pub(crate) fn alarms_with_causes(&self) -> Vec<(Alarm, Cause)> {
-        let conflicts = self.inner.gossip.conflicts();
-        let cause = |alarm: &Alarm| match (alarm.kind, &self.inner.server) {
+        let conflicts = self.membership.lan.conflicts();
+        let cause = |alarm: &Alarm| match (alarm.kind, &self.server) {
             (AlarmKind::ForeignCluster, _) => {
                 let found = conflicts.iter().find(|found| found.alarm == *alarm)?;
                 Some(Cause::Join(found.addr, found.outsider.clone()))
@@ -55,7 +55,7 @@ impl Node {
                 Some(Cause::DataOf(match server.consensus.has_active_leader() {
                     true if alarm.node.ends_with(NO_MEMBER) => return None,
                     true => alarm.node.clone(),
-                    false => self.config().node_name.clone(),
+                    false => self.config.node_name.clone(),
                 }))
             }
             _ => None,
@@ -71,9 +71,9 @@ impl Node {
 
     /// The current alarms, the most severe first, and one of a kind for each node.
     pub fn alarms(&self) -> Vec<Alarm> {
-        let conflicts = self.conflicts().into_iter();
+        let conflicts = self.membership.conflicts().into_iter();
         let mut alarms: Vec<Alarm> = conflicts.map(|conflict| conflict.alarm).collect();
-        if let Some(server) = &self.inner.server {
+        if let Some(server) = &self.server {
             let divergences = server.consensus.divergences().into_iter();
             alarms.extend(divergences.map(|found| self.divergence_alarm(server, found)));
             alarms.extend(server.state_check.alarms());
@@ -83,29 +83,15 @@ impl Node {
         alarms
     }
 
-    /// Why other members have refused this node as a copy, if they have.
-    pub(crate) fn refusal_as_copy(&self) -> Option<Alarm> {
-        let own = self.local_member();
-        let mut conflicts = self.inner.gossip.conflicts().into_iter();
-        let refusal = conflicts.find(|found| (found.id, found.addr) == (own.id, own.addr));
-        Some(refusal?.alarm)
-    }
-
-    fn conflicts(&self) -> Vec<Conflict> {
-        let mut conflicts = self.inner.gossip.conflicts();
-        if let Some(wan) = &self.inner.wan {
-            // A server is in both pools, under two names.
-            let mut remote = wan.gossip.conflicts();
-            remote.retain(|found| conflicts.iter().all(|known| known.id != found.id));
-            conflicts.append(&mut remote);
-        }
-        conflicts
-    }
-
     fn divergence_alarm(&self, server: &Server, found: Divergence) -> Alarm {
         let Divergence { id, is_copy, fork } = found;
         let mut known = server.consensus.status().peers;
-        known.extend(self.servers().iter().filter_map(|member| peer_of(member)));
+        known.extend(
+            self.membership
+                .servers()
+                .iter()
+                .filter_map(|member| peer_of(member)),
+        );
         let known = known.remove(&id).map(|peer| peer.name);
         let is_former = known.is_none() && !is_copy;
         let name = known.unwrap_or_else(|| {
@@ -134,7 +120,7 @@ impl Node {
             node,
             what: format!(
                 "{who} has a Raft history that diverges from that of {}, which {leader}: {fork}. They exchange no entries, and each may have writes that the other lacks.",
-                self.config().node_name
+                self.config.node_name
             ),
             remedy: match is_former && server.consensus.has_active_leader() {
                 true => format!("If {name} was stopped, or its data was set aside, this alarm ends within two minutes. Otherwise stop it, and run `agent operator raft set-aside -data-dir=DIR` there before it starts again."),
@@ -142,72 +128,73 @@ impl Node {
             },
         }
     }
-}
 
-/// Logs the alarms, and compares the history with that of copies.
-pub(crate) async fn watch_alarms(node: Node) {
-    let mut logged: BTreeMap<String, Instant> = BTreeMap::new();
-    loop {
-        let alarms = node.alarms();
-        logged.retain(|key, at| {
-            at.elapsed() < REPEAT_INTERVAL && alarms.iter().any(|a| a.info_key() == *key)
-        });
-        for alarm in alarms {
-            logged.entry(alarm.info_key()).or_insert_with(|| {
-                log_alarm(&node, &alarm);
-                Instant::now()
+    /// Logs the alarms, and compares the history with that of copies.
+    pub(crate) async fn watch_alarms(self: Arc<Self>) {
+        let mut logged: BTreeMap<String, Instant> = BTreeMap::new();
+        loop {
+            let alarms = self.alarms();
+            logged.retain(|key, at| {
+                at.elapsed() < REPEAT_INTERVAL && alarms.iter().any(|a| a.info_key() == *key)
             });
+            for alarm in alarms {
+                logged.entry(alarm.info_key()).or_insert_with(|| {
+                    self.log_alarm(&alarm);
+                    Instant::now()
+                });
+            }
+            self.greet_copies().await;
+            sleep(CHECK_INTERVAL).await;
         }
-        greet_copies(&node).await;
-        sleep(CHECK_INTERVAL).await;
     }
-}
 
-async fn greet_copies(node: &Node) {
-    let Some(server) = &node.inner.server else {
-        return;
-    };
-    let conflicts = node.inner.gossip.conflicts();
-    let copies = conflicts
-        .iter()
-        .filter(|found| found.alarm.kind == AlarmKind::DuplicateIdentity);
-    let copies = copies.filter_map(|copy| {
-        let id: RaftId = copy.tags.get("raft_id")?.parse().ok()?;
-        let port: u16 = copy.tags.get("port")?.parse().ok()?;
-        Some(
-            server
-                .consensus
-                .greet_copy(id, (copy.addr.ip(), port).into()),
-        )
-    });
-    join_all(copies).await;
-}
-
-fn log_alarm(node: &Node, alarm: &Alarm) {
-    match alarm.kind {
-        AlarmKind::DuplicateIdentity => tracing::warn!(target: "consul", "{alarm}"),
-        AlarmKind::ForeignCluster => log_foreign(node, alarm),
-        // Whoever compares the states logs the result.
-        AlarmKind::StateMismatch => {}
-        AlarmKind::DivergedHistory => tracing::error!(target: "consul", "{alarm}"),
+    async fn greet_copies(&self) {
+        let Some(server) = &self.server else {
+            return;
+        };
+        let conflicts = self.membership.lan.conflicts();
+        let copies = conflicts
+            .iter()
+            .filter(|found| found.alarm.kind == AlarmKind::DuplicateIdentity);
+        let copies = copies.filter_map(|copy| {
+            let id: RaftId = copy.tags.get("raft_id")?.parse().ok()?;
+            let port: u16 = copy.tags.get("port")?.parse().ok()?;
+            Some(
+                server
+                    .consensus
+                    .greet_copy(id, (copy.addr.ip(), port).into()),
+            )
+        });
+        join_all(copies).await;
     }
-}
 
-/// Logs an agent of another cluster. For a server, the lines begin with the words that people and tools search for.
-fn log_foreign(node: &Node, alarm: &Alarm) {
-    let mut conflicts = node.inner.gossip.conflicts().into_iter();
-    let found = conflicts.find(|found| found.alarm == *alarm && found.tags.contains_key(CLUSTER));
-    let Some(found) = found.filter(|_| node.is_server()) else {
-        return tracing::error!(target: "consul", "{alarm}");
-    };
-    let (config, name) = (node.config(), &alarm.node);
-    if found.tags.contains_key("bootstrap") && config.bootstrap == Bootstrap::Alone {
-        tracing::error!(
-            target: "consul",
-            "Two nodes are in bootstrap mode. Only one node should be in bootstrap mode, not adding Raft peer.: \
-             node_to_add={name} other={}", config.node_name
-        );
+    fn log_alarm(&self, alarm: &Alarm) {
+        match alarm.kind {
+            AlarmKind::DuplicateIdentity => tracing::warn!(target: "consul", "{alarm}"),
+            AlarmKind::ForeignCluster => self.log_foreign(alarm),
+            // Whoever compares the states logs the result.
+            AlarmKind::StateMismatch => {}
+            AlarmKind::DivergedHistory => tracing::error!(target: "consul", "{alarm}"),
+        }
     }
-    let address = found.addr;
-    tracing::error!(target: "consul", "Member {name} ({address}) belongs to another cluster, not adding Raft peer. {alarm}");
+
+    /// Logs an agent of another cluster. For a server, the lines begin with the words that people and tools search for.
+    fn log_foreign(&self, alarm: &Alarm) {
+        let mut conflicts = self.membership.lan.conflicts().into_iter();
+        let found =
+            conflicts.find(|found| found.alarm == *alarm && found.tags.contains_key(CLUSTER));
+        let Some(found) = found.filter(|_| self.config.server) else {
+            return tracing::error!(target: "consul", "{alarm}");
+        };
+        let (config, name) = (&self.config, &alarm.node);
+        if found.tags.contains_key("bootstrap") && config.bootstrap == Bootstrap::Alone {
+            tracing::error!(
+                target: "consul",
+                "Two nodes are in bootstrap mode. Only one node should be in bootstrap mode, not adding Raft peer.: \
+                 node_to_add={name} other={}", config.node_name
+            );
+        }
+        let address = found.addr;
+        tracing::error!(target: "consul", "Member {name} ({address}) belongs to another cluster, not adding Raft peer. {alarm}");
+    }
 }

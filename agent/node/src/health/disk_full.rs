@@ -3,9 +3,10 @@
 //! The Raft crate handles the rest: it refuses proposals and entries of the leader, and does not start elections.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Error, Node, Server};
+use crate::{Error, Server};
 use agent_env::{Shortage, ShortageError};
 use agent_raft::{RaftId, Status};
 use agent_rpc::{Request, Response};
@@ -20,10 +21,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Watches the free space for the log. Ends when the log is closed.
-pub(crate) async fn watch_disk(node: Node) {
-    let Some(server) = &node.inner.server else {
-        return;
-    };
+pub(crate) async fn watch_disk(server: Arc<Server>) {
     let mut room = server.consensus.disk_space();
     loop {
         let lacking = room.borrow_and_update().lacking().cloned();
@@ -46,7 +44,7 @@ pub(crate) async fn watch_disk(node: Node) {
                         }
                         found.map(drop)
                     }
-                    never = transfer_leadership_away(&node, server) => match never {},
+                    never = transfer_leadership_away(&server) => match never {},
                 }
             }
         };
@@ -57,13 +55,13 @@ pub(crate) async fn watch_disk(node: Node) {
 }
 
 /// Transfers leadership away whenever this server is the leader.
-async fn transfer_leadership_away(node: &Node, server: &Server) -> std::convert::Infallible {
+async fn transfer_leadership_away(server: &Server) -> std::convert::Infallible {
     loop {
         let led = |status: &Status| status.is_leader().then_some(());
         server.consensus.wait_until(led).await;
         let status = server.consensus.status();
         // Without a suitable voter, it tries again later.
-        if let Some(id) = first_with_room(node, server, &status).await {
+        if let Some(id) = first_with_room(server, &status).await {
             let name = status.name_of(id);
             tracing::info!(target: "consul", "transferring leadership, the log cannot grow: to={name}");
             if let Err(error) = server
@@ -80,12 +78,12 @@ async fn transfer_leadership_away(node: &Node, server: &Server) -> std::convert:
 
 /// The first candidate that has room. It is asked before the transfer starts, because a leader in transfer rejects writes
 /// and gives up its lease.
-async fn first_with_room(node: &Node, server: &Server, status: &Status) -> Option<RaftId> {
+async fn first_with_room(server: &Server, status: &Status) -> Option<RaftId> {
     for id in status.successors() {
         let Some(address) = server.consensus.address(id, status) else {
             continue;
         };
-        let asked = Request::HasRoom.send(&node.inner.rpc_pool, address, ASK_TIMEOUT);
+        let asked = Request::HasRoom.send(&server.rpc_pool, address, ASK_TIMEOUT);
         // An older server does not know this request; it may have room.
         if let Ok(Response(Ok(_) | Err(Error::Refused(_)))) = asked.await {
             return Some(id);

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use crate::Server;
 use crate::membership::formation::peer_of;
-use crate::{Node, Server};
 use agent_gossip::Member;
 use agent_raft::codec::WireLogId;
 use agent_raft::{Ineligible, RaftId, Stage, Status};
@@ -123,14 +123,14 @@ fn is_unreachable(status: &Status, blocked: &BTreeSet<RaftId>) -> bool {
     blocked.intersection(&status.voters).count() > status.voters.len() / 2
 }
 
-impl Node {
+impl Server {
     /// Why this server has no leader, if it has none and knows more than that.
     pub(crate) fn leadership_obstacle(&self) -> Option<Obstacle> {
-        let consensus = &self.inner.server.as_ref()?.consensus;
+        let consensus = &self.consensus;
         if consensus.has_active_leader() {
             return None;
         }
-        if let Some(call) = self.env().disk.activity().stall() {
+        if let Some(call) = self.env.disk.activity().stall() {
             return Some(Obstacle {
                 what: format!("The disk of this server is stalled: {call}."),
                 remedy: "Check the disk or the storage system; the server continues when it responds.",
@@ -138,27 +138,29 @@ impl Node {
             });
         }
         let (ineligible, blocked) = (consensus.ineligible(), consensus.blocked_servers());
-        obstacle(&consensus.status(), &self.servers(), ineligible, &blocked)
+        obstacle(
+            &consensus.status(),
+            &self.membership.servers(),
+            ineligible,
+            &blocked,
+        )
     }
 }
 
 /// Runs for as long as the server does.
-pub(crate) async fn watch_leadership(node: Node) {
-    let Some(server) = &node.inner.server else {
-        return;
-    };
+pub(crate) async fn watch_leadership(server: Arc<Server>) {
     let mut log_at = Instant::now() + LEADERLESS_TIME_MIN;
     let mut had_leader = true;
     loop {
         sleep(CHECK_INTERVAL).await;
         let has_leader = server.consensus.has_active_leader();
         if has_leader && !had_leader {
-            let (node, threads) = (node.clone(), node.env().disk.wants_threads());
-            let _ = agent_raft::run_blocking(threads, move || withdraw_recovery(&node)).await;
+            let (server, threads) = (server.clone(), server.env.disk.wants_threads());
+            let _ = agent_raft::run_blocking(threads, move || withdraw_recovery(&server)).await;
         }
         had_leader = has_leader;
         let now = Instant::now();
-        match node.leadership_obstacle() {
+        match server.leadership_obstacle() {
             None => log_at = now + LEADERLESS_TIME_MIN,
             Some(Obstacle { what, remedy, .. }) if now >= log_at => {
                 tracing::warn!(target: "consul", "No cluster leader. {what} {remedy}");
@@ -166,13 +168,13 @@ pub(crate) async fn watch_leadership(node: Node) {
             }
             Some(_) => {}
         }
-        hand_over_if_unfit(&node, server).await;
+        hand_over_if_unfit(&server).await;
     }
 }
 
 /// Voids a recovery that waits for the next start, which would then make a second cluster.
-fn withdraw_recovery(node: &Node) {
-    match agent_raft::recovery::withdraw_peers(node.env(), &node.config().data_dir.join("raft")) {
+fn withdraw_recovery(server: &Server) {
+    match agent_raft::recovery::withdraw_peers(&server.env, &server.config.data_dir.join("raft")) {
         Ok(false) => {}
         Ok(true) => {
             tracing::warn!(target: "consul", "the quorum is back: raft/peers.json was renamed, and has no effect")
@@ -183,13 +185,13 @@ fn withdraw_recovery(node: &Node) {
     }
 }
 
-async fn hand_over_if_unfit(node: &Node, server: &Server) {
+async fn hand_over_if_unfit(server: &Server) {
     let status = server.consensus.status();
     let successors = status.successors();
     let why = if status.stall.is_some_and(|stall| stall.stage == Stage::Sync) {
         Stage::Sync.to_string()
     } else if is_unreachable(&status, &server.consensus.blocked_servers()) {
-        let address = node.config().rpc_advertise();
+        let address = server.config.rpc_advertise();
         format!("the other servers cannot connect to {address}: check the firewall")
     } else {
         return;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
-use crate::Node;
+use crate::Health;
 
 /// A task that an agent cannot work without.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,30 +18,30 @@ pub enum VitalTask {
     Gossip,
 }
 
-impl Node {
+impl Health {
     /// What has stopped making progress, so that only a restart helps; `None` if the agent is live.
     pub fn not_live(&self) -> Option<String> {
-        self.inner.stuck.load().as_deref().cloned()
+        self.stuck.load().as_deref().cloned()
     }
 
     /// Records the verdict of the watchdog.
     pub fn set_not_live(&self, what: Option<String>) {
-        self.inner.stuck.store(what.map(Arc::new));
+        self.stuck.store(what.map(Arc::new));
     }
 
     /// A future that ends when the task has responded, and at once if this agent has no such task.
-    pub fn probe(&self, task: VitalTask) -> BoxFuture<'static, ()> {
-        let inner = Arc::clone(&self.inner);
+    pub fn probe(self: &Arc<Self>, task: VitalTask) -> BoxFuture<'static, ()> {
+        let health = self.clone();
         let probe = async move {
-            match (task, &inner.server) {
+            match (task, &health.server) {
                 (VitalTask::Raft, Some(server)) => server.consensus.probe_core().await,
                 (VitalTask::StateMachine, Some(server)) => {
                     server.consensus.probe_state_machine().await;
                 }
                 (VitalTask::Raft | VitalTask::StateMachine, None) => {}
                 (VitalTask::Gossip, _) => {
-                    inner.gossip.probe().await;
-                    if let Some(wan) = &inner.wan {
+                    health.membership.lan.probe().await;
+                    if let Some(wan) = &health.membership.wan {
                         wan.gossip.probe().await;
                     }
                 }

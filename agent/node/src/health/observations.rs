@@ -8,11 +8,12 @@ use uuid::Uuid;
 
 use crate::membership::wan::PRIMARY_DATACENTER;
 use crate::{
-    Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions, UnreachableDatacenter,
+    Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions, Server,
+    UnreachableDatacenter,
 };
 use agent_ca::user_provided_validity;
 use agent_client::tls::pem::Validity;
-use agent_data_dir::takeover::{self, plan::Plan};
+use agent_data_dir::takeover;
 use agent_env::PendingCall;
 use agent_gossip::Member;
 use agent_leader::all_servers_support;
@@ -149,10 +150,13 @@ impl Node {
                 observations.awaited = nodes.to_vec();
             }
         }
-        if node.remote_datacenter.is_none() {
+        if node.scope.remote_datacenter.is_none() {
             if observations.health.is_none() {
                 observations.statuses = node.server_statuses(&observations.members).await;
-                observations.awaited_leader = node.pending_takeover().map(|plan| plan.leader.name);
+                observations.awaited_leader = node
+                    .server()
+                    .and_then(Server::pending_takeover)
+                    .map(|plan| plan.leader.name);
             }
             observations.node.clone_from(&node.config().node_name);
             let config = node.config();
@@ -169,10 +173,10 @@ impl Node {
             observations.has_acls = config.acl.enabled;
             observations.owner = crate::pod::of_process();
             observations.disk_stall = node.env().disk.activity().stall();
-            observations.stuck = node.not_live();
-            observations.alarms = node.alarms_with_causes();
-            observations.unreachable = node.unreachable_datacenters();
-            observations.obstacle = node.leadership_obstacle();
+            observations.stuck = node.own_health().not_live();
+            observations.alarms = node.own_health().alarms_with_causes();
+            observations.unreachable = node.membership().unreachable_datacenters();
+            observations.obstacle = node.server().and_then(Server::leadership_obstacle);
             let tls = node.tls();
             observations.certificates = tls.certificate_files();
             observations.automatic_certificate = tls.automatic_certificate();
@@ -184,37 +188,20 @@ impl Node {
         Ok(observations)
     }
 
-    /// The plan of a takeover from Consul, while this server waits for the data.
-    pub(crate) fn pending_takeover(&self) -> Option<Plan> {
-        let (consensus, directory) = (
-            &self.inner.server.as_ref()?.consensus,
-            &self.config().data_dir,
-        );
-        let cluster = consensus.identity().cluster()?;
-        if consensus.status().last_index > 0
-            || !self.env().disk.exists(&directory.join(takeover::FORMER))
-        {
-            return None;
-        }
-        Plan::read(directory)
-            .ok()?
-            .filter(|plan| plan.cluster() == cluster)
-    }
-
     /// Whether all living servers of this handle's datacenter announce a feature by its gossip tag.
     pub fn servers_support(&self, tag: &str) -> bool {
-        match self.remote_datacenter {
-            None => all_servers_support(&self.servers(), tag),
+        match self.scope.remote_datacenter {
+            None => all_servers_support(&self.membership().servers(), tag),
             Some(_) => all_servers_support(&self.members_of_datacenter(), tag),
         }
     }
 
     /// The gossip members of this handle's datacenter. Of another one, only servers are known.
     fn members_of_datacenter(&self) -> Vec<Arc<Member>> {
-        let Some(datacenter) = &self.remote_datacenter else {
+        let Some(datacenter) = &self.scope.remote_datacenter else {
             return self.members();
         };
-        let mut members = self.wan_members();
+        let mut members = self.membership().wan_members();
         members.retain(|member| member.tags.get("dc") == Some(&**datacenter));
         members
     }
@@ -222,7 +209,7 @@ impl Node {
     /// Health of the servers, if there is a leader now. [`Node::health`] would wait for one.
     async fn current_health(&self) -> Result<Option<ClusterHealth>, Error> {
         let health = async {
-            match self.leader_address().await? {
+            match self.route().leader_address().await? {
                 Some(_) => self.health().await.map(Some),
                 None => Ok(None),
             }
@@ -240,8 +227,11 @@ impl Node {
             .any(|one| one.tags.contains_key(PRIMARY_DATACENTER));
         if is_secondary
             && all_servers_support(members, Feature::Primary.tag())
-            && let Ok(Ok(agent_rpc::Answer::ReplicationProblems(found))) =
-                timeout(ASK_TIMEOUT, self.call_leader(Request::ReplicationProblems)).await
+            && let Ok(Ok(agent_rpc::Answer::ReplicationProblems(found))) = timeout(
+                ASK_TIMEOUT,
+                self.route().call_leader(Request::ReplicationProblems),
+            )
+            .await
         {
             return found;
         }
@@ -250,7 +240,7 @@ impl Node {
 
     /// The Raft configuration, which needs no leader.
     async fn known_configuration(&self) -> Vec<RaftServer> {
-        match timeout(ASK_TIMEOUT, self.raft_configuration(true)).await {
+        match timeout(ASK_TIMEOUT, self.route().raft_configuration(true)).await {
             Ok(Ok((servers, _))) => servers,
             _ => Vec::new(),
         }
@@ -258,8 +248,8 @@ impl Node {
 
     /// The answer to a query from this server's own state, however old that is, or from any server.
     async fn look_up(&self, query: Query) -> Option<Answer> {
-        if let (Some(server), None) = (&self.inner.server, &self.remote_datacenter) {
-            let found = server.found(&self.caller, &query, Duration::ZERO);
+        if let (Some(server), None) = (&self.inner.server, &self.scope.remote_datacenter) {
+            let found = server.found(&self.scope.caller, &query, Duration::ZERO);
             return Some(found.ok()?.reply(&query).await.answer);
         }
         let options = ReadOptions {

@@ -1,6 +1,6 @@
 //! Readiness of this agent, for load balancers and Kubernetes readiness probes.
 
-use crate::{Node, Phase, Server};
+use crate::{Health, Phase, Server};
 use agent_leader::peers::server_addr;
 use agent_raft::Stage;
 use agent_types::readiness::{LEAVING, NO_LEADER, NOT_A_VOTER, NOT_APPLIED};
@@ -9,28 +9,36 @@ use agent_types::readiness::{LEAVING, NO_LEADER, NOT_A_VOTER, NOT_APPLIED};
 /// within milliseconds.
 const PENDING_MAX: u64 = 1024;
 
-/// The reason why this agent is not ready; `None` if it is.
-pub(crate) fn not_ready(node: &Node) -> Option<String> {
-    match &*node.inner.phase.borrow() {
-        Phase::Running => {}
-        Phase::Leaving | Phase::Left => return Some(LEAVING.to_owned()),
-        Phase::Failed(why) => return Some(why.clone()),
-    }
-    match &node.inner.server {
-        Some(server) => server_not_ready(server).map(|why| match node.leadership_obstacle() {
-            Some(obstacle) => format!("{why}. {}", obstacle.what),
-            None => why,
-        }),
-        None => {
-            let servers = node.servers().iter().any(|m| server_addr(m).is_some());
-            if !servers {
-                return Some("no server is known".to_owned());
+impl Health {
+    /// The reason why this agent is not ready; `None` if it is.
+    pub fn not_ready(&self) -> Option<String> {
+        match &*self.phase.borrow() {
+            Phase::Running => {}
+            Phase::Leaving | Phase::Left => return Some(LEAVING.to_owned()),
+            Phase::Failed(why) => return Some(why.clone()),
+        }
+        match &self.server {
+            Some(server) => {
+                server_not_ready(server).map(|why| match server.leadership_obstacle() {
+                    Some(obstacle) => format!("{why}. {}", obstacle.what),
+                    None => why,
+                })
             }
-            let waits = node.tls().waits_for_certificate();
-            waits.then(|| match node.inner.certificate_error.load_full() {
-                Some(why) => format!("no certificate yet: {why}"),
-                None => "no certificate yet".to_owned(),
-            })
+            None => {
+                let servers = self
+                    .membership
+                    .servers()
+                    .iter()
+                    .any(|m| server_addr(m).is_some());
+                if !servers {
+                    return Some("no server is known".to_owned());
+                }
+                let waits = self.tls.waits_for_certificate();
+                waits.then(|| match self.certificate_error.load_full() {
+                    Some(why) => format!("no certificate yet: {why}"),
+                    None => "no certificate yet".to_owned(),
+                })
+            }
         }
     }
 }

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
 use super::observations::ASK_TIMEOUT;
-use crate::{Error, Node, Server};
+use crate::{Caller, Error, Node, Server};
 use agent_acl::{Access, Resource};
 use agent_gossip::{Member, Status};
 use agent_leader::all_servers_support;
@@ -18,11 +18,14 @@ use agent_types::diagnosis::CatalogHealth;
 impl Node {
     /// Answers [`Request::Status`] for this handle's datacenter.
     pub(crate) async fn answer_status(&self, catalog: bool) -> Result<Answer, Error> {
-        match (&self.remote_datacenter, &self.inner.server) {
+        match (&self.scope.remote_datacenter, &self.inner.server) {
             (Some(datacenter), _) => {
                 let deadline = Instant::now() + ASK_TIMEOUT;
-                let asked =
-                    self.ask_datacenter(datacenter, || Request::Status { catalog }, deadline);
+                let asked = self.route().ask_datacenter(
+                    datacenter,
+                    || Request::Status { catalog },
+                    deadline,
+                );
                 asked.await
             }
             (None, Some(server)) => {
@@ -31,23 +34,23 @@ impl Node {
                     server.consensus.has_active_leader(),
                 );
                 Ok(Answer::Status(Box::new(ServerStatus {
-                    id: self.inner.node_id,
+                    id: self.membership().id,
                     has_leader,
                     last_term: raft.log_term,
                     last_index: raft.last_index,
                     catalog: match catalog {
-                        true => Some(self.catalog_health(server).await?),
+                        true => Some(server.catalog_health(&self.scope.caller).await?),
                         false => None,
                     },
                 })))
             }
-            (None, None) => self.ask_servers(&Request::Status { catalog }).await,
+            (None, None) => self.route().ask_servers(&Request::Status { catalog }).await,
         }
     }
 
     /// The status of this server, or of any other. `members` are those of this handle's datacenter.
     pub(crate) async fn any_server_status(&self, members: &[Arc<Member>]) -> Option<ServerStatus> {
-        let is_own = self.is_server() && self.remote_datacenter.is_none();
+        let is_own = self.is_server() && self.scope.remote_datacenter.is_none();
         if !(is_own || all_servers_support(members, agent_types::version::RELEASE_TAG)) {
             return None;
         }
@@ -64,16 +67,17 @@ impl Node {
                 && member.tags.contains_key(agent_types::version::RELEASE_TAG)
         });
         let asked = servers.map(async |member| {
-            let answer = match member.id == self.inner.node_id {
+            let answer = match member.id == self.membership().id {
                 true if self.is_server() => self.answer_status(false).await,
                 _ => {
-                    self.ask(
-                        server_addr(member)?,
-                        &Request::Status { catalog: false },
-                        deadline,
-                    )
-                    .await
-                    .0
+                    self.route()
+                        .ask(
+                            server_addr(member)?,
+                            &Request::Status { catalog: false },
+                            deadline,
+                        )
+                        .await
+                        .0
                 }
             };
             status_of(answer).filter(|status| status.id == member.id)
@@ -81,11 +85,13 @@ impl Node {
         let asked: Vec<_> = asked.collect();
         join_all(asked).await.into_iter().flatten().collect()
     }
+}
 
-    async fn catalog_health(&self, server: &Server) -> Result<CatalogHealth, Error> {
-        server.check_request(&self.caller, &Request::Status { catalog: true })?;
-        let store = server.shared.load();
-        let holder = server.holder(&store, &self.caller)?;
+impl Server {
+    async fn catalog_health(&self, caller: &Caller) -> Result<CatalogHealth, Error> {
+        self.check_request(caller, &Request::Status { catalog: true })?;
+        let store = self.shared.load();
+        let holder = self.holder(&store, caller)?;
         let limited = holder.filter(|holder| !holder.sees_catalog());
         if store.is_large(&Query::NodeInfos { node: None }) {
             agent_env::move_to_pool().await;
@@ -101,7 +107,7 @@ impl Node {
         Ok(CatalogHealth {
             services,
             nodes,
-            stale: !server.consensus.has_active_leader(),
+            stale: !self.consensus.has_active_leader(),
             filtered_by_acls: limited.is_some(),
         })
     }

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use self::follow::check_states;
 use self::verdict::{Hashes, LastCheck};
-use crate::{Error, Node, Server};
+use crate::{Error, Server};
 use agent_raft::{PeerNode, RaftId, Status, run_blocking};
 use agent_rpc::{
     Answer, Findings, HashAnswer, Request, ServerState, StateReport, StateRequest, Verdict,
@@ -103,29 +103,18 @@ impl StateCheck {
     }
 }
 
-impl Node {
-    /// Has the leader compare the state of all servers now.
-    pub async fn verify_state(&self) -> Result<StateReport, Error> {
-        match self.call_leader(Request::VerifyState).await? {
-            Answer::StateReport(report) => Ok(report),
-            _ => Err(Error::Unknown),
-        }
-    }
-}
-
 impl Server {
     /// Answers a request of another server.
     pub(crate) async fn answer_state_request(
         &self,
         to: RaftId,
         request: StateRequest,
-        node: &Node,
     ) -> Result<Answer, Error> {
         if to != self.consensus.identity().raft_id() {
             return Err(Error::Unreachable);
         }
         match request {
-            StateRequest::Hash(index) => return self.hash_at(index, node).await,
+            StateRequest::Hash(index) => return self.hash_at(index).await,
             StateRequest::Finished => self.state_check.news.notify_one(),
             StateRequest::Findings => {}
         }
@@ -133,11 +122,7 @@ impl Server {
     }
 
     /// Compares the state of all servers as the leader, and passes on the findings.
-    pub(crate) async fn compare_states(
-        &self,
-        node: &Node,
-        deadline: Instant,
-    ) -> Result<StateReport, Error> {
+    pub(crate) async fn compare_states(&self, deadline: Instant) -> Result<StateReport, Error> {
         let check = &self.state_check;
         let deadline = deadline - ANSWER_TIME;
         let turn = tokio::time::timeout_at(deadline, check.comparisons.lock()).await;
@@ -148,13 +133,13 @@ impl Server {
         if !status.is_leader() {
             return Err(Error::NoLeader);
         }
-        let (index, hashes) = self.collect_hashes(&status, node, deadline).await?;
+        let (index, hashes) = self.collect_hashes(&status, deadline).await?;
         let report = report(index, &status.peers, &hashes);
         let news = verdict::conclusive(&report, (status.term, *comparisons), &check.findings());
         check.update(news, &self.consensus.status());
 
         let others = reachable(&status).filter(|id| *id != status.id);
-        let tell = |id| self.exchange_findings(id, StateRequest::Finished, node);
+        let tell = |id| self.exchange_findings(id, StateRequest::Finished);
         join_all(others.map(tell)).await;
         Ok(report)
     }
@@ -163,40 +148,32 @@ impl Server {
     async fn collect_hashes(
         &self,
         status: &Status,
-        node: &Node,
         deadline: Instant,
     ) -> Result<(u64, Hashes), Error> {
         let index = self.shared.load().last_index();
         sleep(QUIET_TIME).await;
         if self.shared.load().last_index() == index {
-            let (hashes, is_outdated) = self.hashes_at(index, status, node, deadline).await;
+            let (hashes, is_outdated) = self.hashes_at(index, status, deadline).await;
             if !is_outdated {
                 return Ok((index, hashes));
             }
         }
-        self.propose_own(Command::Noop, node, deadline).await?;
+        self.propose_own(Command::Noop, deadline).await?;
         // Missing only if this server has stood still since, for longer than a checkpoint is kept.
         let index = self.shared.checkpoint_index().ok_or(Error::Busy)?;
-        let (hashes, _) = self.hashes_at(index, status, node, deadline).await;
+        let (hashes, _) = self.hashes_at(index, status, deadline).await;
         Ok((index, hashes))
     }
 
     /// Asks all servers at once. Also returns whether one of them was beyond that index.
-    async fn hashes_at(
-        &self,
-        index: u64,
-        status: &Status,
-        node: &Node,
-        deadline: Instant,
-    ) -> (Hashes, bool) {
+    async fn hashes_at(&self, index: u64, status: &Status, deadline: Instant) -> (Hashes, bool) {
         let ask = |id: RaftId| async move {
             let left = deadline.saturating_duration_since(Instant::now());
             let answer = if id == status.id {
-                let own = timeout(left, self.hash_at(index, node)).await;
+                let own = timeout(left, self.hash_at(index)).await;
                 own.unwrap_or(Err(Error::Unknown))
             } else if reachable(status).any(|other| other == id) {
-                self.ask_peer(id, StateRequest::Hash(index), node, left)
-                    .await
+                self.ask_peer(id, StateRequest::Hash(index), left).await
             } else {
                 Err(Error::Unreachable)
             };
@@ -228,23 +205,23 @@ impl Server {
     }
 
     /// Hashes this server's state at an index.
-    async fn hash_at(&self, index: u64, node: &Node) -> Result<Answer, Error> {
+    async fn hash_at(&self, index: u64) -> Result<Answer, Error> {
         let applied = self
             .shared
             .changed_uncounted(&Query::Noop, index.saturating_sub(1));
         let _ = timeout(CATCH_UP_TIME_MAX, applied).await;
         let answer = match self.shared.at(index) {
-            Some(store) => self.hash(store, node).await?,
+            Some(store) => self.hash(store).await?,
             None if self.shared.load().last_index() > index => HashAnswer::Ahead,
             None => HashAnswer::Behind,
         };
         Ok(Answer::StateHash(answer))
     }
 
-    async fn hash(&self, store: Arc<Store>, node: &Node) -> Result<HashAnswer, Error> {
+    async fn hash(&self, store: Arc<Store>) -> Result<HashAnswer, Error> {
         // The thread holds the lock, because it goes on when the request is given up.
         let mut hash_time = self.state_check.hash_time.clone().lock_owned().await;
-        let hashed = run_blocking(node.env().disk.wants_threads(), move || {
+        let hashed = run_blocking(self.env.disk.wants_threads(), move || {
             let started = Instant::now();
             let hash = hash::of(&store);
             *hash_time = started.elapsed();
@@ -254,8 +231,8 @@ impl Server {
     }
 
     /// Sends a request that is answered with findings, and adds them. Returns whether it was answered.
-    async fn exchange_findings(&self, id: RaftId, request: StateRequest, node: &Node) -> bool {
-        match self.ask_peer(id, request, node, FINDINGS_TIMEOUT).await {
+    async fn exchange_findings(&self, id: RaftId, request: StateRequest) -> bool {
+        match self.ask_peer(id, request, FINDINGS_TIMEOUT).await {
             Ok(Answer::StateFindings(news)) => {
                 self.state_check.update(news, &self.consensus.status());
                 true
@@ -270,13 +247,12 @@ impl Server {
         &self,
         id: RaftId,
         request: StateRequest,
-        node: &Node,
         timeout: Duration,
     ) -> Result<Answer, Error> {
         let address = self.consensus.address(id, &self.consensus.status());
         let address = address.ok_or(Error::Unreachable)?;
         let request = Request::StateCheck { to: id, request };
-        match request.send(&node.inner.rpc_pool, address, timeout).await {
+        match request.send(&self.rpc_pool, address, timeout).await {
             Ok(response) => response.0,
             Err(error) if error.never_sent() => Err(Error::Unreachable),
             Err(_) => Err(Error::Unknown),

@@ -12,11 +12,10 @@ use uuid::Uuid;
 
 use super::Operation;
 use super::reserve::{PendingWrite, Reserve};
-use crate::security::access::Caller;
-use crate::{Error, Gauge, Node, Server};
+use crate::{Caller, Error, Gauge, Server};
 use agent_acl::{Access, Resource};
 use agent_config::Quota;
-use agent_rpc::{Answer, Request, StateUsage};
+use agent_rpc::StateUsage;
 use agent_state::entries::rate_limit;
 use agent_state::{Stamped, Store};
 
@@ -208,7 +207,7 @@ impl Server {
             None => {
                 let first = self.quota.lock().indexes.front().copied();
                 let (at, since) = first.unwrap_or((Instant::now(), store.state_index()));
-                let found = self.threads.pooled(async move {
+                let found = self.env.threads.pooled(async move {
                     agent_env::move_to_pool().await;
                     (store.largest_prefixes(since), store.largest_services(since))
                 });
@@ -251,24 +250,6 @@ impl Server {
             gauges.push(("state.quota_enforced", enforced));
         }
         gauges
-    }
-}
-
-impl Node {
-    /// The size of the state and its quota, from the leader. Unless `is_detailed`, it has the largest parts only if the
-    /// state is near its quota.
-    ///
-    /// # Errors
-    /// Without `operator:read`, or without a leader of 0.4.0 or later.
-    pub async fn state_usage(&self, is_detailed: bool) -> Result<StateUsage, Error> {
-        match self.call_leader(Request::StateUsage { is_detailed }).await {
-            Ok(Answer::StateUsage(usage)) => Ok(*usage),
-            Ok(_) => Err(Error::Unknown),
-            Err(Error::Refused(why)) => Err(Error::Refused(format!(
-                "the size of the state is known to a leader of 0.4.0 or later: {why}"
-            ))),
-            Err(error) => Err(error),
-        }
     }
 }
 

@@ -1,16 +1,15 @@
 //! Applies the config entries with rate limits on every server, whenever they change.
 
-use crate::Node;
+use std::sync::Arc;
+
 use crate::limits::operation_name;
+use crate::{Limiter, Server};
 use agent_state::entries::rate_limit::{KIND, NAME, RateLimit, client_rates};
 use agent_state::entries::source_limit::{self, source_limits};
 use agent_state::{Answer, ConfigEntry, Query};
 
 /// Keeps this server's rate limits equal to the config entries.
-pub(crate) async fn follow_rate_limit_entries(node: Node) {
-    let Some(server) = &node.inner.server else {
-        return;
-    };
+pub(crate) async fn follow_rate_limit_entries(server: Arc<Server>, limiter: Arc<Limiter>) {
     // Changes of entries of any kind wake this query.
     let query = Query::Entries {
         kind: source_limit::KIND.to_owned(),
@@ -30,7 +29,7 @@ pub(crate) async fn follow_rate_limit_entries(node: Node) {
             for (client, rate) in &clients {
                 tracing::info!(target: "rpc", ?client, rate, "the rate-limit config entry limits a client");
             }
-            node.inner.rates.set_client_rates(clients);
+            limiter.rates.set_client_rates(clients);
         }
         let by_source = match (&limit, store.query(&query)) {
             (None, Answer::Entries(found)) => source_limits(&found),
@@ -38,8 +37,8 @@ pub(crate) async fn follow_rate_limit_entries(node: Node) {
             _ => Vec::new(),
         };
         drop(store);
-        node.inner.rates.set_source_limits(by_source);
-        node.inner.rates.set_entry(limit);
+        limiter.rates.set_source_limits(by_source);
+        limiter.rates.set_entry(limit);
         server.shared.changed_uncounted(&query, index).await;
     }
 }

@@ -13,28 +13,16 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::source_rates::SourceRates;
+use crate::Error;
 use crate::limits::{Bucket, Operation, ServerRate, operation_name};
-use crate::{Error, Node};
 use agent_config::{self as config, CallLimit, Config, RequestLimits, RequestMode};
 use agent_metrics::{Counter, Metrics};
-use agent_rpc::Request;
 use agent_state::entries::rate_limit::{LimitedClient, RateLimit};
 use agent_state::entries::source_limit::SourceLimit;
-use agent_state::{Command, Stamped};
 
 /// Most log lines per second about requests over a limit. Further ones are only counted, so that a flood of requests
 /// does not fill the log. Consul keeps as many for a slow log writer.
 const LOG_LINES_PER_SECOND: f64 = 100.0;
-
-/// Whose rate limits apply to the requests of a handle.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum LimitedBy {
-    Nobody,
-    /// The servers that they are sent to.
-    Servers,
-    /// This agent, too.
-    All,
-}
 
 /// The rate limits of an agent.
 pub(crate) struct Rates {
@@ -255,7 +243,7 @@ impl Rates {
         }
     }
 
-    fn attach(&self, metrics: &Arc<Metrics>) {
+    pub(super) fn attach(&self, metrics: &Arc<Metrics>) {
         // There is one node per process; a second call has no effect.
         let _ = self.counters.set(Counters {
             metrics: Arc::clone(metrics),
@@ -269,7 +257,7 @@ impl Rates {
     }
 
     /// Counts a request that this agent sends, and refuses it over the limit.
-    fn count_call(&self, operation: impl Fn() -> Operation) -> Result<(), Error> {
+    pub(super) fn count_call(&self, operation: impl Fn() -> Operation) -> Result<(), Error> {
         let counters = self.counters.get();
         if let Some(counters) = counters {
             counters.made.count();
@@ -289,7 +277,7 @@ impl Rates {
 
     /// Counts a request that this server answers, and refuses it over the limit. `from` is `None` for clients of this
     /// agent's API.
-    fn count_request(
+    pub(super) fn count_request(
         &self,
         operation: impl FnOnce() -> Operation,
         leads: impl FnOnce() -> bool,
@@ -314,7 +302,7 @@ impl Rates {
 
     /// Counts a request of another agent, and refuses it over the limits for its address. Servers have none, because they
     /// forward the requests of others.
-    fn count_source(
+    pub(super) fn count_source(
         &self,
         operation: impl FnOnce() -> Operation,
         leads: impl FnOnce() -> bool,
@@ -397,108 +385,6 @@ fn take(bucket: &Mutex<Bucket>, now: Instant) -> bool {
     // A panic cannot leave the bucket inconsistent.
     let mut bucket = bucket.lock().unwrap_or_else(PoisonError::into_inner);
     bucket.take(now)
-}
-
-impl Node {
-    /// Records request counts in `metrics`.
-    pub fn count_requests(&self, metrics: &Arc<Metrics>) {
-        self.inner.rates.attach(metrics);
-    }
-
-    /// A handle that is exempt from this agent's rate limits, for requests that were counted on arrival or that the
-    /// cluster itself makes.
-    pub fn without_rate_limits(self) -> Self {
-        Self {
-            limited_by: self.limited_by.min(LimitedBy::Servers),
-            ..self
-        }
-    }
-
-    /// A handle that is exempt from the servers' limits, too. For reads that carry bad news, and whose number the agent
-    /// decides, not an application: a flood with the same token must not keep a denial from a proxy.
-    pub fn unlimited(self) -> Self {
-        Self {
-            limited_by: LimitedBy::Nobody,
-            ..self
-        }
-    }
-
-    /// Whether this agent is a server of the handle's datacenter, and the command is bad news in its state.
-    pub fn is_bad_news(&self, command: &Command) -> bool {
-        let server = self.inner.server.as_ref();
-        self.remote_datacenter.is_none()
-            && server.is_some_and(|server| server.shared.load().worsens_health(command))
-    }
-
-    /// Classifies a request of another agent.
-    pub(crate) fn operation_of(&self, request: &Request) -> Operation {
-        match (request, &self.inner.server) {
-            (Request::WithToken { request, .. }, _) => self.operation_of(request),
-            (Request::Propose(bytes), Some(server)) => match Stamped::decode_shared(bytes) {
-                Ok(one) if server.leads() => {
-                    Operation::of_write(&one.command, &server.shared.load())
-                }
-                // The state of a follower may be behind, and it only sends the agent on to the leader.
-                Ok(one) => {
-                    Operation::of_command(&one.command).or_bad_news(one.command.may_be_bad_news())
-                }
-                Err(_) => Operation::of_request(request),
-            },
-            _ => Operation::of_request(request),
-        }
-    }
-
-    /// A handle with which the audit log looks up a token. It must not use up the rate limits of requests.
-    #[must_use]
-    pub fn for_audit(&self, secret: &str) -> Self {
-        self.with_token(secret).without_rate_limits()
-    }
-
-    /// Counts a request of this agent's clients or of the agent itself, before any work is done.
-    ///
-    /// # Errors
-    /// If a rate limit is exceeded.
-    pub(crate) fn check_rate_limit(&self, operation: impl Fn() -> Operation) -> Result<(), Error> {
-        if self.limited_by != LimitedBy::All {
-            return Ok(());
-        }
-        self.inner.rates.count_call(&operation)?;
-        match &self.inner.server {
-            Some(server) => self
-                .inner
-                .rates
-                .count_request(operation, || server.leads(), None),
-            None => Ok(()),
-        }
-    }
-
-    /// Counts a request that another node sent.
-    ///
-    /// # Errors
-    /// See [`Node::check_rate_limit`].
-    pub(crate) fn check_rate_limit_of(
-        &self,
-        from: SocketAddr,
-        request: &Request,
-    ) -> Result<(), Error> {
-        let Some(server) = &self.inner.server else {
-            return Ok(());
-        };
-        if self.limited_by == LimitedBy::Nobody {
-            return Ok(());
-        }
-        let operation = || self.operation_of(request);
-        let rates = &self.inner.rates;
-        rates.count_request(operation, || server.leads(), Some(from))?;
-        let is_server = || {
-            let servers = self.alive_servers();
-            let from = from.ip().to_canonical();
-            servers
-                .iter()
-                .any(|server| server.ip().to_canonical() == from)
-        };
-        rates.count_source(operation, || server.leads(), from, is_server)
-    }
 }
 
 #[cfg(test)]

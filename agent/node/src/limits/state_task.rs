@@ -1,12 +1,13 @@
 //! The leader's task that keeps the quota current, and the history of keys and config entries as it is configured.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use crate::{Node, Server};
+use crate::{Caller, Route, Router, Scope, Server};
 use agent_raft::RaftId;
 use agent_rpc::{Answer, Request, ServerLimits};
 use agent_state::{Command, Feature, RevisionCommand, RevisionSettings};
@@ -30,36 +31,33 @@ const HISTORY_FRACTION: u64 = 4;
 /// The last answer of each other server, which holds while that is down.
 type Others = BTreeMap<RaftId, ServerLimits>;
 
-impl Node {
+impl Server {
     /// Answers [`Request::ServerLimits`].
     pub(crate) fn server_limits(&self) -> ServerLimits {
         // A simulated server must not depend on the machine.
-        let is_real = self.env().disk.wants_threads();
+        let is_real = self.env.disk.wants_threads();
         ServerLimits {
             memory_bytes: is_real.then(agent_env::memory_limit).flatten(),
-            has_history: self.inner.state_limits.load().history.is_some(),
+            has_history: self.state_limits.load().history.is_some(),
         }
     }
 }
 
 /// Runs on each server, and works while that leads.
-pub(crate) async fn watch_state_size(node: Node) {
-    let Some(server) = &node.inner.server else {
-        return;
-    };
-    let node = node.clone().without_rate_limits();
+pub(crate) async fn watch_state_size(server: Arc<Server>, router: Arc<Router>) {
+    let (server, scope) = (&server, Scope::default());
     let mut roles = server.consensus.watch();
     let (mut others, mut warned) = (Others::new(), None);
     loop {
         let mut interval = None;
         if server.leads() {
             // The first round of a leader waits for nobody.
-            let mut pause = measure(&node, server, &others).await;
-            if ask_others(&node, server, &mut others).await {
-                pause = measure(&node, server, &others).await;
+            let mut pause = measure(server, &others).await;
+            if ask_others(router.route(&scope), server, &mut others).await {
+                pause = measure(server, &others).await;
             }
-            let is_done = follow_history(&node, server, &others).await;
-            warn(&node, server, &mut warned).await;
+            let is_done = follow_history(server, &others).await;
+            warn(server, &mut warned).await;
             sleep(pause).await;
             interval = Some(if is_done { INTERVAL } else { WAITING_INTERVAL });
         }
@@ -73,29 +71,27 @@ pub(crate) async fn watch_state_size(node: Node) {
 }
 
 /// Returns the pause that must follow.
-async fn measure(node: &Node, server: &Server, others: &Others) -> Duration {
+async fn measure(server: &Arc<Server>, others: &Others) -> Duration {
     let status = server.consensus.status();
     let memory = status.peers.iter().filter_map(|(id, peer)| {
         let limits = match *id == status.id {
-            true => node.server_limits(),
+            true => server.server_limits(),
             false => *others.get(id)?,
         };
         Some((peer.name.clone(), limits.memory_bytes?))
     });
-    let (memory, node) = (memory.collect(), node.clone());
-    let measured = server.threads.pooled(async move {
+    let (memory, threads, server) = (memory.collect(), &server.env.threads, server.clone());
+    let measured = threads.pooled(async move {
         agent_env::move_to_pool().await;
-        let (started, setting) = (Instant::now(), node.inner.state_limits.load().quota);
-        if let Some(server) = &node.inner.server {
-            (server.quota).measure(&server.shared.load(), setting, node.own_cluster(), memory);
-        }
+        let (started, setting) = (Instant::now(), server.state_limits.load().quota);
+        (server.quota).measure(&server.shared.load(), setting, server.cluster(), memory);
         started.elapsed() * PAUSE_FACTOR
     });
     measured.await
 }
 
 /// Returns whether an answer is new. Servers of 0.3.0 give none.
-async fn ask_others(node: &Node, server: &Server, others: &mut Others) -> bool {
+async fn ask_others(route: Route<'_>, server: &Server, others: &mut Others) -> bool {
     let (status, before) = (server.consensus.status(), others.clone());
     let (request, deadline) = (Request::ServerLimits, Instant::now() + ASK_TIMEOUT);
     let peers = status.peers.keys().filter(|id| **id != status.id);
@@ -104,7 +100,7 @@ async fn ask_others(node: &Node, server: &Server, others: &mut Others) -> bool {
         .collect();
     let asked = peers
         .iter()
-        .map(|(_, address)| node.ask(*address, &request, deadline));
+        .map(|(_, address)| route.ask(*address, &request, deadline));
     let answers = join_all(asked.collect::<Vec<_>>()).await;
     for ((id, _), answer) in peers.into_iter().zip(answers) {
         if let Ok(Answer::ServerLimits(limits)) = answer.0 {
@@ -116,10 +112,10 @@ async fn ask_others(node: &Node, server: &Server, others: &mut Others) -> bool {
 }
 
 /// Makes the next change of the history. False if it has to be tried again.
-async fn follow_history(node: &Node, server: &Server, others: &Others) -> bool {
+async fn follow_history(server: &Server, others: &Others) -> bool {
     let (store, status) = (server.shared.load(), server.consensus.status());
     let quota = server.quota.usage(&store).quota_bytes.unwrap_or(u64::MAX);
-    let wanted = node.inner.state_limits.load().history.clone();
+    let wanted = server.state_limits.load().history.clone();
     let wanted = wanted.map(|settings| RevisionSettings {
         max_bytes: settings.max_bytes.min(quota / HISTORY_FRACTION),
         ..settings
@@ -129,12 +125,12 @@ async fn follow_history(node: &Node, server: &Server, others: &Others) -> bool {
     let may_change = match (&wanted, current) {
         // Also a server that is down would stop at the command when it returns.
         (Some(_), None) => {
-            let members = node.servers();
+            let members = server.membership.servers();
             let mut supporting = members
                 .iter()
                 .filter(|one| one.tags.contains_key(Feature::Revisions.tag()));
             let supporting: Vec<_> = supporting.by_ref().map(|one| one.id).collect();
-            node.servers_support(Feature::Revisions.tag())
+            server.membership.servers_support(Feature::Revisions.tag())
                 && peers.all(|(_, peer)| supporting.contains(&peer.node_id))
         }
         // One server that lacks the setting must not delete the history when it leads.
@@ -144,7 +140,7 @@ async fn follow_history(node: &Node, server: &Server, others: &Others) -> bool {
     let is_due = wanted.as_ref() != current;
     let expired = current.and_then(|settings| {
         let age_ms = u64::try_from(settings.max_age.as_millis()).ok()?;
-        store.expired_revisions(node.env().clock.unix_ms().checked_sub(age_ms)?)
+        store.expired_revisions(server.env.clock.unix_ms().checked_sub(age_ms)?)
     });
     let step = match expired {
         _ if is_due && may_change => RevisionCommand::Configure(wanted),
@@ -153,15 +149,15 @@ async fn follow_history(node: &Node, server: &Server, others: &Others) -> bool {
     };
     drop(store);
     let command = Command::Revisions(Box::new(step));
-    let proposed = server.propose_own(command, node, Instant::now() + PROPOSE_TIMEOUT);
+    let proposed = server.propose_own(command, Instant::now() + PROPOSE_TIMEOUT);
     proposed.await.is_ok()
 }
 
-async fn warn(node: &Node, server: &Server, warned: &mut Option<Instant>) {
+async fn warn(server: &Server, warned: &mut Option<Instant>) {
     let is_due = warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
     if is_due
         && server.quota.usage(&server.shared.load()).is_near_quota()
-        && let Ok(usage) = server.detailed_usage(&node.caller).await
+        && let Ok(usage) = server.detailed_usage(&Caller::Agent).await
     {
         *warned = Some(Instant::now());
         tracing::warn!(target: "consul", "{} Run 'agent status' for the remedy.", usage.summary());

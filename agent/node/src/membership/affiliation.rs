@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::{Node, Server};
+use crate::Server;
 use agent_gossip::affiliation::{
     CLUSTER, LAST_RESTORE, MEMBER_OF, RESTORED_FROM, Summary, cluster_of,
 };
@@ -15,27 +15,12 @@ use agent_gossip::{Gossip, Status};
 use agent_leader::peers::server_addr;
 use agent_state::HistoryEvent;
 
-impl Node {
-    /// The cluster of this server's Raft data; `None` on a client.
-    pub(crate) fn own_cluster(&self) -> Option<Uuid> {
-        self.inner.server.as_ref()?.consensus.identity().cluster()
-    }
-
-    /// Makes connections to servers check their cluster.
-    pub(crate) fn check_clusters_of_servers(&self) {
-        let lan = self.inner.gossip.clone();
-        let wan = self.inner.wan.as_ref().map(|wan| wan.gossip.clone());
-        let expected = move |address| expected_cluster(&lan, wan.as_ref(), address);
-        self.inner.versions.set_cluster_lookup(expected);
-    }
-}
-
 /// Lets gossip describe this server's cluster when it refuses to merge with another.
-pub(crate) fn offer_summary(node: &Node, server: &Server) {
-    let pools = node.inner.wan.iter().map(|wan| &wan.gossip);
-    for pool in pools.chain([&node.inner.gossip]) {
+pub(crate) fn offer_summary(server: &Server) {
+    let pools = server.membership.wan.iter().map(|wan| &wan.gossip);
+    for pool in pools.chain([&server.membership.lan]) {
         let (consensus, shared) = (server.consensus.clone(), Arc::clone(&server.shared));
-        let clock = Arc::clone(&node.inner.env.clock);
+        let clock = Arc::clone(&server.env.clock);
         pool.set_summary(move || {
             let (status, store) = (consensus.status(), shared.load());
             let formed = store.history().iter().find(|entry| {
@@ -55,13 +40,8 @@ pub(crate) fn offer_summary(node: &Node, server: &Server) {
 }
 
 /// Publishes this server's cluster in its gossip tags, as soon as it belongs to one, and the restores of that cluster.
-pub(crate) async fn publish_cluster(node: Node) {
-    let Some(Server {
-        consensus, shared, ..
-    }) = &node.inner.server
-    else {
-        return;
-    };
+pub(crate) async fn publish_cluster(server: Arc<Server>) {
+    let (consensus, shared) = (&server.consensus, &server.shared);
     let mut cluster = consensus.identity().watch_cluster();
     let mut history = consensus.watch_history();
     let mut restores = shared.watch_restores();
@@ -69,7 +49,7 @@ pub(crate) async fn publish_cluster(node: Node) {
         let own = *cluster.borrow_and_update();
         let last_restore = *restores.borrow_and_update();
         if let Some(own) = own {
-            let lan = &node.inner.gossip;
+            let lan = &server.membership.lan;
             let tags = lan.local().tags.clone();
             let mut tags: agent_gossip::Tags =
                 tags.iter().filter(|(name, _)| *name != MEMBER_OF).collect();
@@ -85,7 +65,7 @@ pub(crate) async fn publish_cluster(node: Node) {
             };
             announce_restore(&mut tags);
             // The WAN pool first: servers that see this one in the LAN pool join it there.
-            if let Some(wan) = &node.inner.wan {
+            if let Some(wan) = &server.membership.wan {
                 let mut tags = wan.gossip.local().tags.clone();
                 tags.insert(MEMBER_OF, own.to_string());
                 announce_restore(&mut tags);
@@ -105,7 +85,11 @@ pub(crate) async fn publish_cluster(node: Node) {
 
 /// The cluster of the server at `address`: this agent's own, unless the WAN pool knows a server of another datacenter
 /// there.
-fn expected_cluster(lan: &Gossip, wan: Option<&Gossip>, address: SocketAddr) -> Option<Uuid> {
+pub(super) fn expected_cluster(
+    lan: &Gossip,
+    wan: Option<&Gossip>,
+    address: SocketAddr,
+) -> Option<Uuid> {
     let own = lan.local();
     let remote = wan.into_iter().flat_map(Gossip::members);
     let remote = remote.filter(|member| member.tags.get("dc") != own.tags.get("dc"));

@@ -1,12 +1,13 @@
 //! Network coordinate of this node, sent to the leader when it changes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::{Error, Node};
+use crate::{AgentTokens, Membership, Router, Scope};
 use agent_env::with_jitter;
-use agent_rpc::{Answer, Request};
+use agent_rpc::Request;
 use agent_types::coordinate::Coordinate;
 
 /// Shortest time between two updates. Consul's value.
@@ -39,48 +40,34 @@ fn interval(nodes: usize) -> Duration {
     (Duration::from_secs(1) * (nodes / UPDATES_PER_SECOND)).max(INTERVAL_MIN)
 }
 
-impl Node {
-    /// This node's coordinate, computed from the round-trip times of gossip probes.
-    pub fn coordinate(&self) -> Coordinate {
-        self.inner.gossip.coordinate()
-    }
-
-    /// Sends a node's coordinate to the leader, which writes it with the next batch if the catalog has that node.
-    ///
-    /// # Errors
-    /// When there is no leader.
-    pub async fn update_coordinate(&self, node: &str, coordinate: Coordinate) -> Result<(), Error> {
-        let request = Request::UpdateCoordinate(node.to_owned(), Box::new(coordinate));
-        match self.call_leader(request).await? {
-            Answer::Done => Ok(()),
-            _ => Err(Error::Unknown),
-        }
-    }
-}
-
-/// Sends this node's coordinate whenever an update is due.
-pub(crate) async fn send_coordinate(node: Node) {
-    let mut last = LastSent::default();
-    // The first update waits for the node's registration in the catalog, with jitter for nodes that start together.
-    let random = &*node.inner.env.random;
-    tokio::time::sleep(with_jitter(Duration::from_secs(1), random)).await;
-    let spread = interval(node.alive_count()) - INTERVAL_MIN;
-    let mut pause = random.time_below(spread);
-    loop {
-        tokio::time::sleep(with_jitter(pause, random)).await;
-        let (coordinate, now) = (node.coordinate(), Instant::now());
-        pause = interval(node.alive_count());
-        if !last.is_due(&coordinate, now) {
-            continue;
-        }
-        let node = node.with_agent_token();
-        match node
-            .update_coordinate(&node.inner.config.node_name, coordinate)
-            .await
-        {
-            Ok(()) => last = LastSent(Some((coordinate, now))),
-            Err(error) => {
-                tracing::debug!(target: "agent", "Coordinate update error: {error}");
+impl Membership {
+    /// Sends this node's coordinate whenever an update is due.
+    pub(crate) async fn send_coordinate(
+        self: Arc<Self>,
+        router: Arc<Router>,
+        tokens: Arc<AgentTokens>,
+    ) {
+        let mut last = LastSent::default();
+        // The first update waits for the node's registration in the catalog, with jitter for nodes that start together.
+        let random = &*self.env.random;
+        tokio::time::sleep(with_jitter(Duration::from_secs(1), random)).await;
+        let spread = interval(self.alive_count()) - INTERVAL_MIN;
+        let mut pause = random.time_below(spread);
+        loop {
+            tokio::time::sleep(with_jitter(pause, random)).await;
+            let (coordinate, now) = (self.coordinate(), Instant::now());
+            pause = interval(self.alive_count());
+            if !last.is_due(&coordinate, now) {
+                continue;
+            }
+            let scope = Scope::default().with_caller(tokens.agent());
+            let request =
+                Request::UpdateCoordinate(self.config.node_name.clone(), Box::new(coordinate));
+            match router.route(&scope).call_leader(request).await {
+                Ok(_) => last = LastSent(Some((coordinate, now))),
+                Err(error) => {
+                    tracing::debug!(target: "agent", "Coordinate update error: {error}");
+                }
             }
         }
     }

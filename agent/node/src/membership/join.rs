@@ -6,8 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::sync::watch;
 
-use super::join_again::{join_again, join_outsiders, join_wan_again};
-use crate::Node;
+use crate::Membership;
 use agent_config::Bootstrap;
 use agent_config::discovery;
 use agent_env::with_jitter;
@@ -50,14 +49,14 @@ pub(crate) struct Answers {
     pub(crate) has_failed_search: bool,
 }
 
-impl Node {
+impl Membership {
     /// The pool, and the default port of its members. `None` if this node is not in it.
     pub(crate) fn pool(&self, pool: Pool) -> Option<(&Gossip, u16)> {
-        let ports = &self.inner.config.ports;
+        let ports = &self.config.ports;
         match pool {
-            Pool::Lan => Some((&self.inner.gossip, ports.serf_lan)),
+            Pool::Lan => Some((&self.lan, ports.serf_lan)),
             Pool::Wan => {
-                let wan = self.inner.wan.as_ref()?;
+                let wan = self.wan.as_ref()?;
                 Some((&wan.gossip, ports.serf_wan?))
             }
         }
@@ -74,7 +73,7 @@ impl Node {
         };
         // Each by itself, so that a slow provider does not delay the other entries.
         let attempts = addresses.iter().map(|entry| async move {
-            let found = discovery::addresses(&self.inner.env, entry).await?;
+            let found = discovery::addresses(&self.env, entry).await?;
             Some(join_all(found.into_iter().map(join)).await)
         });
         let results = join_all(attempts).await;
@@ -116,11 +115,15 @@ impl Node {
 
     /// Contacts the known members and the `retry_join` addresses once, and continues with `retry_join` until one
     /// answers. Sets `join_attempted` when every address has been tried. A server that could form a cluster alone also
-    /// needs the results of all providers for that.
-    pub(crate) async fn join_at_start(self, join_attempted: watch::Sender<bool>) {
-        let config = &self.inner.config;
+    /// needs the results of all providers for that. An error is the reason why the agent must exit.
+    pub(crate) async fn join_at_start(
+        &self,
+        join_attempted: watch::Sender<bool>,
+        has_cluster: impl Fn() -> bool,
+    ) -> Result<(), String> {
+        let config = &self.config;
         let (remembered, joined) = tokio::join!(
-            self.inner.gossip.rejoin(),
+            self.lan.rejoin(),
             self.first_join_round(Pool::Lan, &config.retry_join)
         );
         log_rejoined(remembered);
@@ -129,11 +132,11 @@ impl Node {
             .refusal_as_copy()
             .filter(|_| !self.has_company(Pool::Lan))
         {
-            return self.fail(refusal.to_string());
+            return Err(refusal.to_string());
         }
         // Of the addresses of `-join`, one must have answered before this server may form a cluster.
         let must_wait = config.join_before_bootstrap && !config.retry_join.is_empty();
-        let may_form_alone = config.bootstrap == Bootstrap::Alone && self.own_cluster().is_none();
+        let may_form_alone = config.bootstrap == Bootstrap::Alone && !has_cluster();
         let report = |answers: Answers| {
             let has_answer = remembered > 0 || answers.others > 0 || answers.own;
             if !may_form_alone || (!answers.has_failed_search && (has_answer || !must_wait)) {
@@ -146,27 +149,28 @@ impl Node {
             interval: config.retry_interval,
             max_attempts: config.retry_max,
         };
-        if self.retry_join(Pool::Lan, retry, joined, &report).await {
-            // Whoever answered may not know the cluster that the failed search would have found.
-            while !*join_attempted.borrow() {
-                tokio::time::sleep(config.retry_interval).await;
-                report(self.join_all(Pool::Lan, &config.retry_join).await);
-            }
-            join_again(&self).await;
+        self.retry_join(Pool::Lan, retry, joined, &report).await?;
+        // Whoever answered may not know the cluster that the failed search would have found.
+        while !*join_attempted.borrow() {
+            tokio::time::sleep(config.retry_interval).await;
+            report(self.join_all(Pool::Lan, &config.retry_join).await);
         }
+        self.join_again().await;
+        Ok(())
     }
 
     /// Contacts the known servers of the WAN pool, then continues with `retry_join_wan` until one answers.
-    pub(crate) async fn join_wan_at_start(self) {
-        let Some(wan) = &self.inner.wan else {
-            return;
+    pub(crate) async fn join_wan_at_start(&self) -> Result<(), String> {
+        let Some(wan) = &self.wan else {
+            return Ok(());
         };
         log_rejoined(wan.gossip.rejoin().await);
-        let config = &self.inner.config.wan;
+        let config = &self.config.wan;
         // The primary may have been rebuilt. These rounds check that before they join, but count no attempts.
         if config.retry_max == 0 && self.remembers_primary().await {
-            join_outsiders(&self, Pool::Wan, &config.retry_join).await;
-            return join_wan_again(&self).await;
+            self.join_outsiders(Pool::Wan, &config.retry_join).await;
+            self.join_wan_again().await;
+            return Ok(());
         }
         let joined = self.first_join_round(Pool::Wan, &config.retry_join).await;
         let retry = Retry {
@@ -174,21 +178,21 @@ impl Node {
             interval: config.retry_interval,
             max_attempts: config.retry_max,
         };
-        if self.retry_join(Pool::Wan, retry, joined, |_| ()).await {
-            join_wan_again(&self).await;
-        }
+        self.retry_join(Pool::Wan, retry, joined, |_| ()).await?;
+        self.join_wan_again().await;
+        Ok(())
     }
 
     /// Repeats until another node answers; `answers` is the result of the first attempt. The list often contains this
-    /// node's own address, and the others may start later. `report` gets the result of each further attempt. Returns
-    /// false if the agent has to end.
+    /// node's own address, and the others may start later. `report` gets the result of each further attempt. An error
+    /// is the reason why the agent must exit.
     pub(crate) async fn retry_join(
         &self,
         pool: Pool,
         retry: Retry<'_>,
         mut answers: Answers,
         report: impl Fn(Answers),
-    ) -> bool {
+    ) -> Result<(), String> {
         let Retry {
             addresses,
             interval,
@@ -198,14 +202,14 @@ impl Node {
         let mut attempts = 1;
         while answers.others == 0 && !addresses.is_empty() {
             if answers.own && self.has_company(pool) {
-                return true;
+                return Ok(());
             }
             let is_last = max_attempts > 0 && attempts >= max_attempts;
             match (answers.own, is_last) {
                 // In Consul, joining oneself succeeds, so this agent goes on.
                 (true, true) => {
                     tracing::warn!(target: "agent", "({pool}) max join retry exhausted: only this agent answered at {shown:?}, so others have to join it");
-                    return true;
+                    return Ok(());
                 }
                 (true, false) if attempts == 1 => {
                     tracing::info!(target: "agent", "({pool}) only this agent answered, will retry until another one does: retry_interval={interval:?}");
@@ -215,8 +219,7 @@ impl Node {
                     let why = format!(
                         "({pool}) max join retry exhausted, exiting: tried {attempts} times {shown:?}"
                     );
-                    self.fail(why);
-                    return false;
+                    return Err(why);
                 }
                 (false, false) => {
                     tracing::warn!(target: "agent", "({pool}) join failed, will retry: retry_interval={interval:?}");
@@ -236,15 +239,15 @@ impl Node {
             let joined = answers.others;
             tracing::info!(target: "agent", "({pool}) joined: number_of_nodes={joined}");
         }
-        true
+        Ok(())
     }
 
     /// The pause before the next join. That of a client has jitter, because thousands may have failed together.
     pub(super) fn join_pause(&self, interval: Duration) -> Duration {
-        if self.inner.config.server {
+        if self.config.server {
             return interval;
         }
-        with_jitter(interval / 2, &*self.inner.env.random)
+        with_jitter(interval / 2, &*self.env.random)
     }
 
     /// Whether other members of the pool are alive.

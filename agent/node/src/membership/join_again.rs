@@ -8,7 +8,7 @@ use futures::future::join_all;
 use uuid::Uuid;
 
 use super::join::Pool;
-use crate::Node;
+use crate::Membership;
 use agent_config::discovery;
 use agent_gossip::affiliation::CLUSTER;
 use agent_gossip::{Member, Status};
@@ -30,84 +30,86 @@ enum Round {
     Alone,
 }
 
-/// Keeps this agent connected to the nodes at the addresses of `retry_join`.
-pub(crate) async fn join_again(node: &Node) {
-    let config = &node.inner.config;
-    if config.retry_join.is_empty() {
-        return;
-    }
-    let plan = || lan_round(&node.servers(), node.inner.node_id, config.server);
-    let interval = if config.server {
-        config.retry_interval.max(INTERVAL_MIN)
-    } else {
-        config.retry_interval
-    };
-    let mut members = node.inner.gossip.watch_servers();
-    loop {
-        members.mark_unchanged();
-        if plan() == Round::Skip {
-            if members.changed().await.is_err() {
-                return;
-            }
-            continue;
-        }
-        // A server that only restarts returns by itself.
-        tokio::time::sleep(node.join_pause(interval)).await;
-        run_round(node, Pool::Lan, &config.retry_join, plan()).await;
-    }
-}
-
-/// Keeps this server connected to the servers at the addresses of `retry_join_wan`.
-pub(crate) async fn join_wan_again(node: &Node) {
-    let config = &node.inner.config.wan;
-    while !config.retry_join.is_empty() {
-        tokio::time::sleep(config.retry_interval.max(INTERVAL_MIN)).await;
-        let round = if node.unreachable_datacenters().is_empty() {
-            Round::Addresses
-        } else {
-            Round::Providers
-        };
-        run_round(node, Pool::Wan, &config.retry_join, round).await;
-    }
-}
-
-async fn run_round(node: &Node, pool: Pool, entries: &[String], round: Round) {
-    let mut entries = entries.to_vec();
-    match round {
-        Round::Skip => return,
-        Round::Addresses => entries.retain(|entry| !discovery::has_provider(entry)),
-        Round::Providers => {}
-        Round::Alone => {
-            tracing::warn!(target: "agent", "(LAN) no server is left, joining again: lan_addresses={:?}", discovery::redacted(&entries));
-            node.join_all(pool, &entries).await;
+impl Membership {
+    /// Keeps this agent connected to the nodes at the addresses of `retry_join`.
+    pub(crate) async fn join_again(&self) {
+        let config = &self.config;
+        if config.retry_join.is_empty() {
             return;
         }
-    }
-    join_outsiders(node, pool, &entries).await;
-}
-
-/// Joins the nodes at `entries` that are not living members.
-pub(super) async fn join_outsiders(node: &Node, pool: Pool, entries: &[String]) {
-    let Some((gossip, port)) = node.pool(pool) else {
-        return;
-    };
-    let searches = entries.iter().map(|entry| async move {
-        let addresses = discovery::addresses(&node.inner.env, entry).await;
-        let addresses = addresses.unwrap_or_default();
-        let found = addresses.iter().map(|one| gossip.find_outsiders(one, port));
-        join_all(found).await.concat()
-    });
-    let mut found = join_all(searches).await.concat();
-    if pool == Pool::Wan {
-        node.hold_back_new_primary(&mut found).await;
-    }
-    let joins = found.into_iter().map(|(address, member)| async move {
-        match gossip.join(&address.to_string(), port).await {
-            Ok(_) => tracing::info!(target: "agent", "({pool}) joined a node that was missing: node={} address={address}", member.name),
-            Err(error) => tracing::warn!(target: "agent", "({pool}) couldn't join: {address}: {error}"),
+        let plan = || lan_round(&self.servers(), self.id, config.server);
+        let interval = if config.server {
+            config.retry_interval.max(INTERVAL_MIN)
+        } else {
+            config.retry_interval
+        };
+        let mut members = self.lan.watch_servers();
+        loop {
+            members.mark_unchanged();
+            if plan() == Round::Skip {
+                if members.changed().await.is_err() {
+                    return;
+                }
+                continue;
+            }
+            // A server that only restarts returns by itself.
+            tokio::time::sleep(self.join_pause(interval)).await;
+            self.run_round(Pool::Lan, &config.retry_join, plan()).await;
         }
-    });
-    join_all(joins).await;
+    }
+
+    /// Keeps this server connected to the servers at the addresses of `retry_join_wan`.
+    pub(crate) async fn join_wan_again(&self) {
+        let config = &self.config.wan;
+        while !config.retry_join.is_empty() {
+            tokio::time::sleep(config.retry_interval.max(INTERVAL_MIN)).await;
+            let round = if self.unreachable_datacenters().is_empty() {
+                Round::Addresses
+            } else {
+                Round::Providers
+            };
+            self.run_round(Pool::Wan, &config.retry_join, round).await;
+        }
+    }
+
+    async fn run_round(&self, pool: Pool, entries: &[String], round: Round) {
+        let mut entries = entries.to_vec();
+        match round {
+            Round::Skip => return,
+            Round::Addresses => entries.retain(|entry| !discovery::has_provider(entry)),
+            Round::Providers => {}
+            Round::Alone => {
+                tracing::warn!(target: "agent", "(LAN) no server is left, joining again: lan_addresses={:?}", discovery::redacted(&entries));
+                self.join_all(pool, &entries).await;
+                return;
+            }
+        }
+        self.join_outsiders(pool, &entries).await;
+    }
+
+    /// Joins the nodes at `entries` that are not living members.
+    pub(super) async fn join_outsiders(&self, pool: Pool, entries: &[String]) {
+        let Some((gossip, port)) = self.pool(pool) else {
+            return;
+        };
+        let searches = entries.iter().map(|entry| async move {
+            let addresses = discovery::addresses(&self.env, entry).await;
+            let addresses = addresses.unwrap_or_default();
+            let found = addresses.iter().map(|one| gossip.find_outsiders(one, port));
+            join_all(found).await.concat()
+        });
+        let mut found = join_all(searches).await.concat();
+        if pool == Pool::Wan {
+            self.hold_back_new_primary(&mut found).await;
+        }
+        let joins = found.into_iter().map(|(address, member)| async move {
+            match gossip.join(&address.to_string(), port).await {
+                Ok(_) => tracing::info!(target: "agent", "({pool}) joined a node that was missing: node={} address={address}", member.name),
+                Err(error) => tracing::warn!(target: "agent", "({pool}) couldn't join: {address}: {error}"),
+            }
+        });
+        join_all(joins).await;
+    }
 }
 
 /// The next round in the LAN pool. Servers look for each other; a client needs only one of them.

@@ -67,14 +67,14 @@ impl Node {
             Some(server) => {
                 tracing::info!(target: "consul", "server starting leave");
                 // Both can run at once: while leadership is transferred, this server is still in both pools.
-                tokio::join!(self.leave_wan(), self.transfer_leadership(server));
-                self.inner.gossip.announce_leaving().await;
-                self.wait_until_removed(server).await;
-                self.drain(server).await;
+                tokio::join!(self.leave_wan(), server.transfer_leadership());
+                self.membership().lan.announce_leaving().await;
+                server.wait_until_removed().await;
+                server.drain().await;
             }
             None => tracing::info!(target: "consul", "client starting leave"),
         }
-        self.inner.gossip.leave().await;
+        self.membership().lan.leave().await;
         self.shutdown().await;
         tracing::info!(target: "agent", "Graceful leave complete");
         self.inner.phase.send_replace(Phase::Left);
@@ -87,7 +87,7 @@ impl Node {
     pub async fn stop(&self) {
         if let Some(server) = &self.inner.server {
             let has_led = server.consensus.status().is_leader();
-            let transferred = timeout(TRANSFER_TIMEOUT, self.transfer_leadership(server)).await;
+            let transferred = timeout(TRANSFER_TIMEOUT, server.transfer_leadership()).await;
             if transferred.is_err() {
                 tracing::warn!(target: "consul", "stopping while still the leader: no server took over in time");
             } else if has_led && !server.consensus.status().is_leader() {
@@ -99,67 +99,8 @@ impl Node {
 
     /// Leaves the WAN pool. This comes first, so that other datacenters send no more requests here.
     async fn leave_wan(&self) {
-        if let Some(wan) = &self.inner.wan {
+        if let Some(wan) = &self.membership().wan {
             wan.gossip.leave().await;
-        }
-    }
-
-    /// Transfers leadership to another voter, the most up-to-date one first. Not to one that is leaving, which would hand it
-    /// back, so that neither is removed.
-    async fn transfer_leadership(&self, server: &Server) {
-        let deadline = Instant::now() + LEAVE_TIMEOUT;
-        while Instant::now() < deadline {
-            let members = self.servers();
-            let leaving = members.iter().filter(|one| one.status == Status::Leaving);
-            let leaving: Vec<_> = leaving.filter_map(|one| Some(peer_of(one)?.0)).collect();
-            let mut successors = server.consensus.status().successors();
-            successors.retain(|id| !leaving.contains(id));
-            if successors.is_empty() {
-                return;
-            }
-            let transfer = server
-                .consensus
-                .transfer_leader(&successors, TRANSFER_TIMEOUT);
-            if let Err(error) = transfer.await {
-                tracing::warn!(target: "consul", "failed to transfer leadership: {error}");
-            }
-        }
-    }
-
-    /// Waits until requests of other nodes are answered, at most `leave_drain_time`.
-    async fn drain(&self, server: &Server) {
-        let deadline = Instant::now() + self.inner.config.leave_drain_time;
-        while server.in_flight.load(Ordering::Relaxed) > 0 && Instant::now() < deadline {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    /// Waits until the leader has removed this server from the configuration.
-    async fn wait_until_removed(&self, server: &Server) {
-        let deadline = Instant::now() + LEAVE_TIMEOUT;
-        loop {
-            let status = server.consensus.status();
-            let only_voter = status.voters.iter().all(|id| *id == status.id);
-            if !status.peers.contains_key(&status.id) || only_voter {
-                return;
-            }
-            if Instant::now() >= deadline {
-                tracing::warn!(target: "consul", "failed to leave raft configuration gracefully, timeout");
-                return;
-            }
-            if status.is_leader() {
-                // The transfer failed before; try again.
-                self.transfer_leadership(server).await;
-            } else if let Some(leader) = server.leader_address()
-                && let Ok(Response(Ok(Answer::RaftConfiguration(servers, _)))) =
-                    Request::RaftConfiguration(true)
-                        .send(&self.inner.rpc_pool, leader, POLL_TIMEOUT)
-                        .await
-                && servers.iter().all(|peer| peer.id != self.inner.node_id)
-            {
-                return;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -179,5 +120,64 @@ impl Server {
         let _ = timeout(TRANSFER_TIMEOUT, self.consensus.wait_until(is_applied)).await;
         // The responses are written by other tasks.
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+
+    /// Transfers leadership to another voter, the most up-to-date one first. Not to one that is leaving, which would hand it
+    /// back, so that neither is removed.
+    async fn transfer_leadership(&self) {
+        let deadline = Instant::now() + LEAVE_TIMEOUT;
+        while Instant::now() < deadline {
+            let members = self.membership.servers();
+            let leaving = members.iter().filter(|one| one.status == Status::Leaving);
+            let leaving: Vec<_> = leaving.filter_map(|one| Some(peer_of(one)?.0)).collect();
+            let mut successors = self.consensus.status().successors();
+            successors.retain(|id| !leaving.contains(id));
+            if successors.is_empty() {
+                return;
+            }
+            let transfer = self
+                .consensus
+                .transfer_leader(&successors, TRANSFER_TIMEOUT);
+            if let Err(error) = transfer.await {
+                tracing::warn!(target: "consul", "failed to transfer leadership: {error}");
+            }
+        }
+    }
+
+    /// Waits until requests of other nodes are answered, at most `leave_drain_time`.
+    async fn drain(&self) {
+        let deadline = Instant::now() + self.config.leave_drain_time;
+        while self.in_flight.load(Ordering::Relaxed) > 0 && Instant::now() < deadline {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits until the leader has removed this server from the configuration.
+    async fn wait_until_removed(&self) {
+        let deadline = Instant::now() + LEAVE_TIMEOUT;
+        loop {
+            let status = self.consensus.status();
+            let only_voter = status.voters.iter().all(|id| *id == status.id);
+            if !status.peers.contains_key(&status.id) || only_voter {
+                return;
+            }
+            if Instant::now() >= deadline {
+                tracing::warn!(target: "consul", "failed to leave raft configuration gracefully, timeout");
+                return;
+            }
+            if status.is_leader() {
+                // The transfer failed before; try again.
+                self.transfer_leadership().await;
+            } else if let Some(leader) = self.leader_address()
+                && let Ok(Response(Ok(Answer::RaftConfiguration(servers, _)))) =
+                    Request::RaftConfiguration(true)
+                        .send(&self.rpc_pool, leader, POLL_TIMEOUT)
+                        .await
+                && servers.iter().all(|peer| peer.id != self.membership.id)
+            {
+                return;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 }

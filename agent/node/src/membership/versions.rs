@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::Node;
+use crate::Membership;
 use agent_gossip::{Gossip, Member, Status};
 use agent_leader::peers::server_addr;
 use agent_raft::transport::{self, VersionRange};
@@ -63,43 +63,43 @@ impl Incompatible<'_> {
     }
 }
 
-impl Node {
+impl Membership {
     /// Names of the members that cannot work together with this agent, for `info`.
     pub(crate) fn incompatible_members(&self) -> Vec<String> {
-        let own = self.inner.versions.own();
-        let members = if self.is_server() {
+        let own = self.versions.own();
+        let members = if self.config.server {
             self.members()
         } else {
             self.servers().to_vec()
         };
-        let found = incompatible(own, self.is_server(), &members);
+        let found = incompatible(own, self.config.server, &members);
         found.map(|other| other.member.name.clone()).collect()
     }
-}
 
-/// Logs the clients that cannot work together with this server.
-pub(crate) async fn report_incompatible_clients(node: Node) {
-    let (mut changes, reported) = (node.inner.gossip.watch(), ReportedErrors::default());
-    loop {
-        changes.mark_unchanged();
-        let mut clients = node.members();
-        clients.retain(|member| server_addr(member).is_none());
-        report_incompatible(&node, &clients, &reported);
-        drop(clients);
-        node.pause_after_members().await;
-        if changes.changed().await.is_err() {
-            return;
+    /// Logs the clients that cannot work together with this server.
+    pub(crate) async fn report_incompatible_clients(self: Arc<Self>) {
+        let (mut changes, reported) = (self.lan.watch(), ReportedErrors::default());
+        loop {
+            changes.mark_unchanged();
+            let mut clients = self.members();
+            clients.retain(|member| server_addr(member).is_none());
+            self.report_incompatible(&clients, &reported);
+            drop(clients);
+            self.pause_after_members().await;
+            if changes.changed().await.is_err() {
+                return;
+            }
         }
     }
-}
 
-/// Logs the members that cannot work together with this agent, each of them once.
-pub(crate) fn report_incompatible(node: &Node, members: &[Arc<Member>], reported: &ReportedErrors) {
-    let own = node.inner.versions.own();
-    for other in incompatible(own, node.is_server(), members) {
-        let sentence = other.sentence(own);
-        if reported.is_new(other.member.addr.ip(), &sentence) {
-            tracing::error!(target: "rpc", "{sentence}");
+    /// Logs the members that cannot work together with this agent, each of them once.
+    pub(crate) fn report_incompatible(&self, members: &[Arc<Member>], reported: &ReportedErrors) {
+        let own = self.versions.own();
+        for other in incompatible(own, self.config.server, members) {
+            let sentence = other.sentence(own);
+            if reported.is_new(other.member.addr.ip(), &sentence) {
+                tracing::error!(target: "rpc", "{sentence}");
+            }
         }
     }
 }

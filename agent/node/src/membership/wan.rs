@@ -11,15 +11,14 @@ use std::time::Duration;
 use futures::future::join_all;
 use uuid::Uuid;
 
-use crate::limits::Operation;
-use crate::{Error, Node};
+use crate::{Error, Membership};
 use agent_config::Config;
 use agent_env::Env;
 use agent_gossip::affiliation::{CLUSTER, MEMBER_OF};
 use agent_gossip::{self, Gossip, JoinError, Member, Status, Tags};
 use agent_leader::peers::server_addr;
-use agent_rpc::{Answer, Datacenter, Request};
-use agent_state::Feature;
+use agent_rpc::Datacenter;
+use agent_state::{Feature, Query, Store};
 
 mod outage;
 mod routing_table;
@@ -80,7 +79,7 @@ impl Wan {
     }
 
     /// The datacenters, sorted by distance.
-    fn datacenters(&self, own: &str, id: Uuid) -> Vec<Datacenter> {
+    pub(crate) fn datacenters(&self, own: &str, id: Uuid) -> Vec<Datacenter> {
         let from = self.gossip.coordinate();
         let mut coordinates = BTreeMap::clone(&self.gossip.peer_coordinates());
         coordinates.insert(id, from);
@@ -113,11 +112,11 @@ fn settings(config: &Config, id: Uuid, tags: &Tags) -> Option<agent_gossip::Sett
     })
 }
 
-impl Node {
+impl Membership {
     fn wan(&self) -> Result<&Wan, &'static str> {
-        match &self.inner.wan {
+        match &self.wan {
             Some(wan) => Ok(wan),
-            None if self.is_server() => Err(WAN_DISABLED),
+            None if self.config.server => Err(WAN_DISABLED),
             None => Err(NOT_A_SERVER),
         }
     }
@@ -131,8 +130,8 @@ impl Node {
     /// The primary datacenter. On a client, the servers' setting takes precedence; `None` before its join, and with
     /// servers of 0.4.0, which do not announce it.
     pub fn announced_primary(&self) -> Option<String> {
-        let configured = || self.config().primary_datacenter.clone();
-        if self.is_server() {
+        let configured = || self.config.primary_datacenter.clone();
+        if self.config.server {
             return Some(configured());
         }
         let servers = self.servers();
@@ -147,16 +146,16 @@ impl Node {
     /// Joins the WAN pool through a server at `address`, and returns the number of servers contacted.
     ///
     /// # Errors
-    /// As [`Node::join`], and if this agent is not in the WAN pool.
+    /// If no server answers, or this agent is not in the WAN pool.
     pub async fn join_wan(&self, address: &str) -> Result<usize, JoinError> {
-        let port = self.inner.config.ports.serf_wan.unwrap_or_default();
+        let port = self.config.ports.serf_wan.unwrap_or_default();
         match self.wan() {
             Ok(wan) => wan.gossip.join(address, port).await,
             Err(why) => Err(JoinError::NoPool(why)),
         }
     }
 
-    /// As [`Node::force_leave`], in the WAN pool; `name` is `NODE.DATACENTER`.
+    /// As [`Self::force_leave`], in the WAN pool; `name` is `NODE.DATACENTER`.
     ///
     /// # Errors
     /// If there is no such member, or this agent is not in the WAN pool.
@@ -167,29 +166,12 @@ impl Node {
         found.map_err(|_| Error::NoSuchMember(name.to_owned()))
     }
 
-    /// The known datacenters sorted by distance, with the network coordinates of their servers.
-    ///
-    /// # Errors
-    /// If this agent is a client and reaches no server.
-    pub async fn datacenters(&self) -> Result<Vec<Datacenter>, Error> {
-        self.check_rate_limit(|| Operation::DATACENTERS)?;
-        let config = self.config();
-        if let Some(datacenter) = &self.remote_datacenter {
-            return self.datacenters_known_in(datacenter).await;
-        }
-        match (&self.inner.wan, &self.inner.server) {
-            (Some(wan), _) => Ok(wan.datacenters(&config.datacenter, self.inner.node_id)),
-            (None, Some(_)) => Ok(vec![self.single_datacenter()]),
-            (None, None) => match self.ask_servers(&Request::Datacenters).await? {
-                Answer::Datacenters(found) => Ok(found),
-                _ => Err(Error::Unknown),
-            },
-        }
-    }
-
     /// This datacenter with its servers' LAN coordinates, for servers without a WAN pool.
-    fn single_datacenter(&self) -> Datacenter {
-        let coordinates = self.stale_coordinates();
+    pub(crate) fn single_datacenter(&self, store: &Store) -> Datacenter {
+        let coordinates = match store.query(&Query::Coordinates) {
+            agent_state::Answer::Coordinates(rows) => rows,
+            _ => Vec::new(),
+        };
         let coordinate_of = |name: &str| {
             let row = coordinates
                 .iter()
@@ -201,7 +183,7 @@ impl Node {
             .iter()
             .filter(|member| member.status == Status::Alive && server_addr(member).is_some());
         Datacenter {
-            name: self.config().datacenter.clone(),
+            name: self.config.datacenter.clone(),
             places: servers
                 .map(|member| (member.name.clone(), coordinate_of(&member.name)))
                 .collect(),
@@ -210,42 +192,41 @@ impl Node {
 
     /// Number of datacenters that this server knows.
     pub(crate) fn known_datacenters(&self) -> usize {
-        self.inner
-            .wan
-            .as_ref()
-            .map_or(1, |wan| wan.routing_table().len())
+        self.wan.as_ref().map_or(1, |wan| wan.routing_table().len())
     }
-}
 
-/// Joins the servers of this datacenter to the WAN pool when one appears that is not in it (Consul's flood join).
-pub(crate) async fn flood_join(node: Node) {
-    let Some(wan) = &node.inner.wan else {
-        return;
-    };
-    let (mut lan_changes, mut wan_changes) =
-        (node.inner.gossip.watch_servers(), wan.gossip.watch());
-    let mut tried: Vec<(String, SocketAddr)> = Vec::new();
-    loop {
-        lan_changes.mark_unchanged();
-        wan_changes.mark_unchanged();
-        let lan = node.servers();
-        let missing =
-            routing_table::missing_from_wan(&lan, &wan.gossip.members(), &node.config().datacenter);
-        let fresh = missing.iter().filter(|one| !tried.contains(one));
-        // Together, so that one that does not answer does not delay the others.
-        let attempts = fresh.map(|(name, address)| async move {
-            if let Err(error) = wan.gossip.join(&address.to_string(), address.port()).await {
-                // Debug level: the port may be blocked on purpose.
-                tracing::debug!(target: "consul", "Failed to flood-join server at address: server={name} address={address} error={error}");
+    /// Joins the servers of this datacenter to the WAN pool when one appears that is not in it (Consul's flood join).
+    pub(crate) async fn flood_join(self: Arc<Self>) {
+        let Some(wan) = &self.wan else {
+            return;
+        };
+        let (mut lan_changes, mut wan_changes) = (self.lan.watch_servers(), wan.gossip.watch());
+        let mut tried: Vec<(String, SocketAddr)> = Vec::new();
+        loop {
+            lan_changes.mark_unchanged();
+            wan_changes.mark_unchanged();
+            let lan = self.servers();
+            let missing = routing_table::missing_from_wan(
+                &lan,
+                &wan.gossip.members(),
+                &self.config.datacenter,
+            );
+            let fresh = missing.iter().filter(|one| !tried.contains(one));
+            // Together, so that one that does not answer does not delay the others.
+            let attempts = fresh.map(|(name, address)| async move {
+                if let Err(error) = wan.gossip.join(&address.to_string(), address.port()).await {
+                    // Debug level: the port may be blocked on purpose.
+                    tracing::debug!(target: "consul", "Failed to flood-join server at address: server={name} address={address} error={error}");
+                }
+            });
+            join_all(attempts).await;
+            // Servers that cannot be joined are tried again after the interval, not whenever another member changes.
+            tried = missing;
+            tokio::select! {
+                Ok(()) = lan_changes.changed() => {}
+                Ok(()) = wan_changes.changed() => {}
+                () = tokio::time::sleep(FLOOD_INTERVAL) => tried.clear(),
             }
-        });
-        join_all(attempts).await;
-        // Servers that cannot be joined are tried again after the interval, not whenever another member changes.
-        tried = missing;
-        tokio::select! {
-            Ok(()) = lan_changes.changed() => {}
-            Ok(()) = wan_changes.changed() => {}
-            () = tokio::time::sleep(FLOOD_INTERVAL) => tried.clear(),
         }
     }
 }

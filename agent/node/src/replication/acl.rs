@@ -5,10 +5,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{VerifiedPrimary, WAIT_MAX, apply_all};
-use crate::security::access::Caller;
-use crate::{Error, Node, ReadOptions, Reply, Server};
+use crate::{Error, ReadOptions, Reply, Route, Server};
 use agent_acl::replication::{ReplicationStatus, Rows, steps};
-use agent_rpc::{Answer as RpcAnswer, ReplicationProblem, Request};
+use agent_rpc::ReplicationProblem;
 use agent_state::{
     AclAnswer, AclCommand, AclPolicy, AclQuery, AclRole, AclToken, Answer, Command, Feature, Query,
     TokenFilter,
@@ -16,28 +15,14 @@ use agent_state::{
 
 use std::sync::Arc;
 
-impl Node {
-    /// Status of ACL replication, from the leader.
-    ///
-    /// # Errors
-    /// If the leader does not answer.
-    pub async fn acl_replication_status(&self) -> Result<ReplicationStatus, Error> {
-        let anonymous = self.with_caller(Caller::Token("".into()));
-        match anonymous.call_leader(Request::ReplicationStatus).await? {
-            RpcAnswer::ReplicationStatus(status) => Ok(*status),
-            _ => Err(Error::Unknown),
-        }
-    }
-}
-
 /// Waits for a change after `last_index`, replicates it, and returns the new index.
 pub(super) async fn copy_acl(
-    node: &Node,
     server: &Server,
-    primary: &Node,
+    own_route: Route<'_>,
+    primary: Route<'_>,
     last_index: u64,
 ) -> Result<u64, ReplicationProblem> {
-    if !node.inner.config.copies_tokens() {
+    if !server.config.copies_tokens() {
         // A new leader may not have applied its own tokens yet.
         server.up_to_date(Instant::now() + WAIT_MAX).await?;
         if !server.resolves_in_primary() {
@@ -45,8 +30,8 @@ pub(super) async fn copy_acl(
             return Ok(0);
         }
     }
-    let copied = replicate_acl(node, server, primary, last_index).await;
-    let now_ms = node.inner.env.clock.unix_ms();
+    let copied = replicate_acl(server, own_route, primary, last_index).await;
+    let now_ms = server.env.clock.unix_ms();
     server.update_replication_status(|status| match &copied {
         Ok((_, indexes)) => {
             (status.policies, status.roles, status.tokens) = *indexes;
@@ -61,13 +46,13 @@ pub(super) async fn copy_acl(
 }
 
 async fn replicate_acl(
-    node: &Node,
     server: &Server,
-    primary: &Node,
+    own_route: Route<'_>,
+    primary: Route<'_>,
     last_index: u64,
 ) -> Result<(u64, (u64, u64, u64)), ReplicationProblem> {
-    let verified = VerifiedPrimary::new(node, server).await?;
-    let copies_tokens = node.inner.config.copies_tokens();
+    let verified = VerifiedPrimary::new(primary, server).await?;
+    let copies_tokens = server.config.copies_tokens();
     // Read from the leader: a server that has just started has no tokens yet, and all local ones would be removed.
     let options = ReadOptions {
         min_index: last_index,
@@ -85,7 +70,7 @@ async fn replicate_acl(
         // Without any stored row, anybody could bootstrap this datacenter after its promotion.
         let step = AclCommand::set_token(Box::new(AclToken::anonymous()), 0);
         apply_all(std::iter::once(Command::Acl(step)), |command| {
-            node.propose(command)
+            own_route.propose(command)
         })
         .await?;
     }
@@ -99,7 +84,7 @@ async fn replicate_acl(
         true => tokens(ask(AclQuery::Tokens(TokenFilter::default())).await?)?,
         false => (Vec::new(), 0),
     };
-    if !node.servers_support(Feature::TokenNames.tag()) {
+    if !server.membership.servers_support(Feature::TokenNames.tag()) {
         let named = tokens.iter_mut().filter(|token| !token.name.is_empty());
         named.for_each(|token| Arc::make_mut(token).name.clear());
     }
@@ -113,18 +98,18 @@ async fn replicate_acl(
     if let Some(why) = wanted.unusable().filter(|_| copies_tokens) {
         return Err(Error::Refused(why.to_owned()).into());
     }
-    verified.confirm(node, server).await?;
+    verified.confirm(primary, server).await?;
     if !(copies_tokens || server.resolves_in_primary()) {
         // A snapshot with tokens was restored meanwhile.
         return Ok((0, (0, 0, 0)));
     }
     let local = server.local_rows()?;
-    let steps = steps(&wanted, &local, node.inner.env.clock.unix_ms());
+    let steps = steps(&wanted, &local, server.env.clock.unix_ms());
     let steps = steps.into_iter().map(|step| {
         tracing::debug!(target: "acl", "replication: {step:?}");
         Command::Acl(step)
     });
-    apply_all(steps, |command| node.propose(command)).await?;
+    apply_all(steps, |command| own_route.propose(command)).await?;
     Ok((index, (policies_index, roles_index, tokens_index)))
 }
 
@@ -170,8 +155,8 @@ impl Server {
     }
 
     /// Answers [`Request::ReplicationStatus`].
-    pub(crate) fn acl_replication_status(&self, node: &Node) -> ReplicationStatus {
-        let config = &node.inner.config;
+    pub(crate) fn acl_replication_status(&self) -> ReplicationStatus {
+        let config = &self.config;
         let source = match config.is_secondary() {
             true => config.primary_datacenter.clone(),
             false => String::new(),

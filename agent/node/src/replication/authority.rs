@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Position, VerifiedPrimary, WAIT_MAX};
-use crate::{Error, Node, ReadOptions, Server};
+use crate::{Error, ReadOptions, Route, Server};
 use agent_ca::secondary::{self, Step};
 use agent_ca::settings::KeyKind;
 use agent_raft::run_blocking;
@@ -21,15 +21,12 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits for a change of the primary's roots, or until a renewal is due, and updates the local authority.
 pub(super) async fn follow_primary_ca(
-    node: &Node,
     server: &Server,
-    primary: &Node,
+    primary: Route<'_>,
     position: Position,
 ) -> Result<Position, ReplicationProblem> {
-    let verified = VerifiedPrimary::new(node, server).await?;
-    let left = position
-        .until_ms
-        .saturating_sub(node.inner.env.clock.unix_ms());
+    let verified = VerifiedPrimary::new(primary, server).await?;
+    let left = position.until_ms.saturating_sub(server.env.clock.unix_ms());
     // Read from the leader: a server that has just started has no roots yet.
     let options = ReadOptions {
         min_index: position.index,
@@ -40,11 +37,11 @@ pub(super) async fn follow_primary_ca(
     let agent_state::Answer::CaRoots(roots) = reply.answer else {
         return Err(Error::Unknown.into());
     };
-    verified.confirm(node, server).await?;
+    verified.confirm(primary, server).await?;
     for _ in 0..ATTEMPTS_MAX {
         let deadline = Instant::now() + STEP_TIMEOUT;
         server.up_to_date(deadline).await?;
-        let step = match next_step(node, server, &roots).await? {
+        let step = match next_step(server, &roots).await? {
             Step::Wait(until_ms) => {
                 let index = reply.index;
                 return Ok(Position {
@@ -56,10 +53,10 @@ pub(super) async fn follow_primary_ca(
             Step::Apply(step) => step,
             Step::RequestIntermediate(kind, why) => {
                 tracing::info!(target: "connect", "requesting an intermediate certificate from the primary datacenter: {why}");
-                obtain_intermediate(node, server, primary, &roots, kind).await?
+                obtain_intermediate(server, primary, &roots, kind).await?
             }
         };
-        let proposed = server.propose_own(Command::Ca(step), node, deadline);
+        let proposed = server.propose_own(Command::Ca(step), deadline);
         if proposed.await? == Outcome::Bool(true) {
             tracing::info!(target: "connect", "the CA now uses the primary datacenter's roots");
         }
@@ -68,9 +65,9 @@ pub(super) async fn follow_primary_ca(
 }
 
 /// Decides the next step, on a blocking thread because it parses keys.
-async fn next_step(node: &Node, server: &Server, roots: &CaRoots) -> Result<Step, Error> {
-    let (store, roots, env) = (server.shared.load(), roots.clone(), node.inner.env.clone());
-    let config = node.inner.config.clone();
+async fn next_step(server: &Server, roots: &CaRoots) -> Result<Step, Error> {
+    let (store, roots, env) = (server.shared.load(), roots.clone(), server.env.clone());
+    let config = server.config.clone();
     let next = run_blocking(env.disk.wants_threads(), move || {
         secondary::next_step(&store, &roots, &config.connect.ca, env.clock.unix_ms())
     });
@@ -79,9 +76,8 @@ async fn next_step(node: &Node, server: &Server, roots: &CaRoots) -> Result<Step
 
 /// Requests an intermediate certificate for a new key, and returns the command that makes it the signing key.
 async fn obtain_intermediate(
-    node: &Node,
     server: &Server,
-    primary: &Node,
+    primary: Route<'_>,
     roots: &CaRoots,
     kind: KeyKind,
 ) -> Result<CaCommand, Error> {
@@ -91,8 +87,8 @@ async fn obtain_intermediate(
         Answer::Signed(signed) => (requested.private_key, *signed),
         _ => return Err(Error::Unknown),
     };
-    let (store, now_ms) = (server.shared.load(), node.inner.env.clock.unix_ms());
-    let settings = &node.inner.config.connect.ca;
+    let (store, now_ms) = (server.shared.load(), server.env.clock.unix_ms());
+    let settings = &server.config.connect.ca;
     Ok(secondary::install_intermediate(
         &store, roots, signed, settings, now_ms,
     )?)

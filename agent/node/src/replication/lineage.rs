@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::WAIT_MAX;
-use crate::{Consistency, Error, Node, ReadOptions, Server};
+use crate::{Caller, Consistency, Error, ReadOptions, Route, Server};
 use agent_ca::intermediate_validity;
 use agent_config::AclReplication;
 use agent_gossip::affiliation::{cluster_of, restored_from};
@@ -23,8 +23,8 @@ pub(super) struct VerifiedPrimary(Uuid);
 
 impl VerifiedPrimary {
     /// Checks the primary's current cluster, and records it. Must precede the reads: a restore may come after them.
-    pub(super) async fn new(node: &Node, server: &Server) -> Result<Self, ReplicationProblem> {
-        let (mut found, member) = node.identify_primary().await?;
+    pub(super) async fn new(route: Route<'_>, server: &Server) -> Result<Self, ReplicationProblem> {
+        let (mut found, member) = route.identify_primary().await?;
         let deadline = Instant::now() + WAIT_MAX;
         server.up_to_date(deadline).await?;
         let store = Store::clone(&server.shared.load());
@@ -36,30 +36,30 @@ impl VerifiedPrimary {
                 false
             }
             Some(_) => true,
-            None => has_other_trust_domain(node, &store).await?,
+            None => has_other_trust_domain(route, &store).await?,
         };
-        if is_new && has_replicated_data(node, &store) {
+        if is_new && has_replicated_data(route, &store) {
             return Err(ReplicationProblem::NewPrimary(member.addr));
         }
         let verified = Self(found.clusters[0]);
         // A failed server counts too: it may return with the older release.
-        let is_supported = node
-            .servers()
-            .iter()
-            .all(|one| one.status == Status::Left || one.tags.contains_key(Feature::Primary.tag()));
+        let is_supported =
+            server.membership.servers().iter().all(|one| {
+                one.status == Status::Left || one.tags.contains_key(Feature::Primary.tag())
+            });
         if store
             .primary()
             .map_or(is_supported, |known| *known != found)
         {
             let command = Command::SetPrimary(Box::new(found));
-            server.propose_own(command, node, deadline).await?;
+            server.propose_own(command, deadline).await?;
         }
         Ok(verified)
     }
 
     /// Checks that this server still leads, and that no other cluster has answered the reads since the verification.
-    pub(super) async fn confirm(self, node: &Node, server: &Server) -> Result<(), Error> {
-        if node.primary_cluster().await? == self.0 && server.leads() {
+    pub(super) async fn confirm(self, route: Route<'_>, server: &Server) -> Result<(), Error> {
+        if route.primary_cluster().await? == self.0 && server.leads() {
             Ok(())
         } else {
             Err(Error::NoLeader)
@@ -67,13 +67,33 @@ impl VerifiedPrimary {
     }
 }
 
-impl Node {
+impl Server {
+    /// Whether gossip shows a primary that does not continue the recorded one.
+    pub(crate) fn sees_new_primary(&self, store: &Store) -> bool {
+        let (name, servers) = (&self.config.primary_datacenter, self.primary_servers());
+        let known = store.primary().filter(|known| known.datacenter == *name);
+        let mut clusters = servers.iter().filter_map(|one| cluster_of(&one.tags));
+        known.is_some_and(|known| clusters.any(|id| !lineage(name, id, &servers).continues(known)))
+    }
+
+    fn primary_servers(&self) -> Vec<Arc<Member>> {
+        let (name, mut servers) = (
+            &self.config.primary_datacenter,
+            self.membership.wan_members(),
+        );
+        servers
+            .retain(|one| one.status == Status::Alive && one.tags.get("dc") == Some(name.as_str()));
+        servers
+    }
+}
+
+impl Route<'_> {
     /// Lets this datacenter replicate from the primary's current cluster, whatever data that has.
     ///
     /// # Errors
     /// If this is no server of a secondary datacenter, a leader is missing, or the caller lacks `operator:write`.
-    pub async fn accept_primary(&self) -> Result<(), Error> {
-        if !self.config().is_secondary() {
+    pub async fn accept_primary(self) -> Result<(), Error> {
+        if !self.router.config.is_secondary() {
             let why = "this is the primary datacenter: accept it on a server of each secondary";
             return Err(Error::Refused(why.to_owned()));
         }
@@ -82,28 +102,13 @@ impl Node {
         self.propose(command).await.map(drop)
     }
 
-    /// Whether gossip shows a primary that does not continue the recorded one.
-    pub(crate) fn sees_new_primary(&self, store: &Store) -> bool {
-        let (name, servers) = (&self.config().primary_datacenter, self.primary_servers());
-        let known = store.primary().filter(|known| known.datacenter == *name);
-        let mut clusters = servers.iter().filter_map(|one| cluster_of(&one.tags));
-        known.is_some_and(|known| clusters.any(|id| !lineage(name, id, &servers).continues(known)))
-    }
-
     /// The lineage of the cluster that answers for the primary, and one of its servers.
     async fn identify_primary(&self) -> Result<(PrimaryLineage, Arc<Member>), Error> {
         // Gossip first: after the consistent read, the leader has applied each restore that was announced.
-        let servers = self.primary_servers();
+        let servers = self.server().map_or_else(Vec::new, Server::primary_servers);
         let cluster = self.primary_cluster().await?;
-        let found = lineage(&self.config().primary_datacenter, cluster, &servers);
+        let found = lineage(&self.router.config.primary_datacenter, cluster, &servers);
         Ok((found, servers.first().ok_or(Error::Unreachable)?.clone()))
-    }
-
-    fn primary_servers(&self) -> Vec<Arc<Member>> {
-        let (name, mut servers) = (&self.config().primary_datacenter, self.wan_members());
-        servers
-            .retain(|one| one.status == Status::Alive && one.tags.get("dc") == Some(name.as_str()));
-        servers
     }
 
     async fn primary_cluster(&self) -> Result<Uuid, Error> {
@@ -115,14 +120,13 @@ impl Node {
 
     /// Reads without a token, because a rebuilt primary knows none.
     async fn read_in_primary(&self, query: Query) -> Result<Answer, Error> {
-        let primary = self
-            .as_agent()
-            .for_datacenter(&self.config().primary_datacenter);
+        let (config, agent) = (&self.router.config, self.scope.with_caller(Caller::Agent));
+        let primary = agent.for_datacenter(&config.primary_datacenter, config);
         let options = ReadOptions {
             consistency: Consistency::Consistent,
             ..ReadOptions::default()
         };
-        Ok(primary.read(query, options).await?.answer)
+        Ok(self.with(&primary).read(query, options).await?.answer)
     }
 }
 
@@ -149,25 +153,26 @@ fn add_clusters(lineage: &mut PrimaryLineage, older: impl Iterator<Item = Uuid>)
 
 /// Whether the own intermediate certificate is from another CA than the primary's. Data of 0.4.0 and restored snapshots
 /// have no other trace of their primary.
-async fn has_other_trust_domain(node: &Node, store: &Store) -> Result<bool, Error> {
+async fn has_other_trust_domain(route: Route<'_>, store: &Store) -> Result<bool, Error> {
     let active = store.ca_roots().iter().find(|root| root.active);
-    if !node.config().connect.enabled
+    if !route.router.config.connect.enabled
         || active
             .and_then(|root| intermediate_validity(root))
             .is_none()
     {
         return Ok(false);
     }
-    let Answer::CaRoots(roots) = node.read_in_primary(Query::CaRoots).await? else {
+    let Answer::CaRoots(roots) = route.read_in_primary(Query::CaRoots).await? else {
         return Err(Error::Unknown);
     };
     Ok(roots.cluster_id != store.ca_config().map(|own| own.cluster_id))
 }
 
-fn has_replicated_data(node: &Node, store: &Store) -> bool {
+fn has_replicated_data(route: Route<'_>, store: &Store) -> bool {
     let entries = store.query(&Query::Entries {
         kind: String::new(),
     });
     matches!(entries, Answer::Entries(rows) if !rows.is_empty())
-        || (node.config().acl_replication() != AclReplication::None && !store.acl().is_empty())
+        || (route.router.config.acl_replication() != AclReplication::None
+            && !store.acl().is_empty())
 }

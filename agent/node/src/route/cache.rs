@@ -17,7 +17,7 @@ use super::CALL_TIMEOUT;
 use super::forwarded::Key;
 use super::stale::{is_current, only_current};
 use crate::limits::Operation;
-use crate::{Error, Found, Node, ReadOptions, Reply};
+use crate::{Error, Found, LimitedBy, ReadOptions, Reply, Route};
 use agent_env::Backoff;
 use agent_state::Query;
 use entries::Entries;
@@ -81,12 +81,36 @@ impl Cache {
         // A panic leaves no change half done.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// Sets the size of the entry that `state` belongs to.
+    fn resize_entry(&self, key: &Key, state: &watch::Sender<State>, bytes: usize) {
+        let mut entries = self.entries();
+        if entries.peek(key).is_some_and(|slot| slot.value.has(state)) {
+            entries.resize(key, bytes);
+        }
+    }
+
+    /// Removes the entry of `state` if `is_due` accepts the time of its last read. The refresh task ends with the last reader.
+    fn forget_entry(
+        &self,
+        key: &Key,
+        state: &watch::Sender<State>,
+        is_due: impl Fn(Instant) -> bool,
+    ) {
+        let mut entries = self.entries();
+        if entries
+            .peek(key)
+            .is_some_and(|slot| is_due(slot.used) && slot.value.has(state))
+        {
+            entries.remove(key);
+        }
+    }
 }
 
-impl Node {
+impl Route<'_> {
     /// Reads through the agent cache. A blocking query waits for the entry to change.
     pub(super) async fn read_cached(
-        &self,
+        self,
         query: &Query,
         options: &ReadOptions,
         control: CacheControl,
@@ -133,8 +157,8 @@ impl Node {
         }
         let is_below = |seconds: u32| age < Duration::from_secs(seconds.into());
         // The refresh has failed already. Another attempt would hold each request for `rpc_hold_timeout`.
-        let is_excused = !known.is_current() && control.stale_if_error.is_some_and(is_below);
-        if is_hit && !is_excused && !control.max_age.is_none_or(is_below) {
+        let may_serve_stale = !known.is_current() && control.stale_if_error.is_some_and(is_below);
+        if is_hit && !may_serve_stale && !control.max_age.is_none_or(is_below) {
             match Box::pin(self.read_from_servers(query, options)).await {
                 Ok(fresh) => return Ok(fresh.into()),
                 Err(error @ Error::Denied(_)) => return Err(error),
@@ -153,7 +177,7 @@ impl Node {
     /// The entry for a query, which is created if necessary; `None` if the query is too long.
     fn cache_entry(&self, query: &Query) -> Result<Option<Arc<Entry>>, Error> {
         let key = self.key_of(query, &ReadOptions::default());
-        let mut entries = self.inner.forwarded.cache.entries();
+        let mut entries = self.router.forwarded.cache.entries();
         if let Some(entry) = entries.read(&key, Instant::now()) {
             return Ok(Some(entry.clone()));
         }
@@ -162,29 +186,32 @@ impl Node {
             return Ok(None);
         }
         let (sender, state) = watch::channel(State::Loading);
-        let refresh = self.clone().refresh(key.clone(), query.clone(), sender);
+        let (router, scope) = (self.router.clone(), self.scope.clone());
+        let (own_key, query) = (key.clone(), query.clone());
+        let refresh = async move { router.route(&scope).refresh(&own_key, &query, sender).await };
         let entry = Arc::new(Entry {
             state,
-            _refresh: AbortOnDropHandle::new(tokio::spawn(self.env().threads.pooled(refresh))),
+            _refresh: AbortOnDropHandle::new(tokio::spawn(self.router.env.threads.pooled(refresh))),
         });
         entries.insert(key, entry.clone(), Instant::now());
         Ok(Some(entry))
     }
 
-    /// Keeps an entry up to date until it is of no more use.
-    async fn refresh(self, key: Key, query: Query, state: watch::Sender<State>) {
-        let mut pauses = PAUSES;
+    /// Keeps an entry up to date until it is evicted, or its token is denied.
+    async fn refresh(self, key: &Key, query: &Query, state: watch::Sender<State>) {
+        let (cache, mut pauses) = (&self.router.forwarded.cache, PAUSES);
         let mut known: Option<Known> = None;
         // A refused refresh would keep a failed instance or a withdrawn intention in the cache.
-        let unlimited = self.clone().unlimited();
+        let mut unlimited = self.scope.clone();
+        unlimited.limited_by = LimitedBy::Nobody;
         loop {
-            let node = if known.is_some() { &unlimited } else { &self };
-            let read = node.read_for_entry(&query, known.as_ref()).await;
+            let route = known.as_ref().map_or(self, |_| self.with(&unlimited));
+            let read = route.read_for_entry(query, known.as_ref()).await;
             let now = Instant::now();
             let next = match (read, &known) {
                 (Ok(reply), known) => Known::after_reply(known.as_ref(), reply, now),
                 (Err(error @ Error::Denied(_)), _) | (Err(error), None) => {
-                    self.forget_entry(&key, &state, |_| true);
+                    cache.forget_entry(key, &state, |_| true);
                     state.send_replace(State::Failed(error));
                     return;
                 }
@@ -198,22 +225,22 @@ impl Node {
                 known.reply.index != next.reply.index || known.refilterings != next.refilterings
             });
             if has_changed {
-                self.resize_entry(&key, &state, next.bytes());
+                cache.resize_entry(key, &state, next.bytes());
             }
             state.send_replace(State::Known(next.clone()));
             known = Some(next);
-            self.forget_entry(&key, &state, |used| used.elapsed() > UNUSED_TIME_MAX);
+            cache.forget_entry(key, &state, |used| used.elapsed() > UNUSED_TIME_MAX);
             if is_current && has_changed {
                 pauses.reset();
-            } else if is_current || was_current || self.remote_datacenter.is_some() {
-                sleep(pauses.next_pause(&*self.env().random)).await;
+            } else if is_current || was_current || self.scope.remote_datacenter.is_some() {
+                sleep(pauses.next_pause(&*self.router.env.random)).await;
             } else {
                 let _ = timeout(OUTAGE_REFRESH_INTERVAL, self.wait_for_current_server()).await;
             }
         }
     }
 
-    /// The next reply for an entry. One that is current waits for a change, on a server that is current too.
+    /// Fetches the next result of an entry. An up-to-date entry uses a blocking query on a server that has a leader.
     async fn read_for_entry(
         &self,
         query: &Query,
@@ -223,7 +250,7 @@ impl Node {
         let min_index = min_index.map_or(0, |known| known.reply.index);
         // Any server will do, as in Consul: the result is used for a while anyway.
         let options = ReadOptions::stale_after(min_index, REFRESH_WAIT);
-        let reply = match (min_index, &self.remote_datacenter) {
+        let reply = match (min_index, &self.scope.remote_datacenter) {
             (0, None) => self.read_from_servers(query, &options).await?,
             (0, Some(_)) if known.is_none() => self.read_from_servers(query, &options).await?,
             (_, Some(_)) => {
@@ -242,31 +269,6 @@ impl Node {
                 self.read_from_servers(query, &ReadOptions::default()).await
             }
             _ => Ok(reply),
-        }
-    }
-
-    /// Sets the size of the entry that `state` belongs to.
-    fn resize_entry(&self, key: &Key, state: &watch::Sender<State>, bytes: usize) {
-        let mut entries = self.inner.forwarded.cache.entries();
-        if entries.peek(key).is_some_and(|slot| slot.value.has(state)) {
-            entries.resize(key, bytes);
-        }
-    }
-
-    /// Removes the entry that `state` belongs to, if the time of its last read meets a condition. Its task ends with its
-    /// last reader.
-    fn forget_entry(
-        &self,
-        key: &Key,
-        state: &watch::Sender<State>,
-        is_due: impl Fn(Instant) -> bool,
-    ) {
-        let mut entries = self.inner.forwarded.cache.entries();
-        if entries
-            .peek(key)
-            .is_some_and(|slot| is_due(slot.used) && slot.value.has(state))
-        {
-            entries.remove(key);
         }
     }
 }

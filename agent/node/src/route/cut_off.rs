@@ -3,29 +3,27 @@
 //! Its state no longer changes, while the other servers may go on. An agent that waits there would see nothing until its
 //! wait ends.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::Either;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::{Consistency, Error, Node, ReadOptions, Server};
+use crate::{Consistency, Error, ReadOptions, Server};
 
 /// Time without a leader from which a server counts as cut off. An election takes less.
 pub(super) const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// Interval at which a server looks whether it has a leader. One task does that for all queries, which so need no timer.
+/// Interval of the check for a leader. One task checks for all blocking queries, so that they need no timers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Since when a server has not kept up with a leader that has a quorum. It is sent again at each check while that lasts.
+/// When this server last kept up with a leader; `None` while it does. Until then, every check wakes the receivers.
 #[derive(Default)]
 pub(crate) struct LeaderlessSince(watch::Sender<Option<Instant>>);
 
 /// Keeps [`LeaderlessSince`] current for as long as the server runs.
-pub(crate) async fn watch_leader_contact(node: Node) {
-    let Some(server) = &node.inner.server else {
-        return;
-    };
+pub(crate) async fn watch_leader_contact(server: Arc<Server>) {
     loop {
         sleep(CHECK_INTERVAL).await;
         let has_leader = server.keeps_up_with_leader();
@@ -44,7 +42,7 @@ impl Server {
     ///
     /// # Errors
     /// [`Error::NoLeader`] then, after which an agent asks another server.
-    pub(super) fn unless_cut_off<T>(
+    pub(crate) fn unless_cut_off<T>(
         &self,
         limit: Option<Duration>,
         read: impl Future<Output = Result<T, Error>>,
@@ -62,7 +60,7 @@ impl Server {
         }))
     }
 
-    /// Heartbeats alone do not show that: a follower with a stalled disk gets them too.
+    /// Whether the state is recent. Heartbeats are not enough: a follower with a stalled disk receives them too.
     fn keeps_up_with_leader(&self) -> bool {
         let age = self.consensus.state_age();
         self.consensus.has_active_leader() && age.is_some_and(|age| age <= LEADERLESS_TIME_MAX)
@@ -83,7 +81,7 @@ impl Server {
 }
 
 /// For how long a server may be without a leader while a read waits there; `None` for no limit.
-pub(super) fn leaderless_time_max(options: &ReadOptions) -> Option<Duration> {
+pub(crate) fn leaderless_time_max(options: &ReadOptions) -> Option<Duration> {
     match options.consistency {
         _ if options.min_index == 0 => None,
         Consistency::Stale => options.max_stale,

@@ -15,8 +15,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::CALL_TIMEOUT;
 use super::cache::Cache;
 use super::stale::LastFound;
-use crate::security::access::Caller;
-use crate::{Consistency, Error, Found, Node, ReadOptions, Reply};
+use crate::{Caller, Consistency, Error, Found, ReadOptions, Reply, Route, Router};
 use agent_rpc::Request;
 use agent_state::Query;
 
@@ -28,12 +27,12 @@ const TOLERANCE_FRACTION: u32 = 16;
 const WHOLE_CATALOG_READS_MAX: usize = 2;
 const WHOLE_CATALOG_WAIT_MAX: Duration = Duration::from_secs(30);
 
-type Asking = BoxFuture<'static, Result<Arc<Reply>, Error>>;
+type PendingRead = BoxFuture<'static, Result<Arc<Reply>, Error>>;
 
-/// What an agent keeps of the reads that it forwards.
+/// The shared blocking queries and the cache of an agent.
 pub(crate) struct ForwardedReads {
     /// The latest request for each blocking query, with the time at which it ends without a change.
-    in_flight: Mutex<BTreeMap<Key, (Instant, WeakShared<Asking>)>>,
+    in_flight: Mutex<BTreeMap<Key, (Instant, WeakShared<PendingRead>)>>,
     pub(crate) cache: Cache,
     pub(super) last_found: LastFound,
     whole_catalog_reads: Arc<Semaphore>,
@@ -50,12 +49,20 @@ impl Default for ForwardedReads {
     }
 }
 
-/// Everything that decides on the reply to a read: datacenter, token, query, and all options but the time.
+impl ForwardedReads {
+    fn in_flight(&self) -> MutexGuard<'_, BTreeMap<Key, (Instant, WeakShared<PendingRead>)>> {
+        // A panic leaves no change half done.
+        let all = self.in_flight.lock();
+        all.unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Identifies a read by its datacenter, token, query and options, except for the wait time.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key(Option<Arc<str>>, Caller, Bytes);
 
 impl Key {
-    /// The length of what the caller has chosen.
+    /// The size of the key, which the caller controls.
     pub(super) fn bytes(&self) -> usize {
         let Self(datacenter, caller, read) = self;
         let secret = match caller {
@@ -68,14 +75,14 @@ impl Key {
 
 /// Removes the entry of a request when that has ended, or when nobody waits for it any more.
 struct InFlight {
-    node: Node,
+    router: Arc<Router>,
     key: Key,
     ends: Instant,
 }
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        let mut all = self.node.in_flight();
+        let mut all = self.router.forwarded.in_flight();
         if all
             .get(&self.key)
             .is_some_and(|(ends, _)| *ends == self.ends)
@@ -85,10 +92,10 @@ impl Drop for InFlight {
     }
 }
 
-impl Node {
-    /// Whether another agent answers the reads of this handle.
+impl Route<'_> {
+    /// Whether another agent answers the reads of this route.
     pub(super) fn forwards_reads(&self) -> bool {
-        self.inner.server.is_none() || self.remote_datacenter.is_some()
+        self.router.server.is_none() || self.scope.remote_datacenter.is_some()
     }
 
     pub(super) fn key_of(&self, query: &Query, options: &ReadOptions) -> Key {
@@ -97,10 +104,14 @@ impl Node {
             ..options.clone()
         };
         let read = Request::Read(query.clone(), options).encode();
-        Key(self.remote_datacenter.clone(), self.caller.clone(), read)
+        Key(
+            self.scope.remote_datacenter.clone(),
+            self.scope.caller.clone(),
+            read,
+        )
     }
 
-    /// Sends a read to the servers by itself.
+    /// Sends a read to the servers, without sharing the request.
     pub(super) async fn read_from_servers(
         &self,
         query: &Query,
@@ -108,13 +119,14 @@ impl Node {
     ) -> Result<Arc<Reply>, Error> {
         // The deadline applies to all attempts together.
         let until = Instant::now() + options.wait;
-        let reply = match &self.remote_datacenter {
+        let reply = match &self.scope.remote_datacenter {
             Some(datacenter) => {
                 Box::pin(self.read_in_datacenter(datacenter, query, options, until)).await
             }
             None => {
                 let attempt = || self.forward_read(query, options, until);
-                self.retry_while_leaderless(until + CALL_TIMEOUT, attempt)
+                self.router
+                    .retry_while_leaderless(until + CALL_TIMEOUT, attempt)
                     .await
             }
         };
@@ -132,10 +144,12 @@ impl Node {
             return self.read_shared(query, options).await.map(Found::from);
         }
         let mut permit = None;
-        if options.min_index == 0 && self.remote_datacenter.is_none() && is_of_whole_catalog(query)
+        if options.min_index == 0
+            && self.scope.remote_datacenter.is_none()
+            && is_of_whole_catalog(query)
         {
             let turn = self
-                .inner
+                .router
                 .forwarded
                 .whole_catalog_reads
                 .clone()
@@ -173,15 +187,15 @@ impl Node {
         }
     }
 
-    /// The request that is in flight for a query and ends in time, or else a new one; with the time of its end.
+    /// Joins an identical request that ends by `latest_end`, or starts a new one. Also returns its deadline.
     fn share_request(
         &self,
         query: &Query,
         options: &ReadOptions,
         latest_end: Option<Instant>,
-    ) -> (Instant, Shared<Asking>) {
+    ) -> (Instant, Shared<PendingRead>) {
         let key = self.key_of(query, options);
-        let mut all = self.in_flight();
+        let mut all = self.router.forwarded.in_flight();
         if let Some((ends, request)) = all.get(&key)
             && latest_end.is_none_or(|latest| *ends <= latest)
             && let Some(request) = request.upgrade()
@@ -190,25 +204,20 @@ impl Node {
         }
         let ends = Instant::now() + options.wait;
         let entry = InFlight {
-            node: self.clone(),
+            router: self.router.clone(),
             key: key.clone(),
             ends,
         };
-        let (query, options) = (query.clone(), options.clone());
+        let (scope, query, options) = (self.scope.clone(), query.clone(), options.clone());
         let request = async move {
-            let reply = entry.node.read_from_servers(&query, &options).await;
+            let route = entry.router.route(&scope);
+            let reply = route.read_from_servers(&query, &options).await;
             drop(entry);
             reply
         };
         let request = request.boxed().shared();
         all.extend(request.downgrade().map(|weak| (key, (ends, weak))));
         (ends, request)
-    }
-
-    fn in_flight(&self) -> MutexGuard<'_, BTreeMap<Key, (Instant, WeakShared<Asking>)>> {
-        // A panic leaves no change half done.
-        let all = self.inner.forwarded.in_flight.lock();
-        all.unwrap_or_else(PoisonError::into_inner)
     }
 }
 

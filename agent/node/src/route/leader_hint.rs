@@ -13,11 +13,11 @@ use tokio::time::{Instant, sleep};
 
 use super::CALL_TIMEOUT;
 use super::remote_datacenter::is_repeatable;
-use crate::{Error, Node};
+use crate::{Error, Route};
 use agent_rpc::{Answer, Request, Response};
 
-/// Time without a response after which another server is asked, and between two such questions. It is at least this long
-/// for each agent, so that a leader that is only slow causes 2,000 of them a second at most.
+/// Interval at which a client with a slow request asks another server for the leader. It grows with the number of agents,
+/// so that a slow leader causes at most 2,000 such requests a second.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 const SEARCH_INTERVAL_PER_AGENT: Duration = Duration::from_micros(500);
 
@@ -29,10 +29,10 @@ const RELAY_TIME: Duration = Duration::from_secs(30);
 
 /// What a client knows about the leader.
 #[derive(Default)]
-pub(crate) struct LeaderHint(Mutex<Known>);
+pub(crate) struct LeaderHint(Mutex<HintState>);
 
 #[derive(Default)]
-struct Known {
+struct HintState {
     address: Option<SocketAddr>,
     /// When another server was last asked for a new leader.
     searched_at: Option<Instant>,
@@ -67,7 +67,7 @@ impl LeaderHint {
         self.lock().address.take_if(|leader| *leader == address);
     }
 
-    /// Records that a request did not get to `leader`. Returns whether it has become unreachable by that.
+    /// Records a failed connection to `leader`. Returns true when the leader first counts as unreachable.
     fn record_failure(&self, leader: SocketAddr, now: Instant) -> bool {
         let failures = &mut self.lock().failures;
         let before = failures.filter(|of| of.leader == leader && now < of.last + RELAY_TIME * 2);
@@ -91,8 +91,8 @@ impl LeaderHint {
         })
     }
 
-    /// Whether the caller is the one request that searches in this interval.
-    fn takes_turn(&self, now: Instant, interval: Duration) -> bool {
+    /// Claims the search for a new leader. Only one request per interval succeeds.
+    fn claim_search(&self, now: Instant, interval: Duration) -> bool {
         let mut known = self.lock();
         let is_due = known.searched_at.is_none_or(|at| now >= at + interval);
         if is_due {
@@ -101,21 +101,21 @@ impl LeaderHint {
         is_due
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, HintState> {
         let known = self.0.lock();
         known.expect("no code panics while it holds this lock")
     }
 }
 
-impl Node {
-    /// Sends a client's request to the leader. If that is replaced meanwhile, a request that can be repeated ends with
-    /// [`Error::NoLeader`]. Any other one waits on, because it may have been committed.
+impl Route<'_> {
+    /// Sends a client's request to the leader. After a leader change, a repeatable request fails with
+    /// [`Error::NoLeader`]. A write keeps waiting, because it may have been committed.
     pub(super) async fn ask_leader_as_client(
         &self,
         request: &Request,
         deadline: Instant,
     ) -> Response {
-        let hint = &self.inner.leader_hint;
+        let hint = &self.router.leader_hint;
         let leader = match hint.address() {
             Some(leader) => Some(leader),
             None => {
@@ -124,7 +124,7 @@ impl Node {
             }
         };
         let Some(leader) = leader else {
-            return Response(Err(self.no_server_error()));
+            return Response(Err(self.router.no_server_error()));
         };
         hint.lock().address.get_or_insert(leader);
         let mut asked = pin!(self.ask_or_relay(leader, request, deadline));
@@ -151,7 +151,7 @@ impl Node {
         request: &Request,
         deadline: Instant,
     ) -> Response {
-        let hint = &self.inner.leader_hint;
+        let hint = &self.router.leader_hint;
         if hint.needs_relay(leader, Instant::now())
             && let Some(follower) = self.server_other_than(leader)
         {
@@ -171,7 +171,7 @@ impl Node {
     /// Has `follower` forward a request to its leader.
     async fn relay(&self, follower: SocketAddr, request: &Request, deadline: Instant) -> Response {
         let request = Request::InDatacenter {
-            datacenter: self.inner.config.datacenter.clone(),
+            datacenter: self.router.config.datacenter.clone(),
             forwarded: false,
             request: Box::new(request.clone()),
         };
@@ -180,12 +180,13 @@ impl Node {
 
     /// Returns when another leader than `old` is known.
     async fn until_replaced(&self, old: SocketAddr) {
-        let hint = &self.inner.leader_hint;
-        let interval = SEARCH_INTERVAL.max(SEARCH_INTERVAL_PER_AGENT * self.alive_count() as u32);
+        let hint = &self.router.leader_hint;
+        let interval = SEARCH_INTERVAL
+            .max(SEARCH_INTERVAL_PER_AGENT * self.router.membership.alive_count() as u32);
         loop {
             sleep(interval).await;
             // Boxed, to keep the future of every request small.
-            if hint.takes_turn(Instant::now(), interval)
+            if hint.claim_search(Instant::now(), interval)
                 && let Some(new) = Box::pin(self.leader_other_than(old)).await
             {
                 hint.set(new);
@@ -196,7 +197,7 @@ impl Node {
         }
     }
 
-    /// The leader that a server other than `old` knows, unless that is `old`.
+    /// Asks another server whether `old` has been replaced as the leader.
     async fn leader_other_than(&self, old: SocketAddr) -> Option<SocketAddr> {
         let (other, deadline) = (self.server_other_than(old)?, Instant::now() + CALL_TIMEOUT);
         match self.ask(other, &Request::Peers, deadline).await {
@@ -207,9 +208,9 @@ impl Node {
 
     /// A random one of the other servers that are alive.
     fn server_other_than(&self, excluded: SocketAddr) -> Option<SocketAddr> {
-        let mut others = self.alive_servers();
+        let mut others = self.router.membership.alive_servers();
         others.retain(|server| *server != excluded);
-        let pick = self.inner.env.random.below(others.len().max(1) as u64);
+        let pick = self.router.env.random.below(others.len().max(1) as u64);
         others.get(pick as usize).copied()
     }
 }

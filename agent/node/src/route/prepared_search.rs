@@ -3,17 +3,16 @@
 use futures::future::BoxFuture;
 
 use crate::prepared::{health_query, matches, near, render};
-use crate::security::access::Caller;
-use crate::{Error, Node, ReadOptions, Reply, Server};
+use crate::{Caller, Error, ReadOptions, Reply, Route, Server};
 use agent_state::{Answer, PreparedSearch, Query, SearchOrigin};
 
-impl Node {
+impl<'a> Route<'a> {
     /// Answers [`Query::PreparedSearch`]. The reply has only instances that an execution of the query may show.
     ///
     /// # Errors
     /// [`Error::NoLeader`] if another server must answer.
-    pub(crate) fn search_prepared<'a>(
-        &'a self,
+    pub(crate) fn search_prepared(
+        self,
         server: &'a Server,
         search: &'a PreparedSearch,
         options: &'a ReadOptions,
@@ -34,9 +33,9 @@ impl Node {
                 return Err(Error::Refused("Query not found".to_owned()));
             };
             let query = render(&query, &search.name).map_err(Error::Refused)?;
-            let mut node = match query.token.as_str() {
-                "" => self.clone(),
-                secret => self.with_token(secret),
+            let mut scope = match query.token.as_str() {
+                "" => self.scope.clone(),
+                secret => self.scope.with_secret(secret),
             };
             if let Some(datacenter) = &search.failover {
                 // Servers may disagree on which datacenters are the nearest.
@@ -46,10 +45,11 @@ impl Node {
                         "the query does not fail over to {datacenter}"
                     )));
                 }
-                node = node.for_datacenter(datacenter);
+                scope = scope.for_datacenter(datacenter, &server.config);
             }
-            let node = node.without_rate_limits();
-            let mut reply = node
+            let scope = scope.without_rate_limits();
+            let route = self.with(&scope);
+            let mut reply = route
                 .read(health_query(&query, search.connect), options.clone())
                 .await?;
             if let Answer::ServiceHealth(instances) = &mut reply.answer {
@@ -58,13 +58,16 @@ impl Node {
                     let from = match origin {
                         SearchOrigin::Node(name) => Some(name),
                         SearchOrigin::Address(address) => near::owner(
-                            &node
+                            &route
                                 .read(Query::AddressOwners { address }, at_once.clone())
                                 .await?
                                 .answer,
                         ),
                     };
-                    let coordinates = node.read(Query::Coordinates, at_once.clone()).await?.answer;
+                    let coordinates = route
+                        .read(Query::Coordinates, at_once.clone())
+                        .await?
+                        .answer;
                     let ranking = from.map(|from| near::ranking(&from, &coordinates, instances));
                     reply.answer = Answer::Keys(ranking.unwrap_or_default());
                 }

@@ -5,14 +5,14 @@ use tokio::time::Instant;
 
 use super::{CALL_TIMEOUT, CacheControl, read_index};
 use crate::limits::Operation;
-use crate::{Consistency, Error, Found, Node, ReadOptions, Reply, Server};
+use crate::{Consistency, Error, Found, ReadOptions, Reply, Route, Server};
 use agent_rpc::{Answer, Request};
 use agent_state::Query;
 
-impl Node {
-    /// Runs a query, on this server or through another one.
-    pub fn read(
-        &self,
+impl<'a> Route<'a> {
+    /// See [`Node::read`](crate::Node::read).
+    pub(crate) fn read(
+        self,
         query: Query,
         options: ReadOptions,
     ) -> impl Future<Output = Result<Reply, Error>> + Send {
@@ -34,10 +34,9 @@ impl Node {
         }))
     }
 
-    /// As [`Node::read`], but leaves it to the caller to build the answer. With `cache`, a read that another agent would
-    /// answer uses the agent cache.
-    pub fn find<'a>(
-        &'a self,
+    /// See [`Node::find`](crate::Node::find).
+    pub(crate) fn find(
+        self,
         query: &'a Query,
         options: &'a ReadOptions,
         cache: Option<CacheControl>,
@@ -51,15 +50,14 @@ impl Node {
         })
     }
 
-    /// Whether [`Node::read`] would answer immediately from this node's own state, and with the same result as at this
-    /// index. Always false while rate limits are enabled, or cached responses would bypass them.
-    pub fn is_unchanged(&self, query: &Query, options: &ReadOptions, index: u64) -> bool {
-        if self.inner.rates.is_enabled() {
+    /// See [`Node::is_unchanged`](crate::Node::is_unchanged).
+    pub(crate) fn is_unchanged(self, query: &Query, options: &ReadOptions, index: u64) -> bool {
+        if self.router.limiter.rates.is_enabled() {
             return false;
         }
-        let server = self.inner.server.as_ref();
+        let server = self.server();
         let server = server.filter(|_| !self.lacks_primary_token());
-        server.is_some_and(|server| server.is_unchanged(&self.caller, query, options, index))
+        server.is_some_and(|server| server.is_unchanged(&self.scope.caller, query, options, index))
     }
 
     /// The result of a read that is refused, or that needs neither a wait nor another agent.
@@ -71,22 +69,19 @@ impl Node {
             return None;
         }
         let server = self.own_server().filter(|_| !self.lacks_primary_token())?;
-        server.read_at_once(&self.caller, query, options)
+        server.read_at_once(&self.scope.caller, query, options)
     }
 
     fn own_server(&self) -> Option<&Server> {
-        self.inner
-            .server
-            .as_ref()
-            .filter(|_| !self.forwards_reads())
+        self.server().filter(|_| !self.forwards_reads())
     }
 
     #[expect(
         clippy::manual_async_fn,
         reason = "it would keep its arguments twice, for as long as a blocking query waits"
     )]
-    fn find_later<'a>(
-        &'a self,
+    fn find_later(
+        self,
         query: &'a Query,
         options: &'a ReadOptions,
     ) -> impl Future<Output = Result<Found, Error>> + Send + 'a {
@@ -98,7 +93,7 @@ impl Node {
             // The deadline applies to all attempts together.
             let until = Instant::now() + options.wait;
             if let Query::PreparedSearch(search) = query {
-                return Box::pin(self.retry_while_leaderless(
+                return Box::pin(self.router.retry_while_leaderless(
                     until + CALL_TIMEOUT,
                     move || async move {
                         match self.search_prepared(server, search, options).await {
@@ -112,20 +107,23 @@ impl Node {
                 .await;
             }
             if options.consistency == Consistency::Stale
-                && let Some(found) = server.read_stale(&self.caller, query, options, until).await
+                && let Some(found) = server
+                    .read_stale(&self.scope.caller, query, options, until)
+                    .await
             {
                 return found;
             }
-            self.retry_while_leaderless(until + CALL_TIMEOUT, || async move {
-                if server.leads() {
-                    server.read(&self.caller, query, options, until).await
-                } else if read_index::is_worthwhile(query, options) {
-                    Box::pin(self.read_as_follower(server, query, options, until)).await
-                } else {
-                    Box::pin(self.find_at_leader(query, options, until)).await
-                }
-            })
-            .await
+            self.router
+                .retry_while_leaderless(until + CALL_TIMEOUT, || async move {
+                    if server.leads() {
+                        server.read(&self.scope.caller, query, options, until).await
+                    } else if read_index::is_worthwhile(query, options) {
+                        Box::pin(self.read_as_follower(server, query, options, until)).await
+                    } else {
+                        Box::pin(self.find_at_leader(query, options, until)).await
+                    }
+                })
+                .await
         }
     }
 
@@ -148,7 +146,7 @@ impl Node {
         until: Instant,
     ) -> Result<Reply, Error> {
         let any_server = options.consistency == Consistency::Stale && options.max_stale.is_none();
-        if self.inner.server.is_none() && any_server {
+        if self.router.server.is_none() && any_server {
             return Box::pin(self.read_preferring_current(query, options, until)).await;
         }
         let options = ReadOptions {

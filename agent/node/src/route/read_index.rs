@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::CALL_TIMEOUT;
-use crate::{Consistency, Error, Found, Node, ReadOptions, Server};
+use crate::{Consistency, Error, Found, ReadOptions, Route, Router, Scope, Server};
 use agent_raft::{BatchQueue, Batcher};
 use agent_rpc::{Answer, Request};
 use agent_state::Query;
@@ -44,7 +44,8 @@ impl Default for ReadIndexes {
 
 /// Asks the leader once for all waiting reads.
 struct ReadIndexBatcher {
-    node: Node,
+    router: Arc<Router>,
+    scope: Scope,
     queues: Arc<ReadIndexes>,
     quorum: bool,
 }
@@ -68,7 +69,8 @@ impl Batcher for ReadIndexBatcher {
             quorum: self.quorum,
         };
         let deadline = Instant::now() + CALL_TIMEOUT;
-        let index = match self.node.ask_leader(&request, deadline).await.0 {
+        let route = self.router.route(&self.scope);
+        let index = match route.ask_leader(&request, deadline).await.0 {
             Ok(Answer::ReadIndex(index)) => Ok(index),
             Ok(_) => Err(Error::Unknown),
             Err(error) => Err(error),
@@ -85,7 +87,7 @@ pub(super) fn is_worthwhile(query: &Query, options: &ReadOptions) -> bool {
     options.min_index > 0 || query.is_of_many()
 }
 
-impl Node {
+impl Route<'_> {
     /// Answers a consistent read on a follower.
     pub(super) async fn read_as_follower(
         &self,
@@ -110,8 +112,10 @@ impl Node {
         if server.shared.load().last_index() < index {
             return Box::pin(self.find_at_leader(query, options, until)).await;
         }
-        server.wait(&self.caller, query, options, until).await?;
-        server.found(&self.caller, query, Duration::ZERO)
+        server
+            .wait(&self.scope.caller, query, options, until)
+            .await?;
+        server.found(&self.scope.caller, query, Duration::ZERO)
     }
 
     /// The index up to which the leader's state includes every write that was acknowledged before this call.
@@ -123,7 +127,8 @@ impl Node {
     ) -> Result<u64, Error> {
         let (sender, receiver) = oneshot::channel();
         let batcher = Arc::new(ReadIndexBatcher {
-            node: self.clone(),
+            router: self.router.clone(),
+            scope: self.scope.clone(),
             queues: server.read_indexes.clone(),
             quorum,
         });

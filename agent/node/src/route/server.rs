@@ -10,8 +10,10 @@ use uuid::Uuid;
 
 use super::CALL_TIMEOUT;
 use super::cut_off::leaderless_time_max;
-use crate::security::access::{Admitted, Caller};
-use crate::{Consistency, Error, Found, Node, PeerRef, Phase, RaftServer, ReadOptions, Server};
+use crate::security::access::Admitted;
+use crate::{
+    Caller, Consistency, Error, Found, PeerRef, Phase, RaftServer, ReadOptions, Route, Server,
+};
 use agent_leader::autopilot::ClusterHealth;
 use agent_raft as raft;
 use agent_rpc::{Answer, Request, Response};
@@ -72,11 +74,10 @@ impl Server {
     pub(crate) async fn propose_own(
         &self,
         command: Command,
-        node: &Node,
         deadline: Instant,
     ) -> Result<Outcome, Error> {
         let stamped = Stamped {
-            unix_ms: node.inner.env.clock.unix_ms(),
+            unix_ms: self.env.clock.unix_ms(),
             command,
         };
         self.propose(&Caller::Agent, stamped.encode(), deadline)
@@ -156,7 +157,7 @@ impl Server {
     ) -> Result<Option<Outcome>, Error> {
         self.up_to_date(deadline).await?;
         let store = self.shared.load();
-        let proposal = self.threads.pooled(async move {
+        let proposal = self.env.threads.pooled(async move {
             agent_env::move_to_pool().await;
             store.undo_proposal(&undo)
         });
@@ -170,7 +171,7 @@ impl Server {
             }
             UndoProposal::Txn(ops) => Command::Txn(ops),
         };
-        let unix_ms = self.clock.unix_ms();
+        let unix_ms = self.env.clock.unix_ms();
         let command = self.prepare(caller, Stamped { unix_ms, command }.encode())?;
         let proposed = tokio::time::timeout_at(deadline, self.consensus.propose(command)).await;
         let outcome = proposed.map_err(|_| Error::Unknown)??;
@@ -188,7 +189,11 @@ impl Server {
             Some(_) => self.holder(&store, caller)?.map(|holder| holder.accessor()),
             None => None,
         };
-        Ok(Stamped::attribute(command, writer, self.clock.unix_ms()))
+        Ok(Stamped::attribute(
+            command,
+            writer,
+            self.env.clock.unix_ms(),
+        ))
     }
 
     /// The refusal of a change that would break the discovery chain of another service, if so.
@@ -201,7 +206,7 @@ impl Server {
         self.up_to_date(deadline).await?;
         let store = self.shared.load();
         let is_slow = store.is_slow(&Command::CheckedEntry(change.clone()));
-        let check = self.threads.pooled(async move {
+        let check = self.env.threads.pooled(async move {
             if is_slow {
                 agent_env::move_to_pool().await;
             }
@@ -373,55 +378,55 @@ impl Server {
     pub(crate) async fn answer_as_leader(
         &self,
         request: &Request,
-        node: &Node,
+        route: Route<'_>,
         deadline: Instant,
     ) -> Response {
         let status = self.consensus.status();
         if !status.is_leader() {
             return Response(Err(Error::NoLeader));
         }
-        if let Err(error) = self.check_request(&node.caller, request) {
+        if let Err(error) = self.check_request(&route.scope.caller, request) {
             return Response(Err(error));
         }
         Response(match request {
             Request::RemovePeer(peer) => self.remove_peer(peer, &status).await,
             Request::TransferLeader(to) => self.transfer_leader(*to, &status, deadline).await,
             Request::RenewSession(id) => self.renew_session(*id, deadline).await,
-            Request::UpdateCoordinate(node, coordinate) => {
-                match self.coordinates.update(node, **coordinate) {
+            Request::UpdateCoordinate(name, coordinate) => {
+                match self.coordinates.update(name, **coordinate) {
                     true => Ok(Answer::Done),
                     false => Err(Error::Busy),
                 }
             }
-            Request::Health => Ok(Answer::Health(self.health(&status, node))),
-            Request::SignLeaf(csr) => self.sign_leaf(csr, node).await,
-            Request::SignIntermediate(csr) => self.sign_intermediate(csr, node).await,
-            Request::SetCa(update) => self.set_ca(update, node, deadline).await,
-            Request::Login(login) => Box::pin(self.login(login, node, deadline)).await,
-            Request::Oidc(request) => Box::pin(self.oidc(request, node, deadline)).await,
-            Request::VerifyState => Box::pin(self.compare_states(node, deadline))
+            Request::Health => Ok(Answer::Health(self.health(&status))),
+            Request::SignLeaf(csr) => self.sign_leaf(csr).await,
+            Request::SignIntermediate(csr) => self.sign_intermediate(csr).await,
+            Request::SetCa(update) => self.set_ca(update, deadline).await,
+            Request::Login(login) => Box::pin(self.login(login, deadline)).await,
+            Request::Oidc(request) => Box::pin(self.oidc(request, deadline)).await,
+            Request::VerifyState => Box::pin(self.compare_states(deadline))
                 .await
                 .map(Answer::StateReport),
             Request::StateUsage { is_detailed } => {
                 let usage = self.quota.usage(&self.shared.load());
                 match *is_detailed || usage.is_near_quota() {
-                    true => Box::pin(self.detailed_usage(&node.caller)).await,
+                    true => Box::pin(self.detailed_usage(&route.scope.caller)).await,
                     false => Ok(usage),
                 }
                 .map(|usage| Answer::StateUsage(Box::new(usage)))
             }
-            Request::Logout => self.logout(node, deadline).await,
+            Request::Logout => self.logout(route, deadline).await,
             Request::ReplicationProblems => Ok(Answer::ReplicationProblems(
                 self.replication_problems.borrow().clone(),
             )),
             Request::ReplicationStatus => Ok(Answer::ReplicationStatus(Box::new(
-                self.acl_replication_status(node),
+                self.acl_replication_status(),
             ))),
             _ => Err(Error::Refused("not a request to the leader".to_owned())),
         })
     }
 
-    pub(crate) fn health(&self, status: &raft::Status, node: &Node) -> ClusterHealth {
+    pub(crate) fn health(&self, status: &raft::Status) -> ClusterHealth {
         let store = self.shared.load();
         let config = store.autopilot().cloned().unwrap_or_default();
         self.stability
@@ -429,9 +434,9 @@ impl Server {
             .expect("no code panics while it holds this lock")
             .update(
                 status,
-                &node.servers_and_peers(status),
+                &self.membership.servers_and_peers(status),
                 &config,
-                node.env().clock.unix_ms(),
+                self.env.clock.unix_ms(),
             )
     }
 

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::Node;
+use crate::Router;
 use crate::membership::formation::peer_of;
-use crate::membership::versions::report_incompatible;
 use agent_gossip::{Gossip, Member, Status};
 use agent_leader::peers::server_addr;
 use agent_raft::{AddressBook, PeerNode, RaftId};
@@ -49,14 +48,14 @@ impl AliveServers {
 
 /// Updates Raft's address book, ends the calls to servers that are gone, and the pauses between attempts to connect
 /// to servers that are back. Logs servers that this agent cannot talk to.
-pub(crate) async fn follow_servers(node: Node, addresses: AddressBook) {
-    let mut news = node.inner.gossip.watch_servers();
+pub(crate) async fn follow_servers(router: Arc<Router>, addresses: AddressBook) {
+    let mut news = router.membership.lan.watch_servers();
     let (mut alive, reported) = (AliveServers::default(), ReportedErrors::default());
     loop {
         news.mark_unchanged();
-        let members = node.servers();
-        report_incompatible(&node, &members, &reported);
-        if let Some(server) = &node.inner.server {
+        let members = router.membership.servers();
+        router.membership.report_incompatible(&members, &reported);
+        if let Some(server) = &router.server {
             let peers = server.consensus.status().peers;
             addresses.store(Arc::new(address_book(&members, &peers)));
             // A new leader needs this before its duties have run once.
@@ -64,12 +63,12 @@ pub(crate) async fn follow_servers(node: Node, addresses: AddressBook) {
         }
         let changes = alive.update(&members);
         for address in changes.gone {
-            node.inner.leader_hint.forget(address);
-            node.inner.rpc_pool.abandon(address);
+            router.leader_hint.forget(address);
+            router.rpc_pool.abandon(address);
         }
         for address in changes.back {
-            node.inner.rpc_pool.expect_back(address);
-            if let Some(server) = &node.inner.server {
+            router.rpc_pool.expect_back(address);
+            if let Some(server) = &router.server {
                 server.consensus.expect_back(address);
             }
         }
@@ -80,19 +79,19 @@ pub(crate) async fn follow_servers(node: Node, addresses: AddressBook) {
 }
 
 /// The same for servers of other datacenters, which have no part in this one's Raft.
-pub(crate) async fn follow_remote_servers(node: Node, wan: Gossip) {
+pub(crate) async fn follow_remote_servers(router: Arc<Router>, wan: Gossip) {
     let mut news = wan.watch();
     let (mut alive, reported) = (AliveServers::default(), ReportedErrors::default());
     loop {
         news.mark_unchanged();
         let members = wan.members();
-        report_incompatible(&node, &members, &reported);
+        router.membership.report_incompatible(&members, &reported);
         let changes = alive.update(&members);
         for address in changes.gone {
-            node.inner.rpc_pool.abandon(address);
+            router.rpc_pool.abandon(address);
         }
         for address in changes.back {
-            node.inner.rpc_pool.expect_back(address);
+            router.rpc_pool.expect_back(address);
         }
         if news.changed().await.is_err() {
             return;

@@ -11,10 +11,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use uuid::Uuid;
 
 use crate::limits::Operation;
-use crate::{Error, Node, Server};
+use crate::{Error, Route, Server};
 use agent_client::archive::About;
-use agent_gossip::Status;
-use agent_leader::peers::server_addr;
 use agent_rpc::{Answer, Request, Response};
 
 /// Timeout for a server to encode its state.
@@ -113,29 +111,28 @@ impl HeldSnapshots {
     }
 }
 
-impl Node {
+impl Route<'_> {
     /// Takes a snapshot: from the leader, or with `stale` from any server.
     ///
     /// # Errors
     /// As for a read; and [`Error::Busy`] when the server holds too many snapshots.
-    pub async fn save(&self, stale: bool) -> Result<Snapshot, Error> {
+    pub async fn save(self, stale: bool) -> Result<Snapshot, Error> {
         self.check_rate_limit(|| Operation::SNAPSHOT)?;
-        if let Some(datacenter) = &self.remote_datacenter {
+        if let Some(datacenter) = &self.scope.remote_datacenter {
             return self.save_in_datacenter(datacenter, stale).await;
         }
         self.fetch_primary_token().await;
-        if let Some(server) = &self.inner.server
+        if let Some(server) = self.server()
             && (server.leads() || stale && server.has_state())
         {
-            server.check_request(&self.caller, &Request::Save { stale })?;
-            return server.take_snapshot(self, !stale).await;
+            server.check_request(&self.scope.caller, &Request::Save { stale })?;
+            return server.take_snapshot(!stale).await;
         }
         let servers: Vec<SocketAddr> = if stale {
-            let members = self.servers();
-            let alive = members.iter().filter(|m| m.status == Status::Alive);
-            alive.filter_map(|member| server_addr(member)).collect()
+            self.router.membership.alive_servers()
         } else {
-            let leader = self.clone().without_rate_limits().leader_address().await?;
+            let counted = self.scope.clone().without_rate_limits();
+            let leader = self.with(&counted).leader_address().await?;
             leader.into_iter().collect()
         };
         let mut last = Error::NoLeader;
@@ -193,15 +190,50 @@ impl Node {
             pieces: fetched,
         })
     }
+}
+
+impl Server {
+    /// Whether the state is one that the cluster has had since this server joined. That of a new server is empty or
+    /// partial, and must not become a backup (safety rule 15). A voter has caught up before, also if it was restarted since.
+    fn has_state(&self) -> bool {
+        let status = self.consensus.status();
+        self.shared.load().cluster_id().is_some()
+            && (status.voters.contains(&status.id) || self.consensus.state_age().is_some())
+    }
+
+    /// Encodes the current state on a blocking thread.
+    async fn take_snapshot(&self, as_leader: bool) -> Result<Snapshot, Error> {
+        if as_leader {
+            self.consensus.linearize(false).await?;
+        }
+        let store = self.shared.load().without_history();
+        let index = store.last_index();
+        let encode = move || {
+            let mut pieces = Vec::new();
+            let Ok(()) = store.encode_pieces(|piece| {
+                pieces.push(Bytes::from(piece));
+                Ok::<_, std::convert::Infallible>(())
+            });
+            pieces
+        };
+        let pieces = agent_raft::run_blocking(self.env.disk.wants_threads(), encode)
+            .await
+            .map_err(|error| Error::Refused(error.to_string()))?;
+        let size = pieces.iter().map(Bytes::len).sum::<usize>() as u64;
+        let term = self.consensus.status().term;
+        let now = self.env.clock.unix_ms();
+        let about = About::new(term, index, now, size);
+        Ok(Snapshot { about, pieces })
+    }
 
     /// Answers [`Request::Save`] and [`Request::SnapshotPiece`].
-    pub(crate) async fn answer_save(&self, server: &Server, request: &Request) -> Response {
+    pub(crate) async fn answer_save(&self, request: &Request) -> Response {
         Response(match request {
-            Request::Save { stale } if !stale && !server.leads() => Err(Error::NoLeader),
-            Request::Save { stale: true } if !server.has_state() => Err(Error::NoLeader),
-            Request::Save { stale } => self.hold_snapshot(server.take_snapshot(self, !stale)).await,
+            Request::Save { stale } if !stale && !self.leads() => Err(Error::NoLeader),
+            Request::Save { stale: true } if !self.has_state() => Err(Error::NoLeader),
+            Request::Save { stale } => self.hold_snapshot(self.take_snapshot(!stale)).await,
             Request::SnapshotPiece { id, number } => {
-                match server.held_snapshots.piece(*id, *number) {
+                match self.held_snapshots.piece(*id, *number) {
                     Some(piece) => Ok(Answer::Bytes(piece)),
                     None => Err(Error::Refused(
                         "the snapshot has expired on the server, start again".to_owned(),
@@ -217,15 +249,10 @@ impl Node {
         &self,
         take: impl Future<Output = Result<Snapshot, Error>>,
     ) -> Result<Answer, Error> {
-        let held = &self
-            .inner
-            .server
-            .as_ref()
-            .ok_or(Error::NoLeader)?
-            .held_snapshots;
+        let held = &self.held_snapshots;
         let slot = held.slot().await?;
         let saved = take.await?;
-        let id = self.inner.env.random.uuid();
+        let id = self.env.random.uuid();
         let Ok(pieces) = u32::try_from(saved.pieces.len()) else {
             return Err(Error::Refused(
                 "the snapshot has too many pieces".to_owned(),
@@ -234,41 +261,6 @@ impl Node {
         held.add(id, saved.pieces, slot);
         let about = saved.about;
         Ok(Answer::Saved { id, about, pieces })
-    }
-}
-
-impl Server {
-    /// Whether the state is one that the cluster has had since this server joined. That of a new server is empty or
-    /// partial, and must not become a backup (safety rule 15). A voter has caught up before, also if it was restarted since.
-    fn has_state(&self) -> bool {
-        let status = self.consensus.status();
-        self.shared.load().cluster_id().is_some()
-            && (status.voters.contains(&status.id) || self.consensus.state_age().is_some())
-    }
-
-    /// Encodes the current state on a blocking thread.
-    async fn take_snapshot(&self, node: &Node, as_leader: bool) -> Result<Snapshot, Error> {
-        if as_leader {
-            self.consensus.linearize(false).await?;
-        }
-        let store = self.shared.load().without_history();
-        let index = store.last_index();
-        let encode = move || {
-            let mut pieces = Vec::new();
-            let Ok(()) = store.encode_pieces(|piece| {
-                pieces.push(Bytes::from(piece));
-                Ok::<_, std::convert::Infallible>(())
-            });
-            pieces
-        };
-        let pieces = agent_raft::run_blocking(node.inner.env.disk.wants_threads(), encode)
-            .await
-            .map_err(|error| Error::Refused(error.to_string()))?;
-        let size = pieces.iter().map(Bytes::len).sum::<usize>() as u64;
-        let term = self.consensus.status().term;
-        let now = node.inner.env.clock.unix_ms();
-        let about = About::new(term, index, now, size);
-        Ok(Snapshot { about, pieces })
     }
 }
 

@@ -11,11 +11,11 @@ use tokio::time::{Instant, sleep};
 use super::CALL_TIMEOUT;
 use super::cut_off::LEADERLESS_TIME_MAX;
 use super::read::into_reply;
-use crate::{Consistency, Error, Node, ReadOptions, Reply};
+use crate::{Caller, Consistency, Error, ReadOptions, Reply, Route};
 use agent_rpc::Request;
 use agent_state::Query;
 
-/// Time for which a read that has an old result looks for a current one. Far below the timeout of DNS clients.
+/// Timeout of the retry after a reply from a server without a leader. Far below the timeout of DNS clients.
 const SECOND_ATTEMPT_TIME: Duration = Duration::from_millis(250);
 
 /// Interval and timeout of the search for a current server.
@@ -40,7 +40,7 @@ pub(super) fn only_current(options: &ReadOptions) -> ReadOptions {
     }
 }
 
-impl Node {
+impl Route<'_> {
     /// Reads from a current server, or from another one for as long as there is none.
     pub(super) async fn read_preferring_current(
         &self,
@@ -87,7 +87,7 @@ impl Node {
             Cow::Owned(Request::Read(query.clone(), options))
         };
         into_reply(
-            Box::pin(self.ask_any_with(self.alive_servers(), request, deadline))
+            Box::pin(self.ask_any_with(self.router.membership.alive_servers(), request, deadline))
                 .await
                 .0?,
         )
@@ -97,13 +97,14 @@ impl Node {
     pub(super) async fn wait_for_current_server(&self) {
         let began = Instant::now();
         // The caller's token may be unknown to the servers, and this query needs none.
-        let node = self.as_agent();
+        let agent = self.scope.with_caller(Caller::Agent);
+        let route = self.with(&agent);
         let options = only_current(&ReadOptions::default());
-        let mut found = self.inner.forwarded.last_found.0.lock().await;
+        let mut found = self.router.forwarded.last_found.0.lock().await;
         while found.is_none_or(|found| found <= began) {
             sleep(SEARCH_INTERVAL).await;
             let now = Instant::now();
-            let asked = node.read_from_any(&Query::Noop, &options, now, now + SEARCH_INTERVAL);
+            let asked = route.read_from_any(&Query::Noop, &options, now, now + SEARCH_INTERVAL);
             match asked.await {
                 Ok(reply) if !is_current(&reply) => {}
                 Err(Error::NoLeader | Error::NoServers | Error::Unknown) => {}

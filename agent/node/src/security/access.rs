@@ -1,61 +1,36 @@
 //! ACL checks. Each handle of a node has a caller; the server that answers a request checks the caller's permissions.
 
 mod primary;
-mod refresh;
+pub(crate) mod resolver;
 mod waiting;
 
-use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::Instant;
 
-use crate::limits::Operation;
 use crate::route::found::refused_txn;
-use crate::{Error, Found, Node, Server};
+use crate::{Caller, Error, Found, Server};
 use agent_acl::login::{AuthMethodConfig, check_binding_rule};
 use agent_acl::replication::is_of_primary;
-use agent_acl::{
-    Access, DefaultPolicy, Denied, ResolvedToken, Resolver, Resource, SharedResolvedToken,
-    TokenRules,
-};
+use agent_acl::{Access, Denied, Resolver, Resource, SharedResolvedToken, TokenRules};
 use agent_ca as ca;
-use agent_config::{AclReplication, DownPolicy, Tokens};
+use agent_config::AclReplication;
 use agent_env::Env;
 use agent_gossip::KeyringOp;
-use agent_gossip::affiliation::CLUSTER;
-use agent_gossip::{Member, Status};
 use agent_rpc::{Answer, Request};
 use agent_state::{
-    ANONYMOUS_SECRET, Acl, AclBindingRule, AclCommand, AclPolicy, AclQuery, AclToken, Command,
-    Outcome, Query, Stamped, Store,
+    Acl, AclBindingRule, AclCommand, AclPolicy, AclQuery, AclToken, Command, Outcome, Query,
+    Stamped, Store,
 };
-use agent_types::Secret;
 use primary::PrimaryTokens;
-
-/// Most tokens in a client's cache.
-const CACHED_TOKENS_MAX: usize = 4096;
 
 /// Longest secret that is remembered as unknown. Anybody can send one, and real ones have 36 bytes.
 const UNKNOWN_SECRET_BYTES_MAX: usize = 256;
 
 /// Longest time for which a secret is remembered as unknown. Its token may be created or replicated at any moment.
 const UNKNOWN_TTL_MAX: Duration = Duration::from_secs(1);
-
-/// Whose permissions a handle's requests have.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Caller {
-    /// The agent itself: the local server allows everything. Other servers treat its requests as anonymous.
-    #[default]
-    Agent,
-    /// The token with this secret id; empty for the anonymous token.
-    Token(Arc<str>),
-}
-
-/// Time limit for a server to have a token resolved by another one.
-const RESOLVE_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Checks permissions on a server.
 pub(crate) struct Authorizer {
@@ -225,348 +200,6 @@ fn exposed_secret(acl: &Acl, token: &AclToken) -> Option<&'static str> {
     acl.token(&token.secret.parse().ok()?).map(|_| "SecretID")
 }
 
-/// Cache of resolved tokens on a client, by secret id.
-#[derive(Default)]
-pub(crate) struct TokenCache(Mutex<HashMap<Box<str>, CachedToken>>);
-
-#[derive(Clone)]
-struct CachedToken {
-    since: Instant,
-    /// `None` if the token does not exist.
-    holder: Option<SharedResolvedToken>,
-}
-
-impl TokenCache {
-    fn find(&self, secret: &str) -> Option<CachedToken> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        known.get(secret).cloned()
-    }
-
-    /// Starts the time to live of an entry again.
-    fn extend(&self, secret: &str) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(token) = known.get_mut(secret) {
-            token.since = Instant::now();
-        }
-    }
-
-    pub(crate) fn keep(&self, secret: &str, holder: Option<SharedResolvedToken>) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if holder.is_none() && secret.len() > UNKNOWN_SECRET_BYTES_MAX {
-            known.remove(secret);
-            return;
-        }
-        if known.len() >= CACHED_TOKENS_MAX {
-            // Anybody can send unknown secrets, and an outage needs the valid ones.
-            known.retain(|_, token| token.holder.is_some());
-            if known.len() >= CACHED_TOKENS_MAX * 3 / 4 {
-                known.clear();
-            }
-        }
-        let since = Instant::now();
-        known.insert(secret.into(), CachedToken { since, holder });
-    }
-}
-
-impl Node {
-    /// A handle with the permissions of a token. An empty secret selects the agent's default token.
-    #[must_use]
-    pub fn with_token(&self, secret: &str) -> Self {
-        let tokens = self.inner.tokens.load();
-        let secret = match secret {
-            "" => tokens.default.0.as_str(),
-            secret => secret,
-        };
-        self.with_caller(Caller::Token(secret.into()))
-    }
-
-    /// The secret id of this handle's token, or that of the anonymous token.
-    pub fn secret(&self) -> String {
-        match &self.caller {
-            Caller::Token(secret) if !secret.is_empty() => secret.to_string(),
-            _ => ANONYMOUS_SECRET.to_owned(),
-        }
-    }
-
-    /// The initial management token that a leader with this configuration creates. `None` on a client, and for a datacenter
-    /// that gets its tokens from elsewhere.
-    pub fn initial_token(&self) -> Option<AclToken> {
-        let server = self.inner.server.as_ref();
-        let server = server.filter(|_| self.remote_datacenter.is_none())?;
-        let env = &self.inner.env;
-        let unix_ms = env.clock.unix_ms();
-        server.acl_duty.new_initial_token(unix_ms, &*env.random)
-    }
-
-    /// A handle with the agent's own permissions: the local server allows everything, other servers treat it as
-    /// anonymous.
-    #[must_use]
-    pub fn as_agent(&self) -> Self {
-        self.with_caller(Caller::Agent)
-    }
-
-    /// A handle with the agent token, for the agent's own requests to servers.
-    pub(crate) fn with_agent_token(&self) -> Self {
-        self.with_caller(Caller::Token(self.inner.tokens.load().for_agent().into()))
-    }
-
-    /// A handle with the token for DNS.
-    #[must_use]
-    pub fn with_dns_token(&self) -> Self {
-        self.with_caller(Caller::Token(self.inner.tokens.load().for_dns().into()))
-    }
-
-    /// A handle with the token for services and checks of configuration files.
-    pub(crate) fn with_config_file_token(&self) -> Self {
-        self.with_caller(Caller::Token(
-            self.inner.tokens.load().for_config_files().into(),
-        ))
-    }
-
-    /// Replaces the agent's own tokens.
-    pub(crate) fn set_tokens(&self, tokens: Tokens) {
-        self.inner.tokens.store(Arc::new(tokens));
-    }
-
-    /// A handle with the replication token.
-    pub(crate) fn with_replication_token(&self) -> Self {
-        let tokens = self.inner.tokens.load();
-        self.with_caller(Caller::Token(tokens.for_replication().into()))
-    }
-
-    pub(crate) fn with_caller(&self, caller: Caller) -> Self {
-        Self {
-            caller,
-            ..self.clone()
-        }
-    }
-
-    /// A handle for another datacenter, which does not know local tokens: the anonymous token takes their place.
-    pub(crate) fn without_local_token(&self) -> Self {
-        let (Some(server), Caller::Token(secret)) = (&self.inner.server, &self.caller) else {
-            return self.clone();
-        };
-        let token = server.shared.load().acl().token_of(secret);
-        let now_ms = self.inner.env.clock.unix_ms();
-        match token.is_some_and(|token| token.local && !token.is_expired(now_ms)) {
-            true => self.with_caller(Caller::Token("".into())),
-            false => self.clone(),
-        }
-    }
-
-    /// Wraps a request with the caller's token before it is sent to a server; `None` if it is sent as it is.
-    pub(crate) fn with_caller_token(&self, request: &Request) -> Option<Request> {
-        match (&self.caller, request) {
-            (Caller::Agent, _) | (_, Request::WithToken { .. }) => None,
-            // Without a wrapper, servers that do not support ACLs yet accept it too.
-            (Caller::Token(secret), _) if secret.is_empty() && !self.inner.config.acl.enabled => {
-                None
-            }
-            (Caller::Token(secret), request) => Some(Request::WithToken {
-                token: Secret(secret.to_string()),
-                request: Box::new(request.clone()),
-            }),
-        }
-    }
-
-    /// Resolves the caller's token; `None` if ACLs are disabled or the caller is the agent itself.
-    ///
-    /// # Errors
-    /// If the token does not exist; on a client also if no server resolves it and it is not cached.
-    pub async fn holder(&self) -> Result<Option<SharedResolvedToken>, Error> {
-        let acl = &self.inner.config.acl;
-        let Caller::Token(secret) = &self.caller else {
-            return Ok(None);
-        };
-        if !acl.enabled {
-            return Ok(None);
-        }
-        if let Some(holder) = self.recovery(secret) {
-            return Ok(Some(holder));
-        }
-        match &self.inner.server {
-            Some(server) => {
-                self.fetch_primary_token().await;
-                if server.consensus.state_age().is_none() {
-                    return Box::pin(self.resolve_while_behind(server, secret))
-                        .await
-                        .map(Some);
-                }
-                server.holder(&server.shared.load(), &self.caller)
-            }
-            None => self.resolve_on_servers(secret).await.map(Some),
-        }
-    }
-
-    /// Resolves a token on a server that has not caught up with a leader, and so cannot tell that it does not exist.
-    async fn resolve_while_behind(
-        &self,
-        server: &Server,
-        secret: &str,
-    ) -> Result<SharedResolvedToken, Error> {
-        if let Ok(Some(holder)) = server.holder(&server.shared.load(), &self.caller) {
-            return Ok(holder);
-        }
-        let request = Request::TokenRules(Secret(secret.to_owned()));
-        let agent = self.with_caller(Caller::Agent);
-        match agent.ask_servers_once(&request, RESOLVE_TIME_MAX).await {
-            Ok(Answer::TokenRules(granted)) => {
-                let resolver = new_resolver(&self.inner.config.acl, &self.inner.config.datacenter);
-                Ok(Arc::new(resolver.compile(&granted)?))
-            }
-            Err(denied @ Error::Denied(_)) => Err(denied),
-            _ => Err(Error::Denied(
-                "cannot resolve the token: this server has not caught up with a leader; use the agent recovery token".into(),
-            )),
-        }
-    }
-
-    /// Checks that the caller has access to a resource of this agent.
-    ///
-    /// # Errors
-    /// As [`Node::holder`], and if the permission is missing.
-    pub async fn need(&self, resource: Resource, name: &str, access: Access) -> Result<(), Error> {
-        match self.holder().await? {
-            Some(holder) => Ok(holder.need(resource, name, access)?),
-            None => Ok(()),
-        }
-    }
-
-    /// The permissions of the agent recovery token, which works without servers; `None` for any other secret.
-    fn recovery(&self, secret: &str) -> Option<SharedResolvedToken> {
-        let tokens = self.inner.tokens.load();
-        let recovery = &tokens.agent_recovery.0;
-        if recovery.is_empty() || secret != recovery {
-            return None;
-        }
-        let name = &self.inner.config.node_name;
-        let mut rules = format!(
-            "agent {name:?} {{ policy = \"write\" }}\nnode_prefix \"\" {{ policy = \"read\" }}"
-        );
-        // No other token can be resolved then, and `agent status` must be able to say why.
-        let has_data = |member: &Arc<Member>| {
-            member.status == Status::Alive && member.tags.contains_key(CLUSTER)
-        };
-        if !self.servers().iter().any(has_data) {
-            rules.push_str("\noperator = \"read\"");
-        }
-        let granted = TokenRules {
-            accessor: uuid::Uuid::nil(),
-            rules: vec![rules],
-            expires_ms: None,
-        };
-        let holder = ResolvedToken::new(&granted, DefaultPolicy::Deny, false);
-        holder.ok().map(Arc::new)
-    }
-
-    async fn resolve_on_servers(&self, secret: &Arc<str>) -> Result<SharedResolvedToken, Error> {
-        let acl = &self.inner.config.acl;
-        let now_ms = self.inner.env.clock.unix_ms();
-        let known = self.inner.token_cache.find(secret);
-        let known = known.filter(|known| {
-            let expired = |holder: &SharedResolvedToken| holder.is_expired(now_ms);
-            !known.holder.as_ref().is_some_and(expired)
-        });
-        let is_fresh = |known: &CachedToken| {
-            let age = known.since.elapsed();
-            age < acl.token_ttl && (known.holder.is_some() || age < UNKNOWN_TTL_MAX)
-        };
-        match known {
-            Some(known) if is_fresh(&known) => found_or_denied(known.holder),
-            // Use the expired entry now, and refresh it in the background.
-            Some(known) if acl.down_policy == DownPolicy::AsyncCache => {
-                self.inner.token_cache.extend(secret);
-                let (node, secret) = (self.with_caller(Caller::Agent), secret.clone());
-                tokio::spawn(async move {
-                    // The result is stored in the cache. After a failure the old entry stays in use.
-                    let _ = node.fetch_token_rules(&secret).await;
-                });
-                found_or_denied(known.holder)
-            }
-            known => match self.fetch_token_rules(secret).await {
-                Err(error) if !is_response(&error) => {
-                    // Otherwise every request of an outage would wait for the servers.
-                    if acl.down_policy == DownPolicy::ExtendCache {
-                        self.inner.token_cache.extend(secret);
-                    }
-                    self.without_servers(known, error)
-                }
-                resolved => resolved,
-            },
-        }
-    }
-
-    async fn fetch_token_rules(&self, secret: &str) -> Result<SharedResolvedToken, Error> {
-        let request = Request::TokenRules(Secret(secret.to_owned()));
-        self.check_rate_limit(|| Operation::GRANT)?;
-        let response = self.with_caller(Caller::Agent).ask_servers(&request).await;
-        self.cache_token_rules(secret, response)
-    }
-
-    fn cache_token_rules(
-        &self,
-        secret: &str,
-        response: Result<Answer, Error>,
-    ) -> Result<SharedResolvedToken, Error> {
-        match response {
-            Ok(Answer::TokenRules(granted)) => {
-                let acl = &self.inner.config.acl;
-                let resolver = new_resolver(acl, &self.inner.config.datacenter);
-                let holder = Arc::new(resolver.compile(&granted)?);
-                self.inner.token_cache.keep(secret, Some(holder.clone()));
-                Ok(holder)
-            }
-            Ok(_) => Err(Error::Unknown),
-            Err(denied @ Error::Denied(_)) => {
-                self.inner.token_cache.keep(secret, None);
-                Err(denied)
-            }
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Applies `acl.down_policy`, because no server has resolved the token.
-    fn without_servers(
-        &self,
-        known: Option<CachedToken>,
-        error: Error,
-    ) -> Result<SharedResolvedToken, Error> {
-        let holder = |granted: TokenRules| {
-            let holder = ResolvedToken::new(&granted, DefaultPolicy::Deny, false);
-            holder.map(Arc::new).map_err(Error::from)
-        };
-        match (self.inner.config.acl.down_policy, known) {
-            (DownPolicy::Allow, _) => holder(allow_all_rules()),
-            (DownPolicy::ExtendCache | DownPolicy::AsyncCache, Some(known)) => {
-                found_or_denied(known.holder)
-            }
-            (DownPolicy::Deny | DownPolicy::ExtendCache | DownPolicy::AsyncCache, _) => {
-                let no_rules = TokenRules {
-                    rules: Vec::new(),
-                    ..allow_all_rules()
-                };
-                if error == Error::AclDisabled {
-                    // ACLs are being turned on, and no token exists yet: the default policy decides.
-                    let config = &self.inner.config;
-                    return Ok(Arc::new(
-                        new_resolver(&config.acl, &config.datacenter).compile(&no_rules)?,
-                    ));
-                }
-                tracing::warn!(target: "acl", "no server could resolve a token, so it has no permissions: {error}");
-                holder(no_rules)
-            }
-        }
-    }
-}
-
-/// Whether the error fails a request instead of invoking `down_policy`. Any caller can provoke a rate limit.
-fn is_response(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Denied(_) | Error::CallRateExceeded | Error::RateExceeded
-    )
-}
-
 /// The rules for `down_policy = "allow"`. They deny access to ACLs, or anybody could get secrets that outlast the outage.
 fn allow_all_rules() -> TokenRules {
     let [management, _] = AclPolicy::builtin();
@@ -575,10 +208,6 @@ fn allow_all_rules() -> TokenRules {
         rules: vec![management.rules, "acl = \"deny\"".to_owned()],
         expires_ms: None,
     }
-}
-
-fn found_or_denied(holder: Option<SharedResolvedToken>) -> Result<SharedResolvedToken, Error> {
-    holder.ok_or_else(|| Error::Denied("ACL not found".into()))
 }
 
 impl Server {
@@ -825,30 +454,4 @@ fn new_resolver(settings: &agent_config::Acl, datacenter: &str) -> Resolver {
         ..
     } = settings;
     Resolver::new(*default_policy, *enable_key_list_policy, datacenter)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_oversized_unknown_secret_is_not_kept() {
-        let cache = TokenCache::default();
-        for (bytes, is_kept) in [(36, true), (UNKNOWN_SECRET_BYTES_MAX + 1, false)] {
-            let secret = "s".repeat(bytes);
-            cache.keep(&secret, None);
-            assert_eq!(cache.find(&secret).is_some(), is_kept);
-        }
-    }
-
-    #[test]
-    fn unknown_secrets_displace_no_valid_token() {
-        let cache = TokenCache::default();
-        let valid = ResolvedToken::new(&allow_all_rules(), DefaultPolicy::Deny, false).unwrap();
-        cache.keep("valid", Some(Arc::new(valid)));
-        for number in 0..=CACHED_TOKENS_MAX {
-            cache.keep(&number.to_string(), None);
-        }
-        assert!(cache.find("valid").is_some() && cache.find("0").is_none());
-    }
 }

@@ -29,7 +29,7 @@ impl Node {
     /// # Errors
     /// If no server is reachable, or the token lacks the permission.
     pub async fn keyring(&self, op: KeyringOp, own_only: bool) -> Result<Vec<PoolKeys>, Error> {
-        self.check_rate_limit(|| Operation::KEYRING)?;
+        self.route().check_rate_limit(|| Operation::KEYRING)?;
         // The requests to other servers belong to this request, which has been counted.
         self.clone()
             .without_rate_limits()
@@ -42,22 +42,24 @@ impl Node {
             op: op.clone(),
             own_only,
         };
-        if let Some(datacenter) = &self.remote_datacenter {
+        if let Some(datacenter) = &self.scope.remote_datacenter {
             let deadline = Instant::now() + DATACENTER_TIMEOUT;
             return keys_of(
-                self.ask_datacenter(datacenter, || request.clone(), deadline)
+                self.route()
+                    .ask_datacenter(datacenter, || request.clone(), deadline)
                     .await?,
             );
         }
         let has_wan = |member: &Arc<Member>| {
             member.status == Status::Alive && member.tags.contains_key(WAN_JOIN_PORT)
         };
-        let reaches_all_pools =
-            own_only || self.inner.wan.is_some() || !self.servers().iter().any(has_wan);
-        let Some(server) = self.inner.server.as_ref().filter(|_| reaches_all_pools) else {
-            return keys_of(self.ask_servers(&request).await?);
+        let reaches_all_pools = own_only
+            || self.membership().wan.is_some()
+            || !self.membership().servers().iter().any(has_wan);
+        let Some(server) = self.server().filter(|_| reaches_all_pools) else {
+            return keys_of(self.route().ask_servers(&request).await?);
         };
-        server.check_request(&self.caller, &request)?;
+        server.check_request(&self.scope.caller, &request)?;
         if matches!(op, KeyringOp::List | KeyringOp::Install(_)) {
             return Ok(self.ask_all(&op, own_only).await);
         }
@@ -78,13 +80,13 @@ impl Node {
     async fn ask_all(&self, op: &KeyringOp, own_only: bool) -> Vec<PoolKeys> {
         let own = &self.inner.config.datacenter;
         let mut pools = Vec::new();
-        if let Some(wan) = &self.inner.wan
+        if let Some(wan) = &self.membership().wan
             && !own_only
         {
             let answers = ask_pool(&wan.gossip, op).await;
             pools.push(PoolKeys::of(true, own, answers));
         }
-        let answers = ask_pool(&self.inner.gossip, op).await;
+        let answers = ask_pool(&self.membership().lan, op).await;
         pools.push(PoolKeys::of(false, own, answers));
         if own_only {
             return pools;

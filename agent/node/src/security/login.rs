@@ -7,8 +7,7 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-use super::access::Caller;
-use crate::{Error, Node, Server};
+use crate::{Error, Route, Server};
 use agent_acl::login::{
     AuthMethodConfig, Claims, Identity, Jwt, JwtError, JwtHeader, Login, LoginResponse, Source,
     apply_binding_rules, identity_of, token_name,
@@ -48,41 +47,9 @@ impl Default for Logins {
     }
 }
 
-impl Node {
-    /// Creates a token for the identity that an auth method verifies. The handle's own token does not matter.
-    ///
-    /// # Errors
-    /// [`Error::Denied`] if the method does not verify the bearer token, or no binding rule applies. Nothing has
-    /// changed then.
-    pub async fn login(&self, login: Login) -> Result<LoginResponse, Error> {
-        let anonymous = self.with_caller(Caller::Token("".into()));
-        let request = Request::Login(Box::new(login));
-        match anonymous.call_leader(request).await? {
-            Answer::LoginResponse(done) => Ok(done.decoded()),
-            _ => Err(Error::Unknown),
-        }
-    }
-
-    /// Deletes this handle's token.
-    ///
-    /// # Errors
-    /// [`Error::Denied`] if the token was not created by a login.
-    pub async fn logout(&self) -> Result<(), Error> {
-        self.call_leader(Request::Logout).await?;
-        // Otherwise a client would accept the cached token until the cache entry expires.
-        self.inner.token_cache.keep(&self.secret(), None);
-        Ok(())
-    }
-}
-
 impl Server {
     /// Answers [`Request::Login`], as the leader.
-    pub(crate) async fn login(
-        &self,
-        login: &Login,
-        node: &Node,
-        deadline: Instant,
-    ) -> Result<Answer, Error> {
+    pub(crate) async fn login(&self, login: &Login, deadline: Instant) -> Result<Answer, Error> {
         self.check_logins()?;
         if let Some(why) = login.invalid() {
             return Err(Error::Refused(why));
@@ -91,11 +58,10 @@ impl Server {
         self.up_to_date(deadline).await?;
         let method = method(&self.shared.load(), &login.method)?;
         let settings = settings(&method)?;
-        let found = self.identity(&settings, login.bearer.0.trim(), node, deadline);
+        let found = self.identity(&settings, login.bearer.0.trim(), deadline);
         let identity = within(deadline, found).await;
         let identity = identity.map_err(|why| refused(&method, &why))?;
-        self.create_token(login, &method, &identity, node, deadline)
-            .await
+        self.create_token(login, &method, &identity, deadline).await
     }
 
     /// Why this server creates no tokens for logins, if so.
@@ -110,17 +76,16 @@ impl Server {
         &self,
         settings: &AuthMethodConfig,
         bearer: &str,
-        node: &Node,
         deadline: Instant,
     ) -> Result<Identity, String> {
-        let https = HttpsClient::new(node, deadline);
+        let https = HttpsClient::new(self, deadline);
         match settings {
             AuthMethodConfig::Kubernetes(kubernetes) => {
                 let reviewed = remote::review_token(&https, kubernetes, bearer).await;
                 reviewed.map(Identity::from)
             }
             AuthMethodConfig::Jwt(jwt) => {
-                let unix_s = node.inner.env.clock.unix_ms() / 1000;
+                let unix_s = self.env.clock.unix_ms() / 1000;
                 let claims = self.logins.verify(&https, jwt, bearer, unix_s).await?;
                 Ok(identity_of(&claims, jwt)?)
             }
@@ -137,10 +102,9 @@ impl Server {
         login: &Login,
         method: &AclMethod,
         identity: &Identity,
-        node: &Node,
         deadline: Instant,
     ) -> Result<Answer, Error> {
-        let (config, env) = (&node.inner.config, &node.inner.env);
+        let (config, env) = (&self.config, &self.env);
         let store = self.shared.load();
         if method_index(&store, &method.name) != Some(method.modify_index) {
             return Err(Error::Denied(
@@ -159,7 +123,7 @@ impl Server {
         drop(store);
         let ids = (env.random.uuid(), env.random.uuid());
         let mut token = login.token(method, bound, ids, env.clock.unix_ms());
-        if node.servers_support(Feature::TokenNames.tag()) {
+        if self.membership.servers_support(Feature::TokenNames.tag()) {
             token.name = token_name(method, identity);
         }
         if !token.local && config.copies_tokens() {
@@ -170,7 +134,7 @@ impl Server {
         if let Some(why) = agent_acl::invalid_step(&step, token.created_ms) {
             return Err(refused(method, &why));
         }
-        self.propose_acl(step, node, deadline).await?;
+        self.propose_acl(step, deadline).await?;
         let store = self.shared.load();
         let acl = store.acl();
         let token = acl
@@ -184,41 +148,42 @@ impl Server {
     }
 
     /// Answers [`Request::Logout`], as the leader.
-    pub(crate) async fn logout(&self, node: &Node, deadline: Instant) -> Result<Answer, Error> {
+    pub(crate) async fn logout(
+        &self,
+        route: Route<'_>,
+        deadline: Instant,
+    ) -> Result<Answer, Error> {
         let none = || Error::Denied("ACL not found".into());
         self.up_to_date(deadline).await?;
-        let holder = self.holder(&self.shared.load(), &node.caller)?;
+        let holder = self.holder(&self.shared.load(), &route.scope.caller)?;
         let accessor = holder.ok_or_else(none)?.accessor();
         if accessor == ANONYMOUS_ACCESSOR {
             return Err(none());
         }
         let token = self.shared.load().acl().token(&accessor);
         let is_of_primary = match &token {
-            Some(token) => !token.local && node.inner.config.copies_tokens(),
-            None => node.inner.config.is_secondary(),
+            Some(token) => !token.local && self.config.copies_tokens(),
+            None => self.config.is_secondary(),
         };
         if is_of_primary {
-            let primary = node.for_datacenter(&node.inner.config.primary_datacenter);
-            return Box::pin(primary.call_leader(Request::Logout)).await;
+            let primary = route
+                .scope
+                .for_datacenter(&self.config.primary_datacenter, &self.config);
+            return Box::pin(route.with(&primary).call_leader(Request::Logout)).await;
         }
         if token.ok_or_else(none)?.auth_method.is_empty() {
             return Err(Error::Denied(
                 "Permission denied: token wasn't created via login".into(),
             ));
         }
-        self.propose_acl(AclCommand::DeleteTokens(vec![accessor]), node, deadline)
+        self.propose_acl(AclCommand::DeleteTokens(vec![accessor]), deadline)
             .await?;
         Ok(Answer::Done)
     }
 
     /// Proposes an ACL command with the server's own permissions.
-    async fn propose_acl(
-        &self,
-        step: AclCommand,
-        node: &Node,
-        deadline: Instant,
-    ) -> Result<(), Error> {
-        match self.propose_own(Command::Acl(step), node, deadline).await? {
+    async fn propose_acl(&self, step: AclCommand, deadline: Instant) -> Result<(), Error> {
+        match self.propose_own(Command::Acl(step), deadline).await? {
             Outcome::Error { text, .. } => Err(Error::Refused(text)),
             _ => Ok(()),
         }

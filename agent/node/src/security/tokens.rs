@@ -1,11 +1,14 @@
 //! The agent's own tokens: changes at run time, and their optional storage in the data directory.
 
 use std::path::PathBuf;
-use std::sync::PoisonError;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::{Error, Node};
-use agent_config::Tokens;
-use agent_env::{Disk, text_file, write_atomic};
+use arc_swap::ArcSwap;
+
+use crate::{Caller, Error};
+use agent_config::{Config, Tokens};
+use agent_env::{Disk, Env, text_file, write_atomic};
+use agent_local::{CatalogToken, Local};
 use agent_types::Secret;
 
 /// Purpose of a token of the agent.
@@ -96,9 +99,63 @@ fn read_persisted(disk: &dyn Disk, file: &std::path::Path) -> Tokens {
     })
 }
 
-impl Node {
+/// The tokens that the agent itself uses.
+pub struct AgentTokens {
+    env: Env,
+    config: Arc<Config>,
+    local: Local,
+    active: ArcSwap<Tokens>,
+    /// The tokens of the last configuration. Locked while `active` and the file are changed.
+    configured: Mutex<Tokens>,
+}
+
+impl AgentTokens {
+    pub(crate) fn new(env: &Env, config: &Arc<Config>, local: &Local) -> Arc<Self> {
+        Arc::new(Self {
+            env: env.clone(),
+            config: config.clone(),
+            local: local.clone(),
+            active: ArcSwap::from_pointee(config.acl.tokens.clone()),
+            configured: Mutex::default(),
+        })
+    }
+
+    /// The token with this secret, or the default token if the secret is empty.
+    pub(crate) fn or_default(&self, secret: &str) -> Caller {
+        Caller::Token(match secret {
+            "" => self.active.load().default.0.as_str().into(),
+            secret => secret.into(),
+        })
+    }
+
+    pub(crate) fn agent(&self) -> Caller {
+        Caller::Token(self.active.load().for_agent().into())
+    }
+
+    pub(crate) fn dns(&self) -> Caller {
+        Caller::Token(self.active.load().for_dns().into())
+    }
+
+    pub(crate) fn replication(&self) -> Caller {
+        Caller::Token(self.active.load().for_replication().into())
+    }
+
+    /// The token that syncs a service or check to the catalog.
+    pub(crate) fn for_catalog(&self, token: &CatalogToken) -> Caller {
+        match token {
+            CatalogToken::Agent => self.agent(),
+            CatalogToken::Files => Caller::Token(self.active.load().for_config_files().into()),
+            CatalogToken::Default => self.or_default(""),
+            CatalogToken::Explicit(secret) => self.or_default(&secret.0),
+        }
+    }
+
+    pub(super) fn is_recovery(&self, secret: &str) -> bool {
+        !secret.is_empty() && secret == self.active.load().agent_recovery.0
+    }
+
     fn tokens_file(&self) -> Option<PathBuf> {
-        let config = &self.inner.config;
+        let config = &self.config;
         let persisted = config.acl.enable_token_persistence;
         persisted.then(|| config.data_dir.join("acl-tokens.json"))
     }
@@ -108,19 +165,19 @@ impl Node {
     /// # Errors
     /// If the token cannot be stored in the data directory. It is in use until the agent restarts.
     pub fn set_token(&self, token_use: TokenUse, secret: &str) -> Result<(), Error> {
-        let _one = self.inner.changing_tokens.lock();
-        let mut tokens = Tokens::clone(&self.inner.tokens.load());
+        let _one = self.configured.lock();
+        let mut tokens = Tokens::clone(&self.active.load());
         *token_use.secret_mut(&mut tokens) = Secret(secret.to_owned());
-        self.set_tokens(tokens);
-        self.local().retry_denied();
+        self.active.store(Arc::new(tokens));
+        self.local.retry_denied();
         let Some(file) = self.tokens_file() else {
             return Ok(());
         };
         // Configured tokens stay out of the file, or a reload could no longer change them.
-        let mut persisted = read_persisted(&*self.inner.env.disk, &file);
+        let mut persisted = read_persisted(&*self.env.disk, &file);
         *token_use.secret_mut(&mut persisted) = Secret(secret.to_owned());
         let text = serde_json::to_vec(&persisted).map_err(|e| Error::Refused(e.to_string()))?;
-        let written = write_atomic(&*self.inner.env.disk, &file, &text);
+        let written = write_atomic(&*self.env.disk, &file, &text);
         written.map_err(|error| {
             Error::Refused(format!(
                 "the token is in use until the agent restarts, but cannot be written to {}: {error}",
@@ -130,15 +187,14 @@ impl Node {
     }
 
     /// Applies the tokens of a configuration. A token from the API stays if it is persisted, or if its key has not changed.
-    pub(crate) fn reload_tokens(&self, configured: &Tokens) {
+    pub(crate) fn reload(&self, configured: &Tokens) {
         let mut last = self
-            .inner
-            .changing_tokens
+            .configured
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         let mut before = std::mem::replace(&mut *last, configured.clone());
-        let mut active = Tokens::clone(&self.inner.tokens.load());
-        let read = |file: PathBuf| read_persisted(&*self.inner.env.disk, &file);
+        let mut active = Tokens::clone(&self.active.load());
+        let read = |file: PathBuf| read_persisted(&*self.env.disk, &file);
         let mut persisted = self.tokens_file().map(read).unwrap_or_default();
         let mut tokens = configured.clone();
         for each in ALL {
@@ -161,7 +217,7 @@ impl Node {
             }
             std::mem::swap(token, kept);
         }
-        self.set_tokens(tokens);
-        self.local().retry_denied();
+        self.active.store(Arc::new(tokens));
+        self.local.retry_denied();
     }
 }

@@ -3,6 +3,7 @@
 use crate::{Node, Server};
 use agent_gossip::Status;
 use agent_leader::peers::server_addr;
+use agent_metrics::Metrics;
 use agent_types::alarm::AlarmKind;
 
 /// Name of a gauge without the prefix `consul.`, and its value.
@@ -11,7 +12,7 @@ pub type Gauge = (&'static str, f64);
 impl Node {
     /// The current values of all gauges.
     pub fn gauges(&self) -> Vec<Gauge> {
-        let members = self.inner.gossip.member_list();
+        let members = self.membership().lan.member_list();
         let alive = members
             .servers()
             .iter()
@@ -28,12 +29,12 @@ impl Node {
             ),
             (
                 "agent.stuck",
-                f64::from(u8::from(self.not_live().is_some())),
+                f64::from(u8::from(self.own_health().not_live().is_some())),
             ),
         ];
         gauges.extend(self.sync_gauges());
-        gauges.extend(self.proxy_gauges());
-        let alarms = self.alarms();
+        gauges.extend(self.proxies().gauges());
+        let alarms = self.own_health().alarms();
         gauges.extend(AlarmKind::ALL.map(|kind| {
             let count = alarms.iter().filter(|alarm| alarm.kind == kind).count();
             (alarm_gauge(kind), count as f64)
@@ -43,9 +44,16 @@ impl Node {
             gauges.push(("agent.tls.cert.expiry", (ends as f64 - now).trunc()));
         }
         if let Some(server) = &self.inner.server {
-            gauges.extend(server.gauges(self));
+            gauges.extend(server.gauges());
         }
         gauges
+    }
+
+    /// Records durations of the leader's work in `metrics`, if this agent is a server.
+    pub fn measure_leader(&self, metrics: &Metrics) {
+        if let Some(server) = &self.inner.server {
+            server.timings.attach(metrics);
+        }
     }
 }
 
@@ -59,7 +67,7 @@ fn alarm_gauge(kind: AlarmKind) -> &'static str {
 }
 
 impl Server {
-    fn gauges(&self, node: &Node) -> Vec<Gauge> {
+    fn gauges(&self) -> Vec<Gauge> {
         let status = self.consensus.status();
         let counts = self.shared.load().counts();
         let leads = self.consensus.leads();
@@ -83,7 +91,7 @@ impl Server {
             gauges.push(("raft.last_contact_ms", age.as_secs_f64() * 1000.0));
         }
         if leads {
-            let health = self.health(&status, node);
+            let health = self.health(&status);
             let healthy = f64::from(u8::from(health.healthy));
             gauges.push(("autopilot.healthy", healthy));
             let tolerance = health.failure_tolerance as f64;

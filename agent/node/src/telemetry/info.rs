@@ -52,7 +52,7 @@ pub(crate) fn info(node: &Node) -> BTreeMap<String, Block> {
         ),
         ("agent".to_owned(), agent(node)),
         ("runtime".to_owned(), runtime()),
-        ("serf_lan".to_owned(), node.inner.gossip.stats()),
+        ("serf_lan".to_owned(), node.membership().lan.stats()),
     ]);
     let digest = node.inner.tls.digest();
     if !digest.is_empty() {
@@ -95,7 +95,10 @@ pub(crate) fn info(node: &Node) -> BTreeMap<String, Block> {
                     "cluster_id",
                     cluster.map_or_else(String::new, |id| id.to_string()),
                 ),
-                ("known_datacenters", node.known_datacenters().to_string()),
+                (
+                    "known_datacenters",
+                    node.membership().known_datacenters().to_string(),
+                ),
                 ("leader", status.is_leader().to_string()),
                 (
                     "leader_addr",
@@ -112,7 +115,8 @@ pub(crate) fn info(node: &Node) -> BTreeMap<String, Block> {
             ("acl", acl.to_owned()),
             (
                 "known_servers",
-                node.servers()
+                node.membership()
+                    .servers()
                     .iter()
                     .filter(|m| server_addr(m).is_some())
                     .count()
@@ -121,19 +125,19 @@ pub(crate) fn info(node: &Node) -> BTreeMap<String, Block> {
             ("server", "false".to_owned()),
         ]),
     };
-    let alarms = node.alarms();
+    let alarms = node.own_health().alarms();
     if !alarms.is_empty() {
         // Not in Consul. The operator shows them in the status.
         let alarms = alarms.iter().map(|one| (one.info_key(), one.to_string()));
         blocks.insert(alarm::INFO_BLOCK.to_owned(), alarms.collect());
     }
-    let incompatible = node.incompatible_members();
+    let incompatible = node.membership().incompatible_members();
     if !incompatible.is_empty() {
         // Not in Consul.
         consul.insert("incompatible_members".to_owned(), incompatible.join(", "));
     }
     blocks.insert("consul".to_owned(), consul);
-    if let Some(wan) = &node.inner.wan {
+    if let Some(wan) = &node.membership().wan {
         blocks.insert("serf_wan".to_owned(), wan.gossip.stats());
     }
     blocks

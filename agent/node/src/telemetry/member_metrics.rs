@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::Node;
+use crate::Membership;
 use agent_gossip::{Member, Status};
 use agent_metrics::Metrics;
 
@@ -64,17 +64,10 @@ impl MemberHistory {
     }
 }
 
-impl Node {
-    /// Records durations of the leader's work in `metrics`, if this agent is a server.
-    pub fn measure_leader(&self, metrics: &Metrics) {
-        if let Some(server) = &self.inner.server {
-            server.timings.attach(metrics);
-        }
-    }
-
+impl Membership {
     /// Counts membership changes until gossip ends.
-    pub async fn count_members(self, metrics: Arc<Metrics>) {
-        let mut changes = self.inner.gossip.watch();
+    pub async fn count_members(self: Arc<Self>, metrics: Arc<Metrics>) {
+        let mut changes = self.lan.watch();
         let mut history = MemberHistory::default();
         loop {
             changes.mark_unchanged();

@@ -188,7 +188,11 @@ async fn read_that_waited_for_long_is_repeated_when_its_connection_is_lost() {
         Response(Err(Error::NoLeader))
     };
     let deadline = tokio::time::Instant::now() + HANG;
-    let answer = client.retry_while_leaderless(deadline, attempt).await;
+    let answer = client
+        .inner
+        .router
+        .retry_while_leaderless(deadline, attempt)
+        .await;
     assert!(matches!(answer, Ok(RpcAnswer::Done)), "{answer:?}");
     client.shutdown().await;
 }
@@ -208,13 +212,21 @@ async fn a_client_without_servers_joins_again_but_not_another_cluster() {
     let client = fixture.start(9, &join).await;
     let server = fixture.start(1, bootstrap).await;
     until("the client belongs to the server's cluster", async || {
-        client.local_member().tags.contains_key("member_of")
+        client
+            .membership()
+            .local_member()
+            .tags
+            .contains_key("member_of")
     })
     .await;
     server.shutdown().await;
     let server = fixture.start(2, bootstrap).await;
     until("the client reports the other cluster", async || {
-        client.alarms().iter().any(|alarm| alarm.node == "n2")
+        client
+            .own_health()
+            .alarms()
+            .iter()
+            .any(|alarm| alarm.node == "n2")
     })
     .await;
     assert!(client.members().iter().all(|member| member.name != "n2"));
@@ -237,14 +249,14 @@ async fn no_leader_is_reported_without_a_quorum() {
         voters(&servers[0], 3).await;
         let survivor = servers.remove(left - 1);
         until("the survivor knows the leader", async || {
-            survivor.leader_address().await.unwrap().is_some()
+            survivor.route().leader_address().await.unwrap().is_some()
         })
         .await;
         for server in servers {
             server.shutdown().await;
         }
         until("the survivor knows no leader", async || {
-            survivor.leader_address().await == Ok(None)
+            survivor.route().leader_address().await == Ok(None)
         })
         .await;
         let stale = ReadOptions {

@@ -10,10 +10,16 @@ async fn force_leave_also_removes_a_server_from_the_wan_pool() {
     let fast = r#", "gossip_wan": {"probe_interval": "60ms"}"#;
     let (a, b) = (fixture.start(1, fast).await, fixture.start(2, fast).await);
     a.join(&fixture.address(2)).await.unwrap();
-    until("b is in the WAN pool", async || a.wan_members().len() == 2).await;
+    until("b is in the WAN pool", async || {
+        a.membership().wan_members().len() == 2
+    })
+    .await;
     b.shutdown().await;
-    a.force_leave("n2", true).await.unwrap();
-    until("b is removed", async || a.wan_members().len() == 1).await;
+    a.membership().force_leave("n2", true).await.unwrap();
+    until("b is removed", async || {
+        a.membership().wan_members().len() == 1
+    })
+    .await;
     a.shutdown().await;
 }
 
@@ -46,7 +52,10 @@ async fn a_client_learns_the_primary_datacenter_from_its_servers() {
     let server = fixture.start(1, SECONDARY).await;
     let client = fixture.start(9, r#", "datacenter": "dc2""#).await;
     client.join(&fixture.address(1)).await.unwrap();
-    assert_eq!(client.announced_primary().as_deref(), Some("dc1"));
+    assert_eq!(
+        client.membership().announced_primary().as_deref(),
+        Some("dc1")
+    );
     tokio::join!(server.shutdown(), client.shutdown());
 }
 
@@ -62,7 +71,7 @@ async fn a_restarted_secondary_does_not_join_a_rebuilt_primary() {
     let former = fixture.start(1, r#", "bootstrap": true"#).await;
     let secondary = fixture.start(2, &joins(1)).await;
     until("the primary's cluster is known", async || {
-        let members = secondary.wan_members();
+        let members = secondary.membership().wan_members();
         members
             .iter()
             .any(|one| agent_gossip::affiliation::cluster_of(&one.tags).is_some())
@@ -74,8 +83,8 @@ async fn a_restarted_secondary_does_not_join_a_rebuilt_primary() {
     let rebuilt = fixture.start(3, r#", "bootstrap": true"#).await;
     let secondary = fixture.start(2, &joins(3)).await;
     until("the new primary is reported", async || {
-        assert_eq!(rebuilt.wan_members().len(), 1);
-        let unreachable = secondary.unreachable_datacenters();
+        assert_eq!(rebuilt.membership().wan_members().len(), 1);
+        let unreachable = secondary.membership().unreachable_datacenters();
         unreachable.iter().any(|one| one.replacement.is_some())
     })
     .await;

@@ -69,7 +69,11 @@ async fn former_federation(fixture: &Fixture) -> (Store, Store) {
         leader(fixture, 1, "dc1", "dc1"),
         leader(fixture, 2, "dc2", "dc1")
     );
-    primary.join_wan(&fixture.address(2)).await.unwrap();
+    primary
+        .membership()
+        .join_wan(&fixture.address(2))
+        .await
+        .unwrap();
     replicates(&primary, &secondary, "old").await;
     until("the CA follows", async || {
         state(&secondary).ca_config().is_some()
@@ -83,7 +87,11 @@ async fn former_federation(fixture: &Fixture) -> (Store, Store) {
 /// Starts an empty primary that joins node `n`, and waits until that has paused its replication.
 async fn rebuild(fixture: &Fixture, n: u8, secondary: &Node) -> Node {
     let (rebuilt, before) = (leader(fixture, 3, "dc1", "dc1").await, state(secondary));
-    rebuilt.join_wan(&fixture.address(n)).await.unwrap();
+    rebuilt
+        .membership()
+        .join_wan(&fixture.address(n))
+        .await
+        .unwrap();
     until("the new primary is reported", async || {
         let problems = secondary.observe_cluster().await.unwrap().replication;
         assert!(state(secondary).entry(KIND, "old").is_some());
@@ -121,7 +129,7 @@ async fn a_restored_secondary_keeps_its_data_until_a_new_primary_is_accepted() {
     let secondary = leader(&fixture, 4, "dc2", "dc1").await;
     restore(&secondary, &saved).await;
     let rebuilt = rebuild(&fixture, 4, &secondary).await;
-    secondary.accept_primary().await.unwrap();
+    secondary.route().accept_primary().await.unwrap();
     replicates(&rebuilt, &secondary, "new").await;
     assert!(state(&secondary).entry(KIND, "old").is_none());
     tokio::join!(rebuilt.shutdown(), secondary.shutdown());
@@ -135,7 +143,11 @@ async fn a_primary_with_another_name_needs_no_acceptance() {
         leader(&fixture, 3, "dc3", "dc3"),
         leader(&fixture, 2, "dc2", "dc3")
     );
-    promoted.join_wan(&fixture.address(2)).await.unwrap();
+    promoted
+        .membership()
+        .join_wan(&fixture.address(2))
+        .await
+        .unwrap();
     replicates(&promoted, &secondary, "new").await;
     tokio::join!(promoted.shutdown(), secondary.shutdown());
 }
@@ -145,7 +157,7 @@ async fn a_secondary_refuses_an_entry_from_a_client_that_takes_it_for_the_primar
     let fixture = Fixture::new();
     let server = leader(&fixture, 1, "dc2", "dc1").await;
     let client = fixture.start(9, r#", "datacenter": "dc2""#).await;
-    assert_eq!(client.announced_primary(), None);
+    assert_eq!(client.membership().announced_primary(), None);
     client.join(&fixture.address(1)).await.unwrap();
     let refusal = write(&client, "web").await.unwrap_err().to_string();
     assert!(

@@ -25,7 +25,7 @@ async fn retry_join_goes_on_while_only_the_agent_itself_answers() {
     let (own, other) = (fixture.address(9), fixture.address(10));
     let more = format!(r#", "retry_join": [{own:?}, {other:?}], "retry_interval": "10ms""#);
     let a = fixture.start(9, &more).await;
-    let answers = a.join_all(join::Pool::Lan, &[own]).await;
+    let answers = a.membership().join_all(join::Pool::Lan, &[own]).await;
     assert_eq!((answers.others, answers.own), (0, true));
     let b = fixture.start(10, "").await;
     until("a has joined b", async || a.members().len() == 2).await;
@@ -43,10 +43,14 @@ async fn an_agent_that_reaches_only_itself_does_not_fail() {
         interval: Duration::from_millis(1),
         max_attempts: 2,
     };
-    let answers = node.join_all(join::Pool::Lan, &addresses).await;
-    node.retry_join(join::Pool::Lan, retry, answers, |_| ())
+    let answers = node
+        .membership()
+        .join_all(join::Pool::Lan, &addresses)
         .await;
-    assert_eq!(*node.phase().borrow(), Phase::Running);
+    node.membership()
+        .retry_join(join::Pool::Lan, retry, answers, |_| ())
+        .await
+        .unwrap();
     node.shutdown().await;
 }
 

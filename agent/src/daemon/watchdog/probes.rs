@@ -43,7 +43,7 @@ impl Probes {
             };
             self.0.entry(part).or_insert_with(|| {
                 AbortOnDropHandle::new(match task {
-                    Some(task) => event_loop.handle.spawn(node.probe(task)),
+                    Some(task) => event_loop.handle.spawn(node.own_health().probe(task)),
                     None => event_loop.handle.spawn(async {}),
                 })
             });

@@ -68,7 +68,11 @@ pub(crate) async fn sign(node: &Node, request: SignRequest) -> Result<SignRespon
     let csr = CertificateSigningRequestDer::from_pem_slice(request.csr.as_bytes());
     let csr =
         csr.map_err(|_| Status::invalid_argument("csr must be a certificate request in PEM"))?;
-    let signed = node.sign_csr(csr.to_vec()).await.map_err(sign_status)?;
+    let signed = node
+        .route()
+        .sign_csr(csr.to_vec())
+        .await
+        .map_err(sign_status)?;
     Ok(SignResponse {
         cert_pem: signed.cert,
     })

@@ -1,12 +1,13 @@
 //! The background work of the state check, on every server.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
 use super::verdict::Holders;
 use super::{LastCheck, reachable};
-use crate::{Node, Server};
+use crate::{Membership, Server};
 use agent_raft::{Status, run_blocking};
 use agent_rpc::{Findings, StateRequest, Verdict};
 
@@ -23,18 +24,16 @@ const FETCH_INTERVAL: Duration = Duration::from_secs(60);
 const CHECKPOINT_TIME: Duration = Duration::from_secs(15);
 
 /// Compares states periodically while this server leads, and follows the findings of other leaders.
-pub(crate) async fn check_states(node: Node) {
-    if let Some(server) = &node.inner.server {
-        tokio::join!(
-            server.compare_periodically(&node),
-            server.follow_findings(&node),
-            server.release_checkpoints(&node),
-        );
-    }
+pub(crate) async fn check_states(server: Arc<Server>) {
+    tokio::join!(
+        server.compare_periodically(),
+        server.follow_findings(),
+        server.release_checkpoints()
+    );
 }
 
 impl Server {
-    async fn compare_periodically(&self, node: &Node) {
+    async fn compare_periodically(&self) {
         let mut last: Option<(LastCheck, Instant)> = None;
         loop {
             sleep(TICK).await;
@@ -43,14 +42,17 @@ impl Server {
             if !self.leads() || !is_needed {
                 continue;
             }
-            let (holders, index) = (holders(&status, node), self.shared.load().last_index());
+            let (holders, index) = (
+                holders(&status, &self.membership),
+                self.shared.load().last_index(),
+            );
             if let Some((last, at)) = &last
                 && !last.is_outdated(&holders, index, at.elapsed())
             {
                 continue;
             }
             let deadline = Instant::now() + COMPARISON_TIME_MAX;
-            let index = match self.compare_states(node, deadline).await {
+            let index = match self.compare_states(deadline).await {
                 Ok(report) => {
                     tracing::debug!(target: "consul", "compared the states of the servers: {report:?}");
                     let mut verdicts = report.servers.iter().map(|server| &server.verdict);
@@ -72,16 +74,13 @@ impl Server {
         }
     }
 
-    async fn follow_findings(&self, node: &Node) {
+    async fn follow_findings(&self) {
         let mut changes = self.consensus.watch();
         loop {
             let status = self.consensus.status();
             self.state_check.update(Findings::new(), &status);
             let is_current = match status.leader.filter(|leader| *leader != status.id) {
-                Some(leader) => {
-                    self.exchange_findings(leader, StateRequest::Findings, node)
-                        .await
-                }
+                Some(leader) => self.exchange_findings(leader, StateRequest::Findings).await,
                 None => true,
             };
             tokio::select! {
@@ -93,19 +92,19 @@ impl Server {
         }
     }
 
-    async fn release_checkpoints(&self, node: &Node) {
+    async fn release_checkpoints(&self) {
         loop {
             let index = self.shared.wait_for_checkpoint().await;
             sleep(CHECKPOINT_TIME).await;
             let released = self.shared.release_checkpoint(index);
             // Freeing rows that have been replaced meanwhile can take long.
-            let _ = run_blocking(node.env().disk.wants_threads(), move || drop(released)).await;
+            let _ = run_blocking(self.env.disk.wants_threads(), move || drop(released)).await;
         }
     }
 }
 
-fn holders(status: &Status, node: &Node) -> Holders {
-    let members = node.servers_and_peers(status);
+fn holders(status: &Status, membership: &Membership) -> Holders {
+    let members = membership.servers_and_peers(status);
     let with_generation = |id| {
         let node_id = status.peers.get(&id).map(|peer| peer.node_id);
         let member = members.iter().find(|member| Some(member.id) == node_id);

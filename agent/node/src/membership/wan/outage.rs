@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError};
 
-use crate::Node;
+use crate::Membership;
 use agent_gossip::affiliation::{cluster_of, restored_from};
 use agent_gossip::{KnownServer, Member, Status};
 
@@ -19,17 +19,17 @@ pub struct UnreachableDatacenter {
     pub replacement: Option<SocketAddr>,
 }
 
-impl Node {
+impl Membership {
     /// The datacenters whose servers have all failed, and the primary even if none of its servers is known.
     pub(crate) fn unreachable_datacenters(&self) -> Vec<UnreachableDatacenter> {
-        let Some(wan) = &self.inner.wan else {
+        let Some(wan) = &self.wan else {
             return Vec::new();
         };
         let replacement = *wan
             .new_primary
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        let config = self.config();
+        let config = &self.config;
         let primary = &config.primary_datacenter;
         let mut found = unreachable(&wan.gossip.members(), primary, replacement);
         // This server is not alive itself while it leaves.
@@ -39,8 +39,8 @@ impl Node {
 
     /// Whether this server of a secondary datacenter has met a server of the primary, also before a restart.
     pub(crate) async fn remembers_primary(&self) -> bool {
-        let config = self.config();
-        let Some(wan) = self.inner.wan.as_ref().filter(|_| config.is_secondary()) else {
+        let config = &self.config;
+        let Some(wan) = self.wan.as_ref().filter(|_| config.is_secondary()) else {
             return false;
         };
         let known = wan.gossip.known_servers().await;
@@ -52,8 +52,8 @@ impl Node {
     /// Removes the servers of a new primary without the data of the former from `found`. Requests would get empty
     /// results there, and a restore is probably still to come.
     pub(crate) async fn hold_back_new_primary(&self, found: &mut Vec<(SocketAddr, Member)>) {
-        let config = self.config();
-        let Some(wan) = self.inner.wan.as_ref().filter(|_| config.is_secondary()) else {
+        let config = &self.config;
+        let Some(wan) = self.wan.as_ref().filter(|_| config.is_secondary()) else {
             return;
         };
         let (primary, known) = (&config.primary_datacenter, wan.gossip.known_servers().await);

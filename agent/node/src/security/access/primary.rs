@@ -1,6 +1,6 @@
 //! Tokens of the primary datacenter, on the servers of a secondary one that stores no tokens.
 //!
-//! Permission checks do not wait. So each request first calls [`Node::fetch_primary_token`], which fills the cache that
+//! Permission checks do not wait. So each request first calls [`Route::fetch_primary_token`], which fills the cache that
 //! the checks read.
 
 use std::collections::HashMap;
@@ -11,8 +11,9 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _, Shared};
 use tokio::time::Instant;
 
-use super::{Authorizer, Caller, UNKNOWN_TTL_MAX, allow_all_rules, refresh};
-use crate::{Error, Node, ReadOptions};
+use super::resolver::REPORT_WAIT_MAX;
+use super::{Authorizer, Caller, UNKNOWN_TTL_MAX, allow_all_rules};
+use crate::{Error, ReadOptions, Route};
 use agent_acl::{SharedResolvedToken, TokenRules};
 use agent_config::{self as config, DownPolicy};
 use agent_rpc::{Answer, Request};
@@ -304,15 +305,15 @@ fn missing_links(acl: &Acl, token: &AclToken) -> impl Iterator<Item = uuid::Uuid
     policies.chain(roles).copied()
 }
 
-impl Node {
+impl Route<'_> {
     /// Whether the caller's token must be fetched from the primary datacenter before its permissions are checked.
-    pub(crate) fn lacks_primary_token(&self) -> bool {
+    pub(crate) fn lacks_primary_token(self) -> bool {
         self.primary_tokens()
             .is_some_and(|(tokens, secret)| !tokens.is_fresh(secret))
     }
 
     fn primary_tokens(&self) -> Option<(&PrimaryTokens, &str)> {
-        let (Some(server), Caller::Token(secret)) = (&self.inner.server, &self.caller) else {
+        let (Some(server), Caller::Token(secret)) = (self.server(), &self.scope.caller) else {
             return None;
         };
         let authorizer = server.authorizer.as_ref()?;
@@ -322,15 +323,15 @@ impl Node {
     }
 
     /// Caches the caller's token, if it belongs to the primary datacenter and is not cached.
-    pub(crate) async fn fetch_primary_token(&self) {
+    pub(crate) async fn fetch_primary_token(self) {
         if self.lacks_primary_token() {
             // Boxed, because every request has this future.
             Box::pin(self.refresh_primary_token()).await;
         }
     }
 
-    /// As [`Node::fetch_primary_token`], for an encoded command. Bad news uses the cached token if the primary datacenter is slow.
-    pub(crate) async fn fetch_primary_token_for(&self, command: &Bytes) {
+    /// As [`Self::fetch_primary_token`], for an encoded command. Bad news uses the cached token if the primary datacenter is slow.
+    pub(crate) async fn fetch_primary_token_for(self, command: &Bytes) {
         if !self.lacks_primary_token() {
             return;
         }
@@ -340,7 +341,7 @@ impl Node {
             && Stamped::decode_shared(command)
                 .is_ok_and(|stamped| self.is_bad_news(&stamped.command));
         let wait = if is_urgent {
-            refresh::WAIT_MAX
+            REPORT_WAIT_MAX
         } else {
             Duration::MAX
         };
@@ -354,10 +355,11 @@ impl Node {
         };
         let start = || {
             // In a task, because the request that starts it may be cancelled.
-            let node = self.clone();
+            let (router, scope) = (self.router.clone(), self.scope.clone());
             let task = tokio::spawn(async move {
-                let fetched = node.unless_primary_is_new(node.ask_primary_for_token().await);
-                if let Some((tokens, secret)) = node.primary_tokens() {
+                let route = router.route(&scope);
+                let fetched = route.unless_primary_is_new(route.ask_primary_for_token().await);
+                if let Some((tokens, secret)) = route.primary_tokens() {
                     tokens.keep(secret, fetched);
                     tokens.fetches().remove(secret);
                 }
@@ -377,9 +379,10 @@ impl Node {
 
     /// A primary that awaits its restore counts as down for the tokens that it lacks, and for the anonymous one.
     fn unless_primary_is_new(&self, fetched: Fetched) -> Fetched {
-        let is_lost = matches!(fetched, Fetched::Missing) || self.secret() == ANONYMOUS_SECRET;
-        let server = self.inner.server.as_ref();
-        if is_lost && server.is_some_and(|server| self.sees_new_primary(&server.shared.load())) {
+        let is_lost =
+            matches!(fetched, Fetched::Missing) || self.scope.caller.secret() == ANONYMOUS_SECRET;
+        let server = self.server();
+        if is_lost && server.is_some_and(|server| server.sees_new_primary(&server.shared.load())) {
             let why = "it is a new cluster, which has restored no snapshot of the former";
             return Fetched::Failed(Error::Refused(why.to_owned()));
         }
@@ -388,9 +391,9 @@ impl Node {
 
     /// Reads the caller's token with its own permissions: every token may read itself.
     async fn ask_primary_for_token(&self) -> Fetched {
-        let query = Query::Acl(AclQuery::SecretToken(self.secret()));
+        let query = Query::Acl(AclQuery::SecretToken(self.scope.caller.secret().to_owned()));
         let request = || Request::Read(query.clone(), ReadOptions::default());
-        let primary = &self.inner.config.primary_datacenter;
+        let primary = &self.router.config.primary_datacenter;
         let asked = self.ask_datacenter(primary, request, Instant::now() + FETCH_TIME_MAX);
         let found = match asked.await {
             Ok(Answer::Read(reply) | Answer::Filtered(reply)) => match reply.answer {
@@ -401,7 +404,7 @@ impl Node {
             Err(Error::Denied(_)) => return Fetched::Missing,
             Err(error) => return Fetched::Failed(error),
         };
-        let (Some((tokens, all)), Some(server)) = (found, &self.inner.server) else {
+        let (Some((tokens, all)), Some(server)) = (found, self.server()) else {
             return Fetched::Failed(Error::Unknown);
         };
         match tokens.into_iter().find(|token| !token.local) {

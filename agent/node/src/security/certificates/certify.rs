@@ -2,16 +2,17 @@
 //! them.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::time::timeout_at;
 
-use crate::security::access::Caller;
-use crate::{Error, Node, ReadOptions};
+use crate::{Caller, Error, Node, ReadOptions, Server};
 use agent_ca::{self as ca, spiffe};
 use agent_raft::transport::{self, Handler, IncomingCall};
 use agent_rpc::{Answer, Request, Response};
 use agent_state::{self, CaRoots, Query};
+use agent_tls::Tls;
 
 /// Error message of servers without `auto_encrypt.allow_tls`.
 pub(crate) const AUTO_ENCRYPT_DISABLED: &str = "auto_encrypt.allow_tls is disabled on this server: set it on all servers, so that clients with auto_encrypt.tls get a certificate";
@@ -37,13 +38,17 @@ impl Handler for CertificateRequests {
             )));
         }
         let request = Request::decode(&body)?;
-        if let Err(refused) = self.node.check_rate_limit_of(self.from, &request) {
+        if let Err(refused) =
+            self.node
+                .limiter()
+                .check_rate_limit_of(&self.node.scope, self.from, &request)
+        {
             return Ok(Some(Response(Err(refused)).encode()));
         }
-        let answered = match self.node.inner.request_limit.request() {
+        let answered = match self.node.inner.limiter.concurrency.request() {
             None => Response(Err(Error::Busy)),
             Some(_permit) => {
-                let answer = self.node.answer_certificate_request(request);
+                let answer = self.answer(request);
                 match timeout_at(deadline, answer).await {
                     Ok(answered) => Response(answered),
                     // The client has given up.
@@ -55,11 +60,11 @@ impl Handler for CertificateRequests {
     }
 }
 
-impl Node {
+impl CertificateRequests {
     /// Answers a client without a certificate. Unlike for other requests, this server forwards to the leader: the
     /// client may only connect to servers that accept it without a certificate.
-    async fn answer_certificate_request(&self, request: Request) -> Result<Answer, Error> {
-        if !self.inner.config.auto_encrypt.allow_tls {
+    async fn answer(&self, request: Request) -> Result<Answer, Error> {
+        if !self.node.config().auto_encrypt.allow_tls {
             return Err(Error::Refused(AUTO_ENCRYPT_DISABLED.to_owned()));
         }
         let (token, request) = match request {
@@ -67,6 +72,7 @@ impl Node {
             request => (String::new(), request),
         };
         let node = self
+            .node
             .with_caller(Caller::Token(token.into()))
             .without_rate_limits();
         match request {
@@ -77,7 +83,7 @@ impl Node {
             Request::SignLeaf(csr)
                 if matches!(ca::subject_of(&csr), Some(ca::Subject::Agent(_))) =>
             {
-                node.call_leader(Request::SignLeaf(csr)).await
+                node.route().call_leader(Request::SignLeaf(csr)).await
             }
             _ => Err(Error::Refused(
                 "only certificate requests are answered on connections without a client certificate".to_owned(),
@@ -87,17 +93,14 @@ impl Node {
 }
 
 /// Updates the CA roots for client certificates from this server's state.
-pub(crate) async fn follow_mesh_roots(node: Node) {
-    let Some(server) = &node.inner.server else {
-        return;
-    };
+pub(crate) async fn follow_mesh_roots(server: Arc<Server>, tls: Arc<Tls>) {
     loop {
         let store = server.shared.load();
         let index = store.index_of(&Query::CaRoots);
         let answer = store.query(&Query::CaRoots);
         drop(store);
         if let agent_state::Answer::CaRoots(roots) = answer {
-            set_mesh_roots(&node, &roots);
+            set_mesh_roots(&tls, &roots);
         }
         server
             .shared
@@ -106,12 +109,10 @@ pub(crate) async fn follow_mesh_roots(node: Node) {
     }
 }
 
-fn set_mesh_roots(node: &Node, roots: &CaRoots) {
+fn set_mesh_roots(tls: &Tls, roots: &CaRoots) {
     let certs: String = roots.roots.iter().map(|r| r.root_cert.as_str()).collect();
     let domain = roots.cluster_id.map(spiffe::trust_domain);
-    let result = node
-        .tls()
-        .set_mesh_roots(&certs, &domain.unwrap_or_default());
+    let result = tls.set_mesh_roots(&certs, &domain.unwrap_or_default());
     if let Err(error) = result {
         tracing::error!(target: "connect", "failed to update the CA roots for client certificates: {error}");
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::certify::AUTO_ENCRYPT_DISABLED;
-use crate::{Consistency, Error, Node, ReadOptions, Server};
+use crate::{Consistency, Error, Node, ReadOptions, Route, Server};
 use agent_acl::{Access, Resource};
 use agent_ca::{self as ca, Leaf, SharedLeaf, Signed, Update, spiffe};
 use agent_env::with_jitter;
@@ -36,10 +36,19 @@ pub struct LeafWatch {
     /// Held, so that the cache keeps it.
     slot: ca::Slot,
     /// Of the certificate that was returned last.
-    index: u64,
+    pub(crate) index: u64,
 }
 
 impl LeafWatch {
+    pub(crate) fn new(cache: &ca::LeafCache, service: &str, hosts: &[String]) -> Self {
+        Self {
+            service: service.to_owned(),
+            hosts: hosts.to_vec(),
+            slot: cache.slot(service, hosts),
+            index: 0,
+        }
+    }
+
     /// The first certificate at once, and each further one when it has been issued. `node` must be allowed to write the
     /// service.
     pub async fn next(&mut self, node: &Node) -> Result<SharedLeaf, Error> {
@@ -48,67 +57,26 @@ impl LeafWatch {
         if self.index > 0 {
             sleep(WATCH_PAUSE).await;
         }
-        let (leaf, _) = node.leaf_of(self, WATCH_TIME).await?;
+        let (leaf, _) = self.wait(node.route(), WATCH_TIME).await?;
         self.index = leaf.index;
         Ok(leaf)
     }
-}
 
-impl Node {
-    /// Changes the configuration of the certificate authority, and its root if the key changes. Returns false if the
-    /// configuration has changed since the caller read it.
-    ///
-    /// # Errors
-    /// [`Error::Refused`] if the configuration is invalid. Nothing has changed then.
-    pub async fn set_ca_config(&self, update: Update) -> Result<bool, Error> {
-        match self.call_leader(Request::SetCa(Box::new(update))).await? {
-            Answer::Applied(Outcome::Bool(done)) => Ok(done),
-            _ => Err(Error::Unknown),
-        }
-    }
-
-    /// Returns the certificate of a service, and whether it came from the cache. Waits up to `wait` for one with an
-    /// index above `min_index`, and then returns the old one.
-    ///
-    /// # Errors
-    /// If no valid certificate is cached and the leader signs none.
-    pub async fn leaf(
+    /// Waits up to `wait` for a certificate above `self.index`. Also returns whether it came from the cache.
+    pub(crate) async fn wait(
         &self,
-        service: &str,
-        min_index: u64,
-        wait: Duration,
-    ) -> Result<(SharedLeaf, bool), Error> {
-        let watch = LeafWatch {
-            index: min_index,
-            ..self.watch_leaf(service, &[])
-        };
-        self.leaf_of(&watch, wait).await
-    }
-
-    /// Starts to follow the certificate of a service. An ingress gateway's may be valid for host names, too.
-    pub fn watch_leaf(&self, service: &str, hosts: &[String]) -> LeafWatch {
-        LeafWatch {
-            service: service.to_owned(),
-            hosts: hosts.to_vec(),
-            slot: self.inner.leaves.slot(service, hosts),
-            index: 0,
-        }
-    }
-
-    async fn leaf_of(
-        &self,
-        watch: &LeafWatch,
+        route: Route<'_>,
         wait: Duration,
     ) -> Result<(SharedLeaf, bool), Error> {
         let until = Instant::now() + wait;
-        let mut roots = self.ca_roots(0, Duration::ZERO).await;
+        let mut roots = route.ca_roots(0, Duration::ZERO).await;
         loop {
-            let (leaf, known) = self.cached_or_new_leaf(watch, roots.as_ref().ok()).await?;
+            let (leaf, known) = self.cached_or_new_leaf(route, roots.as_ref().ok()).await?;
             let now = Instant::now();
-            if leaf.index > watch.index || now >= until {
+            if leaf.index > self.index || now >= until {
                 return Ok((leaf, known));
             }
-            let now_ms = self.inner.env.clock.unix_ms();
+            let now_ms = route.router.env.clock.unix_ms();
             let life = Duration::from_millis(leaf.renew_at_ms.saturating_sub(now_ms));
             let pause = life.min(until - now);
             match &roots {
@@ -116,31 +84,16 @@ impl Node {
                     let index = *index;
                     tokio::select! {
                         () = sleep(pause) => {}
-                        found = self.ca_roots(index, pause) => roots = found,
+                        found = route.ca_roots(index, pause) => roots = found,
                     }
                 }
                 // The renewal has failed, or the roots are unknown.
                 _ => {
-                    let pause = with_jitter(RETRY_PAUSE, &*self.inner.env.random);
+                    let pause = with_jitter(RETRY_PAUSE, &*route.router.env.random);
                     sleep(pause.min(until - now)).await;
-                    roots = self.ca_roots(0, Duration::ZERO).await;
+                    roots = route.ca_roots(0, Duration::ZERO).await;
                 }
             }
-        }
-    }
-
-    /// Reads the CA roots from any server once their index is above `min_index`, and returns them with that index.
-    pub async fn ca_roots(&self, min_index: u64, wait: Duration) -> Result<(CaRoots, u64), Error> {
-        let options = ReadOptions {
-            consistency: Consistency::Stale,
-            min_index,
-            wait,
-            max_stale: None,
-        };
-        let reply = self.read(Query::CaRoots, options).await?;
-        match reply.answer {
-            agent_state::Answer::CaRoots(roots) => Ok((roots, reply.index)),
-            _ => Err(Error::Unknown),
         }
     }
 
@@ -148,16 +101,11 @@ impl Node {
     /// stays in use while it is valid.
     async fn cached_or_new_leaf(
         &self,
-        watch: &LeafWatch,
+        route: Route<'_>,
         roots: Option<&(CaRoots, u64)>,
     ) -> Result<(SharedLeaf, bool), Error> {
-        let env = &self.inner.env;
-        let LeafWatch {
-            service,
-            hosts,
-            slot,
-            ..
-        } = watch;
+        let env = &route.router.env;
+        let Self { service, slot, .. } = self;
         // Concurrent callers wait here and then find the new certificate in the cache.
         let mut cached = slot.lock().await;
         let now_ms = env.clock.unix_ms();
@@ -166,7 +114,7 @@ impl Node {
         {
             return Ok((leaf.clone(), true));
         }
-        match self.new_leaf(service, hosts, roots).await {
+        match self.new_leaf(route, roots).await {
             Ok((private_key, signed)) => {
                 let before = cached.as_ref().map_or(0, |leaf| leaf.index);
                 let made_ms = env.clock.unix_ms();
@@ -194,8 +142,7 @@ impl Node {
 
     async fn new_leaf(
         &self,
-        service: &str,
-        hosts: &[String],
+        route: Route<'_>,
         roots: Option<&(CaRoots, u64)>,
     ) -> Result<(String, Signed), Error> {
         let fresh;
@@ -203,7 +150,7 @@ impl Node {
             Some((roots, _)) if roots.active().is_some() => roots,
             // The server that was asked may have just started, and not know the roots yet.
             _ => {
-                let reply = self.read(Query::CaRoots, ReadOptions::default()).await?;
+                let reply = route.read(Query::CaRoots, ReadOptions::default()).await?;
                 let agent_state::Answer::CaRoots(found) = reply.answer else {
                     return Err(Error::Unknown);
                 };
@@ -215,13 +162,30 @@ impl Node {
             return Err(ca::Error::Uninitialized.into());
         };
         let domain = spiffe::trust_domain(cluster_id);
-        let name = spiffe::of_service(&domain, &self.inner.config.datacenter, service);
-        let requested = ca::request_of_agent(&name, hosts, &[])?;
-        Ok((requested.private_key, self.sign_csr(requested.csr).await?))
+        let name = spiffe::of_service(&domain, &route.router.config.datacenter, &self.service);
+        let requested = ca::request_of_agent(&name, &self.hosts, &[])?;
+        Ok((requested.private_key, route.sign_csr(requested.csr).await?))
+    }
+}
+
+impl Route<'_> {
+    /// Reads the CA roots from any server once their index is above `min_index`, and returns them with that index.
+    pub async fn ca_roots(self, min_index: u64, wait: Duration) -> Result<(CaRoots, u64), Error> {
+        let options = ReadOptions {
+            consistency: Consistency::Stale,
+            min_index,
+            wait,
+            max_stale: None,
+        };
+        let reply = self.read(Query::CaRoots, options).await?;
+        match reply.answer {
+            agent_state::Answer::CaRoots(roots) => Ok((roots, reply.index)),
+            _ => Err(Error::Unknown),
+        }
     }
 
-    /// Has the leader sign a certificate request (PKCS #10, DER), with the permissions of this handle.
-    pub async fn sign_csr(&self, csr: Vec<u8>) -> Result<Signed, Error> {
+    /// Has the leader sign a certificate request (PKCS #10, DER), with the permissions of this route.
+    pub async fn sign_csr(self, csr: Vec<u8>) -> Result<Signed, Error> {
         match self.call_leader(Request::SignLeaf(csr.into())).await? {
             Answer::Signed(signed) => Ok(*signed),
             _ => Err(Error::Unknown),
@@ -244,12 +208,12 @@ fn is_due(leaf: &Leaf, now_ms: u64, roots: Option<&CaRoots>) -> bool {
 
 impl Server {
     /// Signs the certificate of a service or client agent, as the leader.
-    pub(crate) async fn sign_leaf(&self, csr: &[u8], node: &Node) -> Result<Answer, Error> {
-        if !node.inner.config.connect.enabled {
+    pub(crate) async fn sign_leaf(&self, csr: &[u8]) -> Result<Answer, Error> {
+        if !self.config.connect.enabled {
             return Err(ca::Error::Disabled.into());
         }
         let store = self.shared.load();
-        let (config, env) = (node.inner.config.clone(), &node.inner.env);
+        let (config, env) = (self.config.clone(), &self.env);
         let subject = ca::subject_of(csr);
         let of_agent = matches!(subject, Some(ca::Subject::Agent(_)));
         if of_agent && !config.auto_encrypt.allow_tls {
@@ -274,14 +238,14 @@ impl Server {
     }
 
     /// Signs the intermediate certificate of a secondary datacenter, as the leader of the primary one.
-    pub(crate) async fn sign_intermediate(&self, csr: &[u8], node: &Node) -> Result<Answer, Error> {
-        if !node.inner.config.connect.enabled {
+    pub(crate) async fn sign_intermediate(&self, csr: &[u8]) -> Result<Answer, Error> {
+        if !self.config.connect.enabled {
             return Err(ca::Error::Disabled.into());
         }
         let store = self.shared.load();
         let settings = ca::current(&store)?;
         let _permit = self.csr_limit.acquire(&settings).await?;
-        let env = &node.inner.env;
+        let env = &self.env;
         let by = (env.clock.unix_ms(), env.random.next_u64());
         let csr = csr.to_vec();
         let signed = run_blocking(env.disk.wants_threads(), move || {
@@ -293,21 +257,16 @@ impl Server {
     }
 
     /// Changes the configuration of the certificate authority, as the leader.
-    pub(crate) async fn set_ca(
-        &self,
-        update: &Update,
-        node: &Node,
-        deadline: Instant,
-    ) -> Result<Answer, Error> {
-        if !node.inner.config.connect.enabled {
+    pub(crate) async fn set_ca(&self, update: &Update, deadline: Instant) -> Result<Answer, Error> {
+        if !self.config.connect.enabled {
             return Err(ca::Error::Disabled.into());
         }
         for _ in 0..ATTEMPTS_MAX {
             self.up_to_date(deadline).await?;
             let (store, update) = (self.shared.load(), update.clone());
             let before = store.ca_roots().first().map(|root| root.id.clone());
-            let env = node.inner.env.clone();
-            let is_secondary = node.inner.config.is_secondary();
+            let env = self.env.clone();
+            let is_secondary = self.config.is_secondary();
             let change = run_blocking(env.disk.wants_threads(), move || match is_secondary {
                 true => ca::change_secondary(&store, &update),
                 false => ca::change(&store, &update, env.clock.unix_ms(), &*env.random),
@@ -317,7 +276,7 @@ impl Server {
             };
             let CaCommand::Set { roots, .. } = &step;
             let after = roots.first().map(|root| root.id.clone());
-            let proposed = self.propose_own(Command::Ca(step), node, deadline);
+            let proposed = self.propose_own(Command::Ca(step), deadline);
             if proposed.await? != Outcome::Bool(true) {
                 continue;
             }

@@ -11,12 +11,14 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tokio_rustls::rustls;
 
-use crate::{Error, Node, ReadOptions};
+use crate::{AgentTokens, Error, Health, Membership, ReadOptions, Router, Scope};
 use agent_ca::{self as ca, Signed, spiffe};
-use agent_env::{Backoff, with_jitter};
+use agent_config::Config;
+use agent_env::{Backoff, Env, with_jitter};
 use agent_raft::transport::{self, Pool, Purpose};
 use agent_rpc::{Answer, Request, Response};
 use agent_state::{self, CaRoots, Query};
+use agent_tls::Tls;
 use agent_tls::expiry::ExpiryWarnings;
 
 /// Timeout of a request to one server.
@@ -33,13 +35,13 @@ const ROOT_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Warns of own certificates that have expired or will soon, until the node stops.
-pub(crate) async fn warn_of_expiry(node: Node) {
-    let mut changes = node.tls().watch();
+pub(crate) async fn warn_of_expiry(env: Env, tls: Arc<Tls>) {
+    let mut changes = tls.watch();
     let mut warnings = ExpiryWarnings::default();
     loop {
         changes.mark_unchanged();
-        let now = i64::try_from(node.inner.env.clock.unix_ms() / 1000).unwrap_or(i64::MAX);
-        for warning in warnings.due(&node.tls().certificate_files(), now) {
+        let now = i64::try_from(env.clock.unix_ms() / 1000).unwrap_or(i64::MAX);
+        for warning in warnings.due(&tls.certificate_files(), now) {
             tracing::warn!(target: "agent", "{warning}");
         }
         tokio::select! {
@@ -50,153 +52,171 @@ pub(crate) async fn warn_of_expiry(node: Node) {
     }
 }
 
-/// Requests and renews this client's certificate until the node stops.
-pub(crate) async fn renew_own_certificate(node: Node) {
-    let mut backoff = Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX);
-    let mut last_error = String::new();
-    let random = &*node.inner.env.random;
-    loop {
-        match request_from_any_server(&node).await {
-            Ok(signed) => {
-                backoff.reset();
-                last_error.clear();
-                node.inner.certificate_error.store(None);
-                tracing::info!(target: "agent", "received the agent's certificate: uri={} serial={}", signed.uri, signed.serial_number);
-                until_due(&node, &signed).await;
-            }
-            // No server is known yet: wait for gossip.
-            Err(_) if node.alive_servers().is_empty() => {
-                pause(&node, with_jitter(RETRY_PAUSE, random)).await;
-            }
-            Err(why) => {
-                if why != last_error {
-                    tracing::warn!(target: "agent", "no certificate for this agent yet, will retry: {why}");
-                    last_error.clone_from(&why);
+/// The task of an `auto_encrypt` client.
+pub(crate) struct CertificateRenewal {
+    pub(crate) env: Env,
+    pub(crate) config: Arc<Config>,
+    pub(crate) tls: Arc<Tls>,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) router: Arc<Router>,
+    pub(crate) tokens: Arc<AgentTokens>,
+    pub(crate) health: Arc<Health>,
+}
+
+impl CertificateRenewal {
+    /// Requests and renews this client's certificate until the node stops.
+    pub(crate) async fn run(self) {
+        let mut backoff = Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX);
+        let mut last_error = String::new();
+        let random = &*self.env.random;
+        loop {
+            match self.request_from_any_server().await {
+                Ok(signed) => {
+                    backoff.reset();
+                    last_error.clear();
+                    self.health.certificate_error.store(None);
+                    tracing::info!(target: "agent", "received the agent's certificate: uri={} serial={}", signed.uri, signed.serial_number);
+                    self.until_due(&signed).await;
                 }
-                node.inner.certificate_error.store(Some(Arc::new(why)));
-                pause(&node, backoff.next_pause(random)).await;
+                // No server is known yet: wait for gossip.
+                Err(_) if self.membership.alive_servers().is_empty() => {
+                    self.pause(with_jitter(RETRY_PAUSE, random)).await;
+                }
+                Err(why) => {
+                    if why != last_error {
+                        tracing::warn!(target: "agent", "no certificate for this agent yet, will retry: {why}");
+                        last_error.clone_from(&why);
+                    }
+                    self.health.certificate_error.store(Some(Arc::new(why)));
+                    self.pause(backoff.next_pause(random)).await;
+                }
             }
         }
     }
-}
 
-/// Waits; while no server is known, only until the servers change.
-async fn pause(node: &Node, pause: Duration) {
-    let mut members = node.inner.gossip.watch_servers();
-    members.mark_unchanged();
-    let no_server = node.alive_servers().is_empty();
-    tokio::select! {
-        () = sleep(pause) => {}
-        _ = members.changed(), if no_server => {}
-    }
-}
-
-/// Asks all servers that are alive, in random order, until one issues a certificate, and uses it.
-async fn request_from_any_server(node: &Node) -> Result<Signed, String> {
-    // New connections each time, because they are needed only every few days.
-    let net = node.tls().without_certificate(node.inner.env.net.clone());
-    let (random, versions) = (node.inner.env.random.clone(), node.inner.versions.clone());
-    let pool = Pool::new(net, random, versions, Purpose::Certify);
-    let mut servers = node.alive_servers();
-    let mut why = "no server is known".to_owned();
-    while !servers.is_empty() {
-        let pick = node.inner.env.random.below(servers.len() as u64) as usize;
-        match request_certificate(node, servers.swap_remove(pick), &pool).await {
-            Ok(signed) => return Ok(signed),
-            Err(error) => why = error,
+    /// Waits; while no server is known, only until the servers change.
+    async fn pause(&self, pause: Duration) {
+        let mut members = self.membership.lan.watch_servers();
+        members.mark_unchanged();
+        let no_server = self.membership.alive_servers().is_empty();
+        tokio::select! {
+            () = sleep(pause) => {}
+            _ = members.changed(), if no_server => {}
         }
     }
-    Err(why)
-}
 
-async fn request_certificate(
-    node: &Node,
-    server: SocketAddr,
-    pool: &Pool,
-) -> Result<Signed, String> {
-    let own = node.with_agent_token();
-    let ask = async |request: Request| {
-        let signed = own.with_caller_token(&request).unwrap_or(request);
-        match signed.send(pool, server, CALL_TIMEOUT).await {
-            Ok(Response(Ok(answer))) => Ok(answer),
-            Ok(Response(Err(error))) => Err(format!("{server}: {error}")),
-            Err(error) if is_turned_away(&error) => Err(format!(
-                "{server}: {error}: is auto_encrypt.allow_tls = true set there?"
-            )),
-            Err(error) => Err(error.to_string()),
+    /// Asks all servers that are alive, in random order, until one issues a certificate, and uses it.
+    async fn request_from_any_server(&self) -> Result<Signed, String> {
+        // New connections each time, because they are needed only every few days.
+        let net = self.tls.without_certificate(self.env.net.clone());
+        let (random, versions) = (self.env.random.clone(), self.membership.versions.clone());
+        let pool = Pool::new(net, random, versions, Purpose::Certify);
+        let mut servers = self.membership.alive_servers();
+        let mut why = "no server is known".to_owned();
+        while !servers.is_empty() {
+            let pick = self.env.random.below(servers.len() as u64) as usize;
+            match self
+                .request_certificate(servers.swap_remove(pick), &pool)
+                .await
+            {
+                Ok(signed) => return Ok(signed),
+                Err(error) => why = error,
+            }
         }
-    };
-    let unexpected = || format!("{server}: unexpected response");
-    let roots = Request::Read(Query::CaRoots, ReadOptions::default());
-    let roots = match ask(roots).await? {
-        Answer::Read(reply) => match reply.answer {
-            agent_state::Answer::CaRoots(roots) => roots,
+        Err(why)
+    }
+
+    async fn request_certificate(&self, server: SocketAddr, pool: &Pool) -> Result<Signed, String> {
+        let own = Scope::default()
+            .without_rate_limits()
+            .with_caller(self.tokens.agent());
+        let own = self.router.route(&own);
+        let ask = async |request: Request| {
+            let signed = own.with_caller_token(&request).unwrap_or(request);
+            match signed.send(pool, server, CALL_TIMEOUT).await {
+                Ok(Response(Ok(answer))) => Ok(answer),
+                Ok(Response(Err(error))) => Err(format!("{server}: {error}")),
+                Err(error) if is_turned_away(&error) => Err(format!(
+                    "{server}: {error}: is auto_encrypt.allow_tls = true set there?"
+                )),
+                Err(error) => Err(error.to_string()),
+            }
+        };
+        let unexpected = || format!("{server}: unexpected response");
+        let roots = Request::Read(Query::CaRoots, ReadOptions::default());
+        let roots = match ask(roots).await? {
+            Answer::Read(reply) => match reply.answer {
+                agent_state::Answer::CaRoots(roots) => roots,
+                _ => return Err(unexpected()),
+            },
             _ => return Err(unexpected()),
-        },
-        _ => return Err(unexpected()),
-    };
-    let requested = signing_request(node, &roots);
-    let requested = requested.map_err(|error| format!("{server}: {error}"))?;
-    match ask(Request::SignLeaf(requested.csr.into())).await? {
-        Answer::Signed(signed) => {
-            let result = node
-                .tls()
-                .set_own_certificate(&signed.cert, &requested.private_key);
-            result.map_err(|error| format!("{server}: {error}"))?;
-            node.replace_connections();
-            Ok(*signed)
-        }
-        _ => Err(unexpected()),
-    }
-}
-
-fn signing_request(node: &Node, roots: &CaRoots) -> Result<ca::KeyAndCsr, ca::Error> {
-    let Some(cluster_id) = roots.active().and(roots.cluster_id) else {
-        return Err(ca::Error::Uninitialized);
-    };
-    let config = &node.inner.config;
-    let (datacenter, auto) = (&config.datacenter, &config.auto_encrypt);
-    let domain = config.domain.trim_end_matches('.');
-    let mut dns = vec![
-        "localhost".to_owned(),
-        format!("client.{datacenter}.{domain}"),
-    ];
-    dns.extend(auto.dns_san.iter().cloned());
-    let mut ips: Vec<IpAddr> = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
-    ips.extend(&auto.ip_san);
-    let trust_domain = spiffe::trust_domain(cluster_id);
-    let name = spiffe::of_agent(&trust_domain, datacenter, &config.node_name);
-    ca::request_of_agent(&name, &dns, &ips)
-}
-
-/// Waits until a certificate must be renewed: before it expires, or when the CA root has changed.
-async fn until_due(node: &Node, signed: &Signed) {
-    let env = &node.inner.env;
-    let (now, random) = (env.clock.unix_ms(), env.random.next_u64());
-    let renew_at = ca::renewal_time(now, signed.valid_before_ms, random);
-    let own = node.with_agent_token();
-    // Older versions of the roots cannot contain a change after the certificate was signed.
-    let mut last_index = signed.index;
-    loop {
-        let left = Duration::from_millis(renew_at.saturating_sub(env.clock.unix_ms()));
-        if left.is_zero() {
-            return;
-        }
-        match own
-            .ca_roots(last_index, left.min(ROOT_CHECK_INTERVAL))
-            .await
-        {
-            Ok((roots, index)) if index > last_index => {
-                last_index = index;
-                if roots.active().is_some_and(|root| root.id != signed.root_id) {
-                    return;
-                }
+        };
+        let requested = self.signing_request(&roots);
+        let requested = requested.map_err(|error| format!("{server}: {error}"))?;
+        match ask(Request::SignLeaf(requested.csr.into())).await? {
+            Answer::Signed(signed) => {
+                let result = self
+                    .tls
+                    .set_own_certificate(&signed.cert, &requested.private_key);
+                result.map_err(|error| format!("{server}: {error}"))?;
+                self.router.replace_connections();
+                Ok(*signed)
             }
-            Ok(_) => {}
-            Err(error) => {
-                log_roots_error(&error);
-                let longest = RETRY_PAUSE_MAX.min(left);
-                pause(node, with_jitter(longest, &*env.random)).await;
+            _ => Err(unexpected()),
+        }
+    }
+
+    fn signing_request(&self, roots: &CaRoots) -> Result<ca::KeyAndCsr, ca::Error> {
+        let Some(cluster_id) = roots.active().and(roots.cluster_id) else {
+            return Err(ca::Error::Uninitialized);
+        };
+        let config = &self.config;
+        let (datacenter, auto) = (&config.datacenter, &config.auto_encrypt);
+        let domain = config.domain.trim_end_matches('.');
+        let mut dns = vec![
+            "localhost".to_owned(),
+            format!("client.{datacenter}.{domain}"),
+        ];
+        dns.extend(auto.dns_san.iter().cloned());
+        let mut ips: Vec<IpAddr> = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+        ips.extend(&auto.ip_san);
+        let trust_domain = spiffe::trust_domain(cluster_id);
+        let name = spiffe::of_agent(&trust_domain, datacenter, &config.node_name);
+        ca::request_of_agent(&name, &dns, &ips)
+    }
+
+    /// Waits until a certificate must be renewed: before it expires, or when the CA root has changed.
+    async fn until_due(&self, signed: &Signed) {
+        let env = &self.env;
+        let (now, random) = (env.clock.unix_ms(), env.random.next_u64());
+        let renew_at = ca::renewal_time(now, signed.valid_before_ms, random);
+        let own = Scope::default()
+            .without_rate_limits()
+            .with_caller(self.tokens.agent());
+        let own = self.router.route(&own);
+        // Older versions of the roots cannot contain a change after the certificate was signed.
+        let mut last_index = signed.index;
+        loop {
+            let left = Duration::from_millis(renew_at.saturating_sub(env.clock.unix_ms()));
+            if left.is_zero() {
+                return;
+            }
+            match own
+                .ca_roots(last_index, left.min(ROOT_CHECK_INTERVAL))
+                .await
+            {
+                Ok((roots, index)) if index > last_index => {
+                    last_index = index;
+                    if roots.active().is_some_and(|root| root.id != signed.root_id) {
+                        return;
+                    }
+                }
+                Ok(_) => {}
+                Err(error) => {
+                    log_roots_error(&error);
+                    let longest = RETRY_PAUSE_MAX.min(left);
+                    self.pause(with_jitter(longest, &*env.random)).await;
+                }
             }
         }
     }

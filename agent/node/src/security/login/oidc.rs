@@ -8,64 +8,21 @@ use tokio::time::Instant;
 use super::pending::PendingLogin;
 use super::remote::HttpsClient;
 use super::{KeySet, Logins, Wanted, method, refused, settings, within};
-use crate::security::access::Caller;
-use crate::{Error, Node, Server};
+use crate::{Error, Server};
 use agent_acl::login::{
-    AuthMethodConfig, Identity, Login, LoginResponse, Oidc, OidcCallback, OidcMethod, OidcRequest,
-    OidcSecrets, OidcStart, ProviderMetadata, Remote, add_userinfo, identity_of,
+    AuthMethodConfig, Identity, Login, Oidc, OidcCallback, OidcMethod, OidcRequest, OidcSecrets,
+    OidcStart, ProviderMetadata, Remote, add_userinfo, identity_of,
 };
 use agent_env::Random;
-use agent_rpc::{Answer, Request};
+use agent_rpc::Answer;
 use agent_state::AclMethod;
 use agent_types::Secret;
-
-impl Node {
-    /// The auth methods with which people can log in in a browser. Everybody may see them.
-    ///
-    /// # Errors
-    /// If the leader does not answer.
-    pub async fn oidc_methods(&self) -> Result<Vec<OidcMethod>, Error> {
-        match self.call_oidc(OidcRequest::Methods).await? {
-            Answer::OidcMethods(methods) => Ok(methods),
-            _ => Err(Error::Unknown),
-        }
-    }
-
-    /// Begins a login in a browser, and returns the address of the provider's login page.
-    ///
-    /// # Errors
-    /// [`Error::Denied`] if the auth method does not allow it, or the provider cannot be asked.
-    pub async fn oidc_login_page(&self, start: OidcStart) -> Result<String, Error> {
-        match self.call_oidc(OidcRequest::Start(start)).await? {
-            Answer::OidcLoginPage(url) => Ok(url),
-            _ => Err(Error::Unknown),
-        }
-    }
-
-    /// Creates a token for somebody whom a provider sent back.
-    ///
-    /// # Errors
-    /// As [`Node::login`].
-    pub async fn oidc_callback(&self, callback: OidcCallback) -> Result<LoginResponse, Error> {
-        match self.call_oidc(OidcRequest::Callback(callback)).await? {
-            Answer::LoginResponse(done) => Ok(done.decoded()),
-            _ => Err(Error::Unknown),
-        }
-    }
-
-    async fn call_oidc(&self, request: OidcRequest) -> Result<Answer, Error> {
-        let anonymous = self.with_caller(Caller::Token("".into()));
-        let request = Request::Oidc(Box::new(request));
-        anonymous.call_leader(request).await
-    }
-}
 
 impl Server {
     /// Answers [`Request::Oidc`], as the leader.
     pub(crate) async fn oidc(
         &self,
         request: &OidcRequest,
-        node: &Node,
         deadline: Instant,
     ) -> Result<Answer, Error> {
         self.check_logins()?;
@@ -93,10 +50,8 @@ impl Server {
                     );
                     return Err(refused(&method, &why));
                 }
-                let https = HttpsClient::new(node, deadline);
-                let url = self
-                    .logins
-                    .begin(&https, &oidc, start, &*node.inner.env.random);
+                let https = HttpsClient::new(self, deadline);
+                let url = self.logins.begin(&https, &oidc, start, &*self.env.random);
                 let url = within(deadline, url).await;
                 let url = url.map_err(|why| refused(&method, &why))?;
                 Ok(Answer::OidcLoginPage(url))
@@ -111,7 +66,7 @@ impl Server {
                 let pending = pending.map_err(|why| refused(&method, why))?;
                 let found = self
                     .logins
-                    .complete(&oidc, callback, &pending, node, deadline);
+                    .complete(&oidc, callback, &pending, self, deadline);
                 let identity = within(deadline, found).await;
                 let identity = identity.map_err(|why| refused(&method, &why))?;
                 let login = Login {
@@ -119,7 +74,7 @@ impl Server {
                     bearer: Secret::default(),
                     meta: pending.start.meta,
                 };
-                self.create_token(&login, &method, &identity, node, deadline)
+                self.create_token(&login, &method, &identity, deadline)
                     .await
             }
         }
@@ -181,11 +136,11 @@ impl Logins {
         oidc: &Oidc,
         callback: &OidcCallback,
         PendingLogin { start, secrets }: &PendingLogin,
-        node: &Node,
+        server: &Server,
         deadline: Instant,
     ) -> Result<Identity, String> {
-        let env = &node.inner.env;
-        let https = HttpsClient::new(node, deadline);
+        let env = &server.env;
+        let https = HttpsClient::new(server, deadline);
         let known = self.provider(&https, oidc).await?;
         let provider = metadata(&known)?;
         let unix_s = env.clock.unix_ms() / 1000;

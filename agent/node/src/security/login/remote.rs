@@ -9,7 +9,7 @@ use hyper::{Method, StatusCode};
 use tokio::time::Instant;
 
 use super::key_sets::KeySet;
-use crate::Node;
+use crate::Server;
 use agent_acl::login::{
     self, HttpsEndpoint, Kubernetes, ProviderMetadata, Remote, ServiceAccount, TokenRequest,
     TokenResponse,
@@ -36,11 +36,11 @@ pub(super) struct HttpsClient {
 }
 
 impl HttpsClient {
-    pub(super) fn new(node: &Node, deadline: Instant) -> Self {
+    pub(super) fn new(server: &Server, deadline: Instant) -> Self {
         Self {
-            net: node.inner.env.net.clone(),
+            net: server.env.net.clone(),
             deadline,
-            allows_insecure: node.inner.config.acl.enable_insecure_jwks,
+            allows_insecure: server.config.acl.enable_insecure_jwks,
         }
     }
 

@@ -1,0 +1,371 @@
+//! Resolves tokens for the permission checks of this agent: from its own state on a server, else through a cache.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{UNKNOWN_SECRET_BYTES_MAX, UNKNOWN_TTL_MAX, allow_all_rules, new_resolver};
+use crate::limits::Operation;
+use crate::{AgentTokens, Caller, Error, Membership, Route, Server};
+use agent_acl::{DefaultPolicy, ResolvedToken, SharedResolvedToken, TokenRules};
+use agent_config::{Config, DownPolicy};
+use agent_env::Env;
+use agent_gossip::affiliation::CLUSTER;
+use agent_gossip::{Member, Status};
+use agent_rpc::{Answer, Request};
+use agent_types::Secret;
+
+/// Most tokens in a client's cache.
+const CACHED_TOKENS_MAX: usize = 4096;
+
+/// Time limit for a server to have a token resolved by another one.
+const RESOLVE_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// How long a report waits for the refresh of its token. Short enough for a TTL of a second.
+pub(super) const REPORT_WAIT_MAX: Duration = Duration::from_millis(300);
+
+/// How long the refresh goes on.
+const REFRESH_TIME_MAX: Duration = Duration::from_secs(7);
+
+/// Resolves tokens to their permissions.
+pub(crate) struct TokenResolver {
+    env: Env,
+    config: Arc<Config>,
+    membership: Arc<Membership>,
+    tokens: Arc<AgentTokens>,
+    cache: TokenCache,
+}
+
+impl TokenResolver {
+    pub(crate) fn new(
+        env: &Env,
+        config: &Arc<Config>,
+        membership: &Arc<Membership>,
+        tokens: &Arc<AgentTokens>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            env: env.clone(),
+            config: config.clone(),
+            membership: membership.clone(),
+            tokens: tokens.clone(),
+            cache: TokenCache::default(),
+        })
+    }
+
+    /// Resolves the caller's token; `None` if everything is allowed.
+    pub(crate) async fn holder(
+        self: &Arc<Self>,
+        route: Route<'_>,
+    ) -> Result<Option<SharedResolvedToken>, Error> {
+        let acl = &self.config.acl;
+        let Caller::Token(secret) = &route.scope.caller else {
+            return Ok(None);
+        };
+        if !acl.enabled {
+            return Ok(None);
+        }
+        if let Some(holder) = self.recovery(secret) {
+            return Ok(Some(holder));
+        }
+        match route.server() {
+            Some(server) => {
+                route.fetch_primary_token().await;
+                if server.consensus.state_age().is_none() {
+                    return Box::pin(self.resolve_while_behind(route, server, secret))
+                        .await
+                        .map(Some);
+                }
+                server.holder(&server.shared.load(), &route.scope.caller)
+            }
+            None => self.resolve_on_servers(route, secret).await.map(Some),
+        }
+    }
+
+    /// Resolves the token of a TTL report without waiting for absent servers, or the TTL would expire meanwhile.
+    pub(crate) async fn holder_of_report(
+        self: &Arc<Self>,
+        route: Route<'_>,
+    ) -> Result<Option<SharedResolvedToken>, Error> {
+        let Caller::Token(secret) = &route.scope.caller else {
+            return Ok(None);
+        };
+        let (acl, now_ms) = (&self.config.acl, self.env.clock.unix_ms());
+        let applies = !self.config.server
+            && matches!(acl.down_policy, DownPolicy::ExtendCache | DownPolicy::Allow);
+        let known = self.cache.find(secret);
+        let stale = known.filter(|known| applies && known.since.elapsed() >= acl.token_ttl);
+        let cached = stale.clone().and_then(|known| known.holder);
+        if cached
+            .as_ref()
+            .is_none_or(|holder| holder.is_expired(now_ms))
+        {
+            return self.holder(route).await;
+        }
+        let (resolver, secret) = (self.clone(), secret.clone());
+        let (router, agent) = (route.router.clone(), route.scope.with_caller(Caller::Agent));
+        let refresh = tokio::spawn(async move {
+            let request = Request::TokenRules(Secret(secret.to_string()));
+            let response = router
+                .route(&agent)
+                .ask_servers_once(&request, REFRESH_TIME_MAX)
+                .await;
+            resolver.cache_token_rules(&secret, response)
+        });
+        match tokio::time::timeout(REPORT_WAIT_MAX, refresh).await {
+            Ok(Ok(Err(error))) if !is_response(&error) => {
+                self.without_servers(stale, error).map(Some)
+            }
+            Ok(Ok(refreshed)) => refreshed.map(Some),
+            _ => Ok(cached),
+        }
+    }
+
+    /// Marks a token as deleted in the cache.
+    pub(crate) fn forget(&self, secret: &str) {
+        self.cache.keep(secret, None);
+    }
+
+    /// Resolves a token on a server that has not caught up with a leader, and so cannot tell that it does not exist.
+    async fn resolve_while_behind(
+        &self,
+        route: Route<'_>,
+        server: &Server,
+        secret: &str,
+    ) -> Result<SharedResolvedToken, Error> {
+        if let Ok(Some(holder)) = server.holder(&server.shared.load(), &route.scope.caller) {
+            return Ok(holder);
+        }
+        let request = Request::TokenRules(Secret(secret.to_owned()));
+        let agent = route.scope.with_caller(Caller::Agent);
+        match route.with(&agent).ask_servers_once(&request, RESOLVE_TIME_MAX).await {
+            Ok(Answer::TokenRules(granted)) => {
+                let resolver = new_resolver(&self.config.acl, &self.config.datacenter);
+                Ok(Arc::new(resolver.compile(&granted)?))
+            }
+            Err(denied @ Error::Denied(_)) => Err(denied),
+            _ => Err(Error::Denied(
+                "cannot resolve the token: this server has not caught up with a leader; use the agent recovery token".into(),
+            )),
+        }
+    }
+
+    /// The permissions of the agent recovery token, which works without servers; `None` for any other secret.
+    fn recovery(&self, secret: &str) -> Option<SharedResolvedToken> {
+        if !self.tokens.is_recovery(secret) {
+            return None;
+        }
+        let name = &self.config.node_name;
+        let mut rules = format!(
+            "agent {name:?} {{ policy = \"write\" }}\nnode_prefix \"\" {{ policy = \"read\" }}"
+        );
+        // No other token can be resolved then, and `agent status` must be able to say why.
+        let has_data = |member: &Arc<Member>| {
+            member.status == Status::Alive && member.tags.contains_key(CLUSTER)
+        };
+        if !self.membership.servers().iter().any(has_data) {
+            rules.push_str("\noperator = \"read\"");
+        }
+        let granted = TokenRules {
+            accessor: uuid::Uuid::nil(),
+            rules: vec![rules],
+            expires_ms: None,
+        };
+        let holder = ResolvedToken::new(&granted, DefaultPolicy::Deny, false);
+        holder.ok().map(Arc::new)
+    }
+
+    async fn resolve_on_servers(
+        self: &Arc<Self>,
+        route: Route<'_>,
+        secret: &Arc<str>,
+    ) -> Result<SharedResolvedToken, Error> {
+        let acl = &self.config.acl;
+        let now_ms = self.env.clock.unix_ms();
+        let known = self.cache.find(secret);
+        let known = known.filter(|known| {
+            let expired = |holder: &SharedResolvedToken| holder.is_expired(now_ms);
+            !known.holder.as_ref().is_some_and(expired)
+        });
+        let is_fresh = |known: &CachedToken| {
+            let age = known.since.elapsed();
+            age < acl.token_ttl && (known.holder.is_some() || age < UNKNOWN_TTL_MAX)
+        };
+        match known {
+            Some(known) if is_fresh(&known) => found_or_denied(known.holder),
+            // Use the expired entry now, and refresh it in the background.
+            Some(known) if acl.down_policy == DownPolicy::AsyncCache => {
+                self.cache.extend(secret);
+                let (resolver, secret) = (self.clone(), secret.clone());
+                let (router, agent) =
+                    (route.router.clone(), route.scope.with_caller(Caller::Agent));
+                tokio::spawn(async move {
+                    // The result is stored in the cache. After a failure the old entry stays in use.
+                    let _ = resolver
+                        .fetch_token_rules(router.route(&agent), &secret)
+                        .await;
+                });
+                found_or_denied(known.holder)
+            }
+            known => match self.fetch_token_rules(route, secret).await {
+                Err(error) if !is_response(&error) => {
+                    // Otherwise every request of an outage would wait for the servers.
+                    if acl.down_policy == DownPolicy::ExtendCache {
+                        self.cache.extend(secret);
+                    }
+                    self.without_servers(known, error)
+                }
+                resolved => resolved,
+            },
+        }
+    }
+
+    async fn fetch_token_rules(
+        &self,
+        route: Route<'_>,
+        secret: &str,
+    ) -> Result<SharedResolvedToken, Error> {
+        let request = Request::TokenRules(Secret(secret.to_owned()));
+        route.check_rate_limit(|| Operation::GRANT)?;
+        let agent = route.scope.with_caller(Caller::Agent);
+        let response = route.with(&agent).ask_servers(&request).await;
+        self.cache_token_rules(secret, response)
+    }
+
+    fn cache_token_rules(
+        &self,
+        secret: &str,
+        response: Result<Answer, Error>,
+    ) -> Result<SharedResolvedToken, Error> {
+        match response {
+            Ok(Answer::TokenRules(granted)) => {
+                let acl = &self.config.acl;
+                let resolver = new_resolver(acl, &self.config.datacenter);
+                let holder = Arc::new(resolver.compile(&granted)?);
+                self.cache.keep(secret, Some(holder.clone()));
+                Ok(holder)
+            }
+            Ok(_) => Err(Error::Unknown),
+            Err(denied @ Error::Denied(_)) => {
+                self.cache.keep(secret, None);
+                Err(denied)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Applies `acl.down_policy`, because no server has resolved the token.
+    fn without_servers(
+        &self,
+        known: Option<CachedToken>,
+        error: Error,
+    ) -> Result<SharedResolvedToken, Error> {
+        let holder = |granted: TokenRules| {
+            let holder = ResolvedToken::new(&granted, DefaultPolicy::Deny, false);
+            holder.map(Arc::new).map_err(Error::from)
+        };
+        match (self.config.acl.down_policy, known) {
+            (DownPolicy::Allow, _) => holder(allow_all_rules()),
+            (DownPolicy::ExtendCache | DownPolicy::AsyncCache, Some(known)) => {
+                found_or_denied(known.holder)
+            }
+            (DownPolicy::Deny | DownPolicy::ExtendCache | DownPolicy::AsyncCache, _) => {
+                let no_rules = TokenRules {
+                    rules: Vec::new(),
+                    ..allow_all_rules()
+                };
+                if error == Error::AclDisabled {
+                    // ACLs are being turned on, and no token exists yet: the default policy decides.
+                    let config = &self.config;
+                    return Ok(Arc::new(
+                        new_resolver(&config.acl, &config.datacenter).compile(&no_rules)?,
+                    ));
+                }
+                tracing::warn!(target: "acl", "no server could resolve a token, so it has no permissions: {error}");
+                holder(no_rules)
+            }
+        }
+    }
+}
+
+/// Cache of resolved tokens on a client, by secret id.
+#[derive(Default)]
+struct TokenCache(Mutex<HashMap<Box<str>, CachedToken>>);
+
+#[derive(Clone)]
+struct CachedToken {
+    since: Instant,
+    /// `None` if the token does not exist.
+    holder: Option<SharedResolvedToken>,
+}
+
+impl TokenCache {
+    fn find(&self, secret: &str) -> Option<CachedToken> {
+        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        known.get(secret).cloned()
+    }
+
+    /// Starts the time to live of an entry again.
+    fn extend(&self, secret: &str) {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(token) = known.get_mut(secret) {
+            token.since = Instant::now();
+        }
+    }
+
+    fn keep(&self, secret: &str, holder: Option<SharedResolvedToken>) {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if holder.is_none() && secret.len() > UNKNOWN_SECRET_BYTES_MAX {
+            known.remove(secret);
+            return;
+        }
+        if known.len() >= CACHED_TOKENS_MAX {
+            // Anybody can send unknown secrets, and an outage needs the valid ones.
+            known.retain(|_, token| token.holder.is_some());
+            if known.len() >= CACHED_TOKENS_MAX * 3 / 4 {
+                known.clear();
+            }
+        }
+        let since = Instant::now();
+        known.insert(secret.into(), CachedToken { since, holder });
+    }
+}
+
+/// Whether the error fails a request instead of invoking `down_policy`. Any caller can provoke a rate limit.
+fn is_response(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Denied(_) | Error::CallRateExceeded | Error::RateExceeded
+    )
+}
+
+fn found_or_denied(holder: Option<SharedResolvedToken>) -> Result<SharedResolvedToken, Error> {
+    holder.ok_or_else(|| Error::Denied("ACL not found".into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_oversized_unknown_secret_is_not_kept() {
+        let cache = TokenCache::default();
+        for (bytes, is_kept) in [(36, true), (UNKNOWN_SECRET_BYTES_MAX + 1, false)] {
+            let secret = "s".repeat(bytes);
+            cache.keep(&secret, None);
+            assert_eq!(cache.find(&secret).is_some(), is_kept);
+        }
+    }
+
+    #[test]
+    fn unknown_secrets_displace_no_valid_token() {
+        let cache = TokenCache::default();
+        let valid = ResolvedToken::new(&allow_all_rules(), DefaultPolicy::Deny, false).unwrap();
+        cache.keep("valid", Some(Arc::new(valid)));
+        for number in 0..=CACHED_TOKENS_MAX {
+            cache.keep(&number.to_string(), None);
+        }
+        assert!(cache.find("valid").is_some() && cache.find("0").is_none());
+    }
+}

@@ -1,0 +1,125 @@
+//! The state that only a server has. Its methods are next to their subjects, such as `route/server.rs`.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+use uuid::Uuid;
+
+use super::{Membership, Phase, health, limits, route, security};
+use agent_config::Config;
+use agent_data_dir::takeover;
+use agent_data_dir::takeover::plan::Plan;
+use agent_env::Env;
+use agent_leader::autopilot::Stability;
+use agent_leader::{AclDuty, PendingCoordinates, SessionTimers};
+use agent_raft::transport::Pool;
+use agent_raft::{Consensus, SharedStore};
+
+/// State that only a server has.
+pub(crate) struct Server {
+    pub(super) env: Env,
+    pub(super) config: Arc<Config>,
+    pub(super) membership: Arc<Membership>,
+    pub(super) rpc_pool: Arc<Pool>,
+    pub(super) consensus: Consensus,
+    pub(super) shared: Arc<SharedStore>,
+    /// The quota and history settings of the last configuration.
+    pub(super) state_limits: arc_swap::ArcSwap<agent_config::StateLimits>,
+    /// Session TTLs, while this server leads.
+    pub(super) timers: Arc<SessionTimers>,
+    /// Network coordinates that the leader has not written yet.
+    pub(super) coordinates: Arc<PendingCoordinates>,
+    /// Health of the servers, while this server leads.
+    pub(super) stability: Arc<std::sync::Mutex<Stability>>,
+    /// Limit of certificate signing requests, while this server leads.
+    pub(super) csr_limit: agent_ca::CsrLimit,
+    pub(super) phase: watch::Receiver<Phase>,
+    /// Number of requests of other nodes that are in progress.
+    pub(super) in_flight: std::sync::atomic::AtomicUsize,
+    /// Memory for large replies to other nodes.
+    pub(super) reply_memory: limits::ReplyMemory,
+    /// Snapshots that other nodes are fetching.
+    pub(super) held_snapshots: route::snapshot::HeldSnapshots,
+    /// ACL checks; `None` if ACLs are disabled.
+    pub(super) authorizer: Option<security::access::Authorizer>,
+    /// The leader's work on tokens.
+    pub(super) acl_duty: Arc<AclDuty>,
+    /// The features that commands may use.
+    pub(super) features: Arc<agent_leader::FeatureGate>,
+    /// Durations of the leader's work.
+    pub(super) timings: Arc<agent_leader::Timings>,
+    /// Status of ACL replication, while this server leads.
+    pub(super) acl_replication: std::sync::Mutex<agent_acl::replication::ReplicationStatus>,
+    /// Problems of the replication from the primary datacenter, while this server leads.
+    pub(super) replication_problems: watch::Sender<agent_rpc::ReplicationProblems>,
+    /// Logins with auth methods, while this server leads.
+    pub(super) logins: security::login::Logins,
+    /// Reads that this server answers as a follower.
+    pub(super) read_indexes: Arc<route::ReadIndexes>,
+    /// For blocking queries that must not wait on a server that is cut off.
+    pub(super) leaderless_since: route::LeaderlessSince,
+    /// The size of the state, while this server leads.
+    pub(super) quota: limits::quota::StateQuota,
+    /// Differences between the states of the servers.
+    pub(super) state_check: health::state_check::StateCheck,
+}
+
+impl Server {
+    pub(super) fn new(
+        env: &Env,
+        config: &Arc<Config>,
+        membership: &Arc<Membership>,
+        rpc_pool: &Arc<Pool>,
+        consensus: Consensus,
+        shared: Arc<SharedStore>,
+        phase: watch::Receiver<Phase>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            consensus,
+            shared,
+            env: env.clone(),
+            config: config.clone(),
+            membership: membership.clone(),
+            rpc_pool: rpc_pool.clone(),
+            state_limits: arc_swap::ArcSwap::from_pointee(config.state.clone()),
+            phase,
+            timers: Arc::default(),
+            coordinates: Arc::default(),
+            stability: Arc::default(),
+            csr_limit: agent_ca::CsrLimit::default(),
+            in_flight: Default::default(),
+            reply_memory: limits::ReplyMemory::default(),
+            held_snapshots: Default::default(),
+            authorizer: security::access::Authorizer::new(config, env),
+            acl_duty: AclDuty::new(&config.acl, config.acl_replication()),
+            features: Arc::default(),
+            timings: Arc::default(),
+            acl_replication: Default::default(),
+            replication_problems: watch::Sender::default(),
+            logins: Default::default(),
+            read_indexes: Default::default(),
+            leaderless_since: Default::default(),
+            quota: Default::default(),
+            state_check: Default::default(),
+        })
+    }
+
+    /// The cluster of this server's Raft data.
+    pub(super) fn cluster(&self) -> Option<Uuid> {
+        self.consensus.identity().cluster()
+    }
+
+    /// The plan of a takeover from Consul, while this server waits for the data.
+    pub(crate) fn pending_takeover(&self) -> Option<Plan> {
+        let (consensus, directory) = (&self.consensus, &self.config.data_dir);
+        let cluster = consensus.identity().cluster()?;
+        if consensus.status().last_index > 0
+            || !self.env.disk.exists(&directory.join(takeover::FORMER))
+        {
+            return None;
+        }
+        Plan::read(directory)
+            .ok()?
+            .filter(|plan| plan.cluster() == cluster)
+    }
+}
