@@ -80,7 +80,10 @@ pub fn entry_warnings(entry: &Value) -> Vec<String> {
             mistakes::of_splits(ServiceSplitter::from_json(entry).splits.iter())
         }
         ServiceResolver::KIND => {
-            mistakes::of_balancer(&ServiceResolver::from_json(entry).load_balancer)
+            let resolver = ServiceResolver::from_json(entry);
+            let names = resolver.subsets.iter().map(|(name, _)| name).filter(|name| name.contains('*'));
+            names.map(|name| format!("Subsets has {name:?}, which terminating gateways cannot serve: remove the `*`"))
+                .chain(mistakes::of_balancer(&resolver.load_balancer)).collect()
         }
         intentions::KIND => of_intentions(&ServiceIntentions::from_json(entry)),
         _ => Vec::new(),

@@ -74,6 +74,15 @@ impl<'a> Builder<'a> {
         let mut matches = BTreeSet::new();
         chains.retain(|chain| {
             let matcher = &chain["filter_chain_match"];
+            let mut names = matcher["server_names"].as_array().into_iter().flatten();
+            if let Some(name) =
+                names.find(|name| name.as_str().is_some_and(mistakes::has_partial_wildcard))
+            {
+                self.view.warn(format!(
+                    "the server name {name} is not served: remove the `*` from it"
+                ));
+                return false;
+            }
             matcher["server_names"].is_null() || matches.insert(matcher.to_string().to_lowercase())
         });
         let mut listener = json!({

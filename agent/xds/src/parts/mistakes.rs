@@ -63,9 +63,15 @@ pub(crate) fn lacks_name(policy: &HashPolicy) -> bool {
     needs_name && (policy.field_value.is_empty() || !is_one_line(&policy.field_value))
 }
 
-/// Whether an address of a `Destination` can be a part of a server name.
+/// Whether an address of a `Destination` is an IP address, or a host name without a wildcard or port.
 pub(crate) fn is_address(address: &str) -> bool {
-    !address.is_empty() && !address.contains('*') && is_one_line(address)
+    address.parse::<std::net::IpAddr>().is_ok()
+        || !address.is_empty() && !address.contains(['*', ':']) && is_one_line(address)
+}
+
+/// Whether Envoy would reject a listener that matches this server name.
+pub(crate) fn has_partial_wildcard(name: &str) -> bool {
+    name.contains('*') && !name.starts_with("*.")
 }
 
 /// Whether a name can be that of a `Host` header and of a certificate.

@@ -15,6 +15,12 @@ impl<'a> Builder<'a> {
     /// The discovery chain of an upstream.
     pub(crate) fn chain_of(&self, upstream: &Upstream) -> Option<&'a Chain> {
         let (service, settings) = (&upstream.destination_name, &upstream.config);
+        if service == "*" {
+            // Envoy takes a route configuration of this name for a subscription to all, and rejects the others.
+            self.view
+                .warn("the service \"*\" cannot be an upstream: rename it");
+            return None;
+        }
         let mut protocol = settings.protocol.to_lowercase();
         // An override that only repeats the entries would rename the clusters for a moment when the entries change.
         if !protocol.is_empty() && protocol == self.protocol_in_chains(service) {

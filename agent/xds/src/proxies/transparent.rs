@@ -236,7 +236,12 @@ fn add_destination(
         cluster["transport_socket"] = builder.outgoing_tls(&name, service, datacenter);
         let gateways = Selection::new(Source::Mesh, service, datacenter);
         builder.add_cluster(cluster, Assignment::of(gateways, Network::Lan));
-        let address = address.to_lowercase();
+        // Envoy rejects a listener that has one address in two spellings.
+        let address = match address.parse::<Ipv6Addr>() {
+            Ok(ip) if protocol.is_http() => format!("[{ip}]"),
+            Ok(ip) => ip.to_string(),
+            Err(_) => address.to_lowercase(),
+        };
         if protocol.is_http() {
             let (_, hosts) = chains
                 .http_destinations

@@ -266,3 +266,55 @@ fn the_clusters_of_a_mesh_gateway_are_named_in_lower_case() {
         .serve(&gateway("mesh-gateway", "border", json!({})));
     assert_eq!(served.get(Kind::Cluster, "bank.")["type"], "EDS");
 }
+
+#[test]
+fn a_star_in_a_name_leaves_the_listener_of_a_terminating_gateway_valid() {
+    let resolver = json!({"Kind": "service-resolver", "Name": "db", "Subsets": {"v*": {}}});
+    assert_eq!(warnings(&resolver).len(), 1);
+    let services = json!([{"Name": "db"}, {"Name": "a*b"}]);
+    let served = World::default()
+        .entry(resolver)
+        .entry(json!({"Kind": "terminating-gateway", "Name": "out", "Services": services}))
+        .serve(&gateway("terminating-gateway", "out", json!({})));
+    assert_eq!(
+        served
+            .get(Kind::Listener, "default")
+            .list("filter_chains")
+            .len(),
+        1
+    );
+    served.assert_warns("remove the `*`");
+}
+
+#[test]
+fn no_route_configuration_has_the_name_of_the_wildcard() {
+    let served = World::default()
+        .http()
+        .instance(
+            "dc1",
+            "10.0.0.2",
+            sidecar("*", json!({})),
+            agent_state::CheckStatus::Passing,
+        )
+        .serve(&sidecar("web", json!({"Mode": "transparent"})));
+    assert_eq!(served.names(Kind::Route), ["public_listener"]);
+}
+
+#[test]
+fn an_address_of_a_destination_is_matched_once() {
+    let serve = |protocol: &str| {
+        let destination = json!({"Addresses": ["fd00::1", "fd00:0::1", "a:80"], "Port": 80});
+        World::default()
+            .entry(json!({"Kind": "service-defaults", "Name": "db", "Protocol": protocol, "Destination": destination}))
+            .serve(&sidecar("web", json!({"Mode": "transparent"})))
+    };
+    let (tcp, http) = (serve("tcp"), serve("http"));
+    assert_eq!(
+        tcp.get(Kind::Listener, "outbound")
+            .list("filter_chains")
+            .len(),
+        1
+    );
+    let host = &http.get(Kind::Route, "destination")["virtual_hosts"][0];
+    assert_eq!(host["domains"], json!(["[fd00::1]", "[fd00::1]:80"]));
+}
