@@ -121,7 +121,14 @@ impl Assignment {
     fn encode(&self, cluster: &str, found: &[&Instances], worst: Option<CheckStatus>) -> Resource {
         let instances = found.iter().flat_map(|found| &found.all);
         let instances = instances.filter(|one| one.has_ip(self.network));
-        let lb_endpoints = instances.map(|one| endpoint(one, self.network, worst));
+        // Envoy keeps only the first endpoint with an address, so a dead registration would hide a live one.
+        let is_healthy = |one: &&Instance| worst.is_some_and(|worst| one.is_healthy(worst));
+        let (healthy, unhealthy): (Vec<&Instance>, Vec<&Instance>) =
+            instances.partition(is_healthy);
+        let lb_endpoints = healthy
+            .into_iter()
+            .chain(unhealthy)
+            .map(|one| endpoint(one, self.network, worst));
         let message = ClusterLoadAssignment {
             cluster_name: cluster.to_owned(),
             endpoints: Locality {

@@ -166,3 +166,12 @@ fn a_service_whose_name_differs_in_case_gets_none_of_the_requests() {
     world.instance("dc1", "10.0.0.2", sidecar("API", json!({})), Passing);
     assert_eq!(endpoints(&web(&world, "", "")), endpoints(&alone));
 }
+
+#[test]
+fn a_dead_instance_does_not_hide_a_live_one_with_its_address() {
+    let mut world = World::default();
+    for status in [Critical, Passing] {
+        world.instance("dc1", "10.0.0.1", sidecar("api", json!({})), status);
+    }
+    assert_eq!(endpoints(&web(&world, "", ""))[0], "10.0.0.1 HEALTHY 1");
+}
