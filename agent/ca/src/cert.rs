@@ -12,6 +12,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use uuid::Uuid;
 use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::{GeneralName, GeneralSubtree};
 
 use super::settings::{KeyKind, Settings};
 use super::sign::Signer;
@@ -81,6 +82,7 @@ pub(super) fn create_root(
         "" => create_root_cert(settings, cluster_id, &key, stamp)?,
         pem => {
             validate_root(pem, &key, stamp)?;
+            check_usable_by_proxies(pem, &spiffe::trust_domain(cluster_id))?;
             pem.to_owned()
         }
     };
@@ -177,6 +179,46 @@ fn validate_root(pem: &str, key: &KeyPair, stamp: Stamp) -> Result<(), Error> {
     Ok(())
 }
 
+/// Refuses a new root that would make proxies reject all roots, or the certificates that it signs.
+fn check_usable_by_proxies(pem: &str, trust_domain: &str) -> Result<(), Error> {
+    let invalid = |why: &str| Error::Settings(format!("RootCert: {why}"));
+    // Proxies get the whole text, in one file with the other roots.
+    for der in agent_types::pem::certificates(pem).map_err(|why| invalid(&why))? {
+        parse(&der)?;
+    }
+    let der = read_cert(pem)?;
+    let cert = parse(&der)?;
+    if matches!(cert.key_usage(), Ok(Some(usage)) if !usage.value.key_cert_sign()) {
+        return Err(invalid("its key usage lacks keyCertSign"));
+    }
+    let Ok(Some(constraints)) = cert.name_constraints() else {
+        return Ok(());
+    };
+    // Whether one of the constraints on URIs covers the trust domain; `None` if there is none.
+    let covers = |subtrees: &Option<Vec<GeneralSubtree<'_>>>| {
+        let hosts = subtrees
+            .iter()
+            .flatten()
+            .filter_map(|subtree| match subtree.base {
+                GeneralName::URI(host) => Some(host.to_lowercase()),
+                _ => None,
+            });
+        hosts
+            .map(|host| {
+                host == trust_domain || host.starts_with('.') && trust_domain.ends_with(&host)
+            })
+            .max()
+    };
+    if covers(&constraints.value.permitted_subtrees) == Some(false)
+        || covers(&constraints.value.excluded_subtrees) == Some(true)
+    {
+        return Err(invalid(&format!(
+            "its name constraints must permit URIs of {trust_domain}"
+        )));
+    }
+    Ok(())
+}
+
 /// Signs the new root's key with the old root, for clients that know only the old root.
 pub(super) fn cross_sign(
     new: &CaRoot,
@@ -194,7 +236,7 @@ pub(super) fn cross_sign(
     }
     let names = cert.subject_alternative_name().ok().flatten();
     for name in names.iter().flat_map(|names| &names.value.general_names) {
-        if let x509_parser::extensions::GeneralName::URI(text) = name {
+        if let GeneralName::URI(text) = name {
             params.subject_alt_names.push(uri(text)?);
         }
     }

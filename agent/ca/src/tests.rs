@@ -430,3 +430,32 @@ fn a_root_signs_only_while_it_is_valid() {
     let late = sign(&csr, &root, &domain, SCOPE, TTL, (root.not_after_ms, 7));
     assert_eq!(late, Err(Error::Expired));
 }
+
+#[test]
+fn a_root_that_proxies_could_not_use_is_refused() {
+    use rcgen::KeyUsagePurpose::{CrlSign, KeyCertSign};
+    let set = |usage, permitted: &[u8; 7], rest: &str| {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut params = rcgen::CertificateParams::default();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        params.key_usages = vec![usage];
+        // Name constraints with one permitted URI, which rcgen has no type for.
+        let constraints = [&[0x30, 13, 0xa0, 11, 0x30, 9, 0x86, 7][..], &permitted[..]].concat();
+        params.custom_extensions = vec![rcgen::CustomExtension::from_oid_content(
+            &[2, 5, 29, 30],
+            constraints,
+        )];
+        let root = params.self_signed(&key).unwrap().pem() + rest;
+        TestCa::new(json!({})).set(
+            json!({"PrivateKey": key.serialize_pem(), "RootCert": root}),
+            NOW,
+        )
+    };
+    assert_eq!(set(KeyCertSign, b".consul", ""), Ok(true));
+    assert!(set(CrlSign, b".consul", "").is_err());
+    assert!(set(KeyCertSign, b".a.test", "").is_err());
+    for end in ["", "-----END CERTIFICATE-----\n"] {
+        let torn = format!("-----BEGIN CERTIFICATE-----\nMIIB\n{end}");
+        assert!(set(KeyCertSign, b".consul", &torn).is_err());
+    }
+}
