@@ -17,7 +17,7 @@ use super::{Error, spiffe};
 use agent_client::tls::issuer::Issuer;
 use agent_state::CaRoot;
 
-/// Maximum number of DNS names and addresses in an agent's certificate, and in that of an ingress gateway.
+/// Maximum number of DNS names and addresses in a certificate, and in that of an ingress gateway.
 const NAMES_MAX: usize = 64;
 const INGRESS_NAMES_MAX: usize = 1024;
 
@@ -88,7 +88,7 @@ pub struct SigningScope<'a> {
     pub datacenter: &'a str,
     /// The domain of its DNS names, without a final dot.
     pub domain: &'a str,
-    /// Whether the subject is an ingress or API gateway, whose certificate may have host names.
+    /// Whether the subject is an ingress or API gateway, whose certificate may have wildcards in the domain.
     pub is_ingress: bool,
 }
 
@@ -119,24 +119,17 @@ pub fn sign(
         (name, spiffe::Id::Service(id)) => {
             // Intentions compare the text, so another spelling would escape them.
             let canonical = spiffe::of_service(&id.host, &id.datacenter, &id.service);
-            match &csr.params.subject_alt_names[1..] {
-                _ if name != canonical => {
-                    return refuse(format!("SPIFFE ID in CSR must be written as {canonical}"));
-                }
-                [] => {}
-                hosts if scope.is_ingress => validate_names(hosts, scope, INGRESS_NAMES_MAX)?,
-                _ => return refuse("CSR must contain one URI, and nothing else".to_owned()),
+            if name != canonical {
+                return refuse(format!("SPIFFE ID in CSR must be written as {canonical}"));
             }
             (name, id.host, id.datacenter)
         }
-        (name, spiffe::Id::Agent(id)) => {
-            validate_names(&csr.params.subject_alt_names[1..], scope, NAMES_MAX)?;
-            (name, id.host, id.datacenter)
-        }
+        (name, spiffe::Id::Agent(id)) => (name, id.host, id.datacenter),
         (_, spiffe::Id::Other) => {
             return refuse("SPIFFE ID in CSR must be a service or agent ID".to_owned());
         }
     };
+    validate_names(&csr.params.subject_alt_names[1..], scope)?;
     if !host.eq_ignore_ascii_case(trust_domain) {
         return refuse(format!(
             "SPIFFE ID in CSR from a different trust domain: {host}, we are {trust_domain}"
@@ -192,8 +185,14 @@ pub fn subject_of(csr: &[u8]) -> Option<Subject> {
 }
 
 pub(super) fn read(csr: &[u8]) -> Result<CertificateSigningRequestParams, Error> {
-    CertificateSigningRequestParams::from_der(&CertificateSigningRequestDer::from(csr))
-        .map_err(|error| Error::Request(format!("invalid CSR: {error}")))
+    let mut csr =
+        CertificateSigningRequestParams::from_der(&CertificateSigningRequestDer::from(csr))
+            .map_err(|error| Error::Request(format!("invalid CSR: {error}")))?;
+    // Go writes the URI after the other names.
+    csr.params
+        .subject_alt_names
+        .sort_by_key(|name| !matches!(name, SanType::URI(_)));
+    Ok(csr)
 }
 
 fn refuse<T>(why: String) -> Result<T, Error> {
@@ -203,7 +202,7 @@ fn refuse<T>(why: String) -> Result<T, Error> {
 /// The SPIFFE id in a CSR.
 fn subject(csr: &CertificateSigningRequestParams) -> Result<(&str, spiffe::Id), Error> {
     let Some(SanType::URI(name)) = csr.params.subject_alt_names.first() else {
-        return refuse("CSR must contain a URI as its first name".to_owned());
+        return refuse("CSR must contain a URI".to_owned());
     };
     match spiffe::parse(name.as_str()) {
         Some(id) => Ok((name.as_str(), id)),
@@ -212,7 +211,12 @@ fn subject(csr: &CertificateSigningRequestParams) -> Result<(&str, spiffe::Id), 
 }
 
 /// Rejects names with which a client could pose as a server: only operators issue certificates of servers.
-fn validate_names(names: &[SanType], scope: SigningScope<'_>, most: usize) -> Result<(), Error> {
+fn validate_names(names: &[SanType], scope: SigningScope<'_>) -> Result<(), Error> {
+    let most = if scope.is_ingress {
+        INGRESS_NAMES_MAX
+    } else {
+        NAMES_MAX
+    };
     if names.len() > most {
         return refuse(format!("CSR must contain at most {most} other names"));
     }
@@ -239,7 +243,7 @@ fn validate_names(names: &[SanType], scope: SigningScope<'_>, most: usize) -> Re
             SanType::DnsName(name) if is_of_ingress(name.as_str()) => {}
             SanType::DnsName(name) if is_server_name(name.as_str(), domain) => {
                 return refuse(format!(
-                    "CSR contains the server name {:?}: remove it from auto_encrypt.dns_san",
+                    "CSR contains the server name {:?}: remove it from the request or from auto_encrypt.dns_san",
                     name.as_str()
                 ));
             }
