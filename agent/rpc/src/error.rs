@@ -16,6 +16,14 @@ const UNKNOWN_TOKEN: &str = "ACL not found";
 const UNKNOWN_AUTH_METHOD: &str = "ACL not found: auth method ";
 const BEARER_REJECTED: &str = " rejected the bearer token: ";
 
+/// The causes of [`Error::CaUnavailable`].
+static CA_UNAVAILABLE: [agent_ca::Error; 4] = [
+    agent_ca::Error::Disabled,
+    agent_ca::Error::Uninitialized,
+    agent_ca::Error::Expired,
+    agent_ca::Error::RateLimited,
+];
+
 /// Why a request to the cluster failed. Append only: the variant's number is its wire form.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[serde(remote = "Self")]
@@ -83,6 +91,10 @@ pub enum Error {
     #[error("{}", ACL_DISABLED)]
     #[serde(skip)]
     AclDisabled,
+    /// The CA signs no certificate now, whatever the request is.
+    #[error("{0}")]
+    #[serde(skip)]
+    CaUnavailable(&'static agent_ca::Error),
 }
 
 /// The message of [`Error::Denied`], and its cause.
@@ -105,7 +117,7 @@ enum DenialKind {
 impl Serialize for Error {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
-            Self::QuotaExceeded { .. } | Self::AclDisabled => {
+            Self::QuotaExceeded { .. } | Self::AclDisabled | Self::CaUnavailable(_) => {
                 Self::serialize(&Self::Refused(self.to_string()), serializer)
             }
             _ => Self::serialize(self, serializer),
@@ -119,7 +131,10 @@ impl<'de> Deserialize<'de> for Error {
             Self::Refused(text) => match text.strip_prefix(QUOTA_EXCEEDED) {
                 Some(detail) => Self::quota_exceeded(detail),
                 None if text == ACL_DISABLED => Self::AclDisabled,
-                None => Self::Refused(text),
+                None => CA_UNAVAILABLE
+                    .iter()
+                    .find(|cause| cause.to_string() == text)
+                    .map_or(Self::Refused(text), Self::CaUnavailable),
             },
             other => other,
         })
@@ -224,7 +239,10 @@ impl From<Denied> for Error {
 
 impl From<agent_ca::Error> for Error {
     fn from(error: agent_ca::Error) -> Self {
-        Error::Refused(error.to_string())
+        CA_UNAVAILABLE
+            .iter()
+            .find(|cause| **cause == error)
+            .map_or_else(|| Self::Refused(error.to_string()), Self::CaUnavailable)
     }
 }
 
@@ -246,6 +264,16 @@ mod tests {
             decode(refused, "state quota exceeded: x"),
             Error::quota_exceeded("x")
         );
+        assert!(matches!(
+            decode(refused, "Rate limit reached, try again later"),
+            Error::CaUnavailable(agent_ca::Error::RateLimited)
+        ));
+        for cause in &CA_UNAVAILABLE {
+            assert_eq!(
+                decode(refused, &cause.to_string()),
+                Error::from(cause.clone())
+            );
+        }
         assert_eq!(decode(refused, ACL_DISABLED), Error::AclDisabled);
         assert_eq!(decode(refused, "x"), Error::Refused("x".to_owned()));
         assert!(decode(denied, "token does not exist: ACL not found").is_unknown_token());

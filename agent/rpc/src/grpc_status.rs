@@ -11,7 +11,9 @@ impl From<Error> for Status {
         match error {
             Error::Denied(_) if error.is_unknown_token() => Self::unauthenticated(text),
             Error::Denied(why) => Self::permission_denied(why),
-            Error::RateExceeded | Error::CallRateExceeded => Self::resource_exhausted(text),
+            Error::RateExceeded
+            | Error::CallRateExceeded
+            | Error::CaUnavailable(agent_ca::Error::RateLimited) => Self::resource_exhausted(text),
             Error::NoLeader
             | Error::NoServers
             | Error::ShuttingDown
@@ -20,9 +22,10 @@ impl From<Error> for Status {
             | Error::NoPath
             | Error::Unreachable
             | Error::LeaderRateExceeded => Self::unavailable(text),
-            Error::Refused(_) | Error::QuotaExceeded { .. } | Error::AclDisabled => {
-                Self::failed_precondition(text)
-            }
+            Error::Refused(_)
+            | Error::QuotaExceeded { .. }
+            | Error::AclDisabled
+            | Error::CaUnavailable(_) => Self::failed_precondition(text),
             Error::Unknown
             | Error::NoSuchMember(_)
             | Error::NoSuchPeer(_)

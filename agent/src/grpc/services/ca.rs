@@ -85,19 +85,10 @@ fn require_connect(node: &Node) -> Result<(), Status> {
     }
 }
 
-/// The errors of the CA arrive from the leader as texts.
 fn sign_status(error: Error) -> Status {
-    let is = |known: ca::Error| error == known.into();
-    match &error {
-        Error::Refused(why) if is(ca::Error::RateLimited) => Status::resource_exhausted(why),
-        Error::Refused(why)
-            if !is(ca::Error::Uninitialized)
-                && !is(ca::Error::Disabled)
-                && !is(ca::Error::Expired) =>
-        {
-            Status::invalid_argument(why)
-        }
-        _ => error.into(),
+    match error {
+        Error::Refused(why) => Status::invalid_argument(why),
+        other => other.into(),
     }
 }
 
