@@ -207,6 +207,31 @@ pub(super) fn read<'s, A: Api>(
     }))
 }
 
+/// Like [`read`], but without a leader it returns the last result that this agent knows.
+pub(super) async fn read_or_last_known<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    query: Query,
+) -> Result<(Answer, Headers), Error> {
+    let mut cached = Read::new(server, params, &query)?;
+    if cached.consistency() != Consistency::Default || !server.settings().use_cache {
+        return read(server, params, query).await;
+    }
+    cached.cache = Some(CacheControl::default());
+    cached.options.consistency = Consistency::Stale;
+    let found = cached.find(server, &query).await?;
+    // The cache may lack a write that the caller has just made.
+    if found.known_leader && !cached.blocks() {
+        match read(server, params, query.clone()).await {
+            Err(error) if error.status.is_server_error() => {}
+            result => return result,
+        }
+    }
+    let headers = cached.headers(server, &found, found.index(&query));
+    let reply = found.reply(&query).await;
+    Ok((reply.answer, headers.filtered(server, reply.filtered)))
+}
+
 /// Waits for a reply, but at most until the shutdown begins: a query may block for minutes.
 ///
 /// Not an `async fn`, which would store the future twice while it waits.

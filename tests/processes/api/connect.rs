@@ -290,3 +290,38 @@ fn without_connect_there_is_no_certificate_authority() {
         (500, "Connect must be enabled in order to use this endpoint")
     );
 }
+
+#[test]
+fn a_native_service_authorizes_connections_without_servers() {
+    let mut cluster = Cluster::new();
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    cluster["A"].wait_for_line("connect: initialized primary datacenter CA");
+    cluster["A"]
+        .cli(&["intention", "create", "-deny", "batch", "db"])
+        .success();
+    let a = cluster.address("A");
+    cluster["D"].start(&[
+        "-retry-join",
+        &a,
+        "-hcl",
+        r#"performance { rpc_hold_timeout = "200ms" }"#,
+    ]);
+    cluster["D"].wait_until_up();
+    cluster["D"].wait_for_leader();
+    let is_allowed = |agent: &Agent, source: &str| {
+        let uri = format!("spiffe://a.consul/ns/default/dc/dc1/svc/{source}");
+        let body = json!({"Target": "db", "ClientCertURI": uri}).to_string();
+        let reply = agent
+            .http()
+            .request("POST", "/v1/agent/connect/authorize", body.as_bytes());
+        let reply = reply.expect("an answer");
+        assert_eq!(reply.status, 200, "{}", reply.text());
+        reply.json()["Authorized"] == true
+    };
+    let before = roots(&cluster["D"]);
+    assert!(is_allowed(&cluster["D"], "web"));
+    cluster["A"].kill();
+    assert!(is_allowed(&cluster["D"], "api"));
+    assert!(!is_allowed(&cluster["D"], "batch"));
+    assert_eq!(certs(&roots(&cluster["D"])), certs(&before));
+}

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
 use super::catalog::{named, unexpected};
-use super::intentions::{bare, decide};
-use crate::blocking::{check_scope, read, wait};
+use super::intentions::{bare, decide_at_agent};
+use crate::blocking::{check_scope, read, read_or_last_known, wait};
 use crate::error::Error;
 use crate::request::{Params, Request};
 use crate::response::{Body, Response, Value, empty};
@@ -99,6 +99,7 @@ pub(crate) fn time(unix_ms: u64) -> String {
 pub(crate) async fn roots<A: Api>(
     server: &Server<A>,
     request: &Request,
+    is_of_agent: bool,
 ) -> Result<Response, Error> {
     let params = &request.params;
     let pem = match params.non_empty("pem").map(go_bool::parse) {
@@ -111,7 +112,11 @@ pub(crate) async fn roots<A: Api>(
     };
     check_scope(server.settings(), params)?;
     check_enabled(server)?;
-    let (answer, headers) = read(server, params, Query::CaRoots).await?;
+    let (answer, headers) = if is_of_agent {
+        read_or_last_known(server, params, Query::CaRoots).await?
+    } else {
+        read(server, params, Query::CaRoots).await?
+    };
     let Answer::CaRoots(found) = answer else {
         return Err(unexpected());
     };
@@ -345,7 +350,7 @@ pub(crate) async fn authorize<A: Api>(
         // Its trust domain is not looked at, as in Consul: that it may come from there, the handshake has found.
         Some(spiffe::Id::Service(id)) => id.service,
     };
-    let (decision, headers) = decide(server, &request.params, &source, target).await?;
+    let (decision, headers) = decide_at_agent(server, &request.params, &source, target).await?;
     let (authorized, reason) = match decision {
         None => (
             server.settings().intentions_allow_by_default,

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::catalog::unexpected;
 use super::config::change;
 use super::session::parse_id;
-use crate::blocking::{Headers, check_scope, read};
+use crate::blocking::{Headers, check_scope, read, read_or_last_known};
 use crate::error::{Error, wrong_method};
 use crate::json;
 use crate::request::{Params, Request};
@@ -268,7 +268,7 @@ async fn check<A: Api>(server: &Server<A>, request: &Request) -> Result<Response
 }
 
 /// What the intention says that decides on a connection, whether or not the token may see it; `None` if there is none.
-pub(crate) async fn decide<A: Api>(
+async fn decide<A: Api>(
     server: &Server<A>,
     params: &Params,
     source: &str,
@@ -287,6 +287,30 @@ pub(crate) async fn decide<A: Api>(
     });
     match read(server, params, query).await? {
         (Answer::Graph(GraphAnswer::Connection(decision)), headers) => Ok((decision, headers)),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Like [`decide`], but also without a leader, if the token may read the intentions of the destination.
+pub(crate) async fn decide_at_agent<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    source: &str,
+    destination: &str,
+) -> Result<(Option<Decision>, Headers), Error> {
+    if !server.can_read(Resource::Intention, destination)
+        || !server.api().servers_support(Feature::History.tag())
+    {
+        return decide(server, params, source, destination).await;
+    }
+    let query = Query::Graph(GraphQuery::Matching {
+        end: End::Destination,
+        services: vec![destination.to_owned()],
+    });
+    match read_or_last_known(server, params, query).await? {
+        (Answer::Entries(found), headers) => {
+            Ok((intentions::decide(&found, source, destination), headers))
+        }
         _ => Err(unexpected()),
     }
 }

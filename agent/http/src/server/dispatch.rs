@@ -238,7 +238,8 @@ impl<A: Api> Server<A> {
             Connect::Intentions => boxed!(intentions::all(self, request).await),
             Connect::Intention => boxed!(intentions::one(self, request, rest).await),
             Connect::CaRoots | Connect::AgentCaRoots => {
-                boxed!(connect::roots(self, &request).await)
+                let is_of_agent = matches!(route, Connect::AgentCaRoots);
+                boxed!(connect::roots(self, &request, is_of_agent).await)
             }
             Connect::CaConfiguration => boxed!(connect::configuration(self, request).await),
             Connect::AgentCaLeaf => boxed!(connect::leaf(self, &request, rest).await),
