@@ -46,7 +46,10 @@ impl From<local::Error> for Error {
 }
 
 /// `GET /v1/agent/services`: services by id.
-pub(crate) fn services<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+pub(crate) async fn services<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
     let params = &request.params;
     let filter = ResultFilter::from_params(params, &schema::AGENT_SERVICE)?;
     check_scope(server.settings(), params)?;
@@ -54,9 +57,12 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: &Request) -> Result<
     let (readable, hidden): (Vec<_>, Vec<_>) = services
         .iter()
         .partition(|(_, own)| server.can_read(Resource::Service, &own.row.service));
-    let shown: BTreeMap<&String, AgentService<'_>> = readable
-        .into_iter()
-        .map(|(id, own)| (id, AgentService::of(&own.row, server.settings())))
+    let rows: Vec<_> = readable.iter().map(|(_, own)| own.row.clone()).collect();
+    let central = central_config::CentralConfig::of(server, &rows).await;
+    let rows: Vec<_> = rows.iter().map(|row| central.merged(row)).collect();
+    let shown: BTreeMap<&String, AgentService<'_>> = rows
+        .iter()
+        .map(|row| (&row.id, AgentService::of(row, server.settings())))
         .filter(|(_, service)| filter.matches(service))
         .collect();
     let response = server.json(params, &shown);
@@ -88,7 +94,8 @@ pub(crate) async fn service<A: Api>(
         let own = local.service(&id);
         let own = own.ok_or_else(|| Error::not_found(format!("unknown service ID: {id}")))?;
         server.authorize(Resource::Service, &own.row.service, Access::Read)?;
-        let central = central_config::CentralConfig::of(server, &own.row).await;
+        let central =
+            central_config::CentralConfig::of(server, std::slice::from_ref(&own.row)).await;
         let row = central.merged(&own.row);
         let hash = content_hash(&row);
         if known != Some(&hash) || end.is_elapsed() || wait.is_zero() {

@@ -86,7 +86,7 @@ impl<A: Api> Server<A> {
 
     fn dispatch_local(&self, route: Local, request: Request, rest: String) -> ResponseFuture<'_> {
         match route {
-            Local::Services => boxed!(local::services(self, &request)),
+            Local::Services => boxed!(local::services(self, &request).await),
             Local::Service => boxed!(local::service(self, &request, rest).await),
             Local::ServiceRegister => boxed!(local::register_service(self, request).await),
             Local::ServiceDeregister => {

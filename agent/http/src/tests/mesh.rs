@@ -434,3 +434,18 @@ async fn proxy_defaults_always_show_access_logs() {
     let shown = bench.get("/v1/config/proxy-defaults/global").await.json();
     assert_eq!(shown["AccessLogs"], json!({}));
 }
+
+#[tokio::test]
+async fn the_agent_shows_a_gateway_with_proxy_defaults() {
+    let bench = TestServer::new();
+    bench.put("/v1/config", HTTP).await.is(200, "true");
+    let gateway = r#"{"Name": "edge", "Kind": "mesh-gateway", "Port": 8443}"#;
+    bench
+        .put("/v1/agent/service/register", gateway)
+        .await
+        .is(200, "");
+    let one = bench.get("/v1/agent/service/edge").await.json();
+    assert_eq!(one["Proxy"]["Config"]["protocol"], "http");
+    let all = bench.get("/v1/agent/services").await.json();
+    assert_eq!(all["edge"]["Proxy"], one["Proxy"]);
+}

@@ -1,10 +1,11 @@
-//! Merges `proxy-defaults` and `service-defaults` into a proxy of this agent, for `/v1/agent/service/ID`.
+//! Merges `proxy-defaults` and `service-defaults` into the proxies and gateways that this agent shows.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{select_all, try_join_all};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::{Api, Server};
@@ -30,15 +31,16 @@ pub(super) struct CentralConfig {
 }
 
 impl CentralConfig {
-    /// Reads the entries of a service. There are none for one that is no proxy.
-    pub(super) async fn of<A: Api>(server: &Server<A>, service: &Service) -> Self {
-        let Some(proxy) = proxy_of(service).filter(|_| server.settings().central_config) else {
+    /// Reads the entries of the proxies and gateways among these services.
+    pub(super) async fn of<A: Api>(server: &Server<A>, services: &[Arc<Service>]) -> Self {
+        let names: BTreeSet<String> = services
+            .iter()
+            .flat_map(|one| named_services(one))
+            .collect();
+        if names.is_empty() || !server.settings().central_config {
             return Self::default();
-        };
-        let upstreams = proxy["Upstreams"].as_array().into_iter().flatten();
-        let names = upstreams.filter_map(|upstream| upstream["DestinationName"].as_str());
-        let defaults = names.chain([destination(service, &proxy)]);
-        let wanted = defaults.map(|name| ("service-defaults", name));
+        }
+        let wanted = names.iter().map(|name| ("service-defaults", name.as_str()));
         let reads = wanted
             .chain([("proxy-defaults", "global")])
             .map(|(kind, name)| {
@@ -64,9 +66,7 @@ impl CentralConfig {
         };
         let proxy = central_config::merged(destination(service, &proxy), &proxy, self);
         let mut service = Service::clone(service);
-        if let Some(mesh) = &mut service.mesh {
-            mesh.proxy = proxy.to_string();
-        }
+        service.mesh.get_or_insert_default().proxy = proxy.to_string();
         Arc::new(service)
     }
 
@@ -101,8 +101,23 @@ impl EntryLookup for CentralConfig {
 
 /// The `Proxy` object of a proxy or gateway.
 fn proxy_of(service: &Service) -> Option<Value> {
-    let mesh = service.mesh.as_ref().filter(|_| !service.kind.is_empty())?;
-    serde_json::from_str(&mesh.proxy).ok()
+    (!service.kind.is_empty()).then(|| match agent_state::topology::proxy(service) {
+        Value::Null => json!({"MeshGateway": {}, "Expose": {}}),
+        proxy => proxy,
+    })
+}
+
+/// The services whose `service-defaults` apply to a proxy or gateway.
+fn named_services(service: &Service) -> Vec<String> {
+    let Some(proxy) = proxy_of(service) else {
+        return Vec::new();
+    };
+    let upstreams = proxy["Upstreams"].as_array().into_iter().flatten();
+    let names = upstreams.filter_map(|upstream| upstream["DestinationName"].as_str());
+    names
+        .chain([destination(service, &proxy)])
+        .map(str::to_owned)
+        .collect()
 }
 
 /// The service that a proxy is for, or the name of a gateway.
