@@ -77,6 +77,18 @@ pub fn merged(service: &str, proxy: &Value, found: &dyn EntryLookup) -> Value {
     Value::Object(merged)
 }
 
+/// Whether a sidecar of `service` is transparent after the merge. Cheaper than [`merged`].
+pub(crate) fn is_transparent(service: &str, proxy: &Value, found: &dyn EntryLookup) -> bool {
+    let of = |fields: &Value| match text(fields, "Mode") {
+        "" => None,
+        mode => Some(mode == "transparent"),
+    };
+    of(proxy)
+        .or_else(|| of(&found.find("service-defaults", service)?))
+        .or_else(|| of(&found.find("proxy-defaults", "global")?))
+        .unwrap_or(false)
+}
+
 /// Stores a protocol such as `Config.Protocol` of `proxy-defaults` as `protocol`, too. Discovery chains read only that key,
 /// and servers of all versions must compile them alike.
 pub(super) fn copy_protocol(entry: &mut Fields) {

@@ -124,22 +124,24 @@ impl Tables {
         Ok(chain.show(own, given.unwrap_or_default()).to_string())
     }
 
-    /// Merges proxies and gateways with central configuration.
-    fn merged(&self, answer: Answer) -> Answer {
+    /// Merges a proxy or gateway with central configuration.
+    pub(super) fn merge(&self, service: &mut Arc<Service>) {
         let view = View::of(&self.entries);
-        let merge = |service: &mut Arc<Service>| {
-            let mesh = service.mesh.as_deref();
-            let name = match (service.kind.as_str(), mesh) {
-                ("connect-proxy", Some(mesh)) => &mesh.destination,
-                (kind, _) if kind.ends_with("-gateway") => &service.service,
-                _ => return,
-            };
-            let given = mesh.and_then(|mesh| serde_json::from_str(&mesh.proxy).ok());
-            let proxy = central_config::merged(name, &given.unwrap_or_default(), &view);
-            let mut shown = Service::clone(service);
-            shown.mesh.get_or_insert_default().proxy = proxy.to_string();
-            *service = Arc::new(shown);
+        let mesh = service.mesh.as_deref();
+        let name = match (service.kind.as_str(), mesh) {
+            ("connect-proxy", Some(mesh)) => &mesh.destination,
+            (kind, _) if kind.ends_with("-gateway") => &service.service,
+            _ => return,
         };
+        let given = mesh.and_then(|mesh| serde_json::from_str(&mesh.proxy).ok());
+        let proxy = central_config::merged(name, &given.unwrap_or_default(), &view);
+        let mut shown = Service::clone(service);
+        shown.mesh.get_or_insert_default().proxy = proxy.to_string();
+        *service = Arc::new(shown);
+    }
+
+    fn merged(&self, answer: Answer) -> Answer {
+        let merge = |service: &mut Arc<Service>| self.merge(service);
         match answer {
             Answer::ServiceNodes(mut found) => {
                 found.iter_mut().for_each(|row| merge(&mut row.service));

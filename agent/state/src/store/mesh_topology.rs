@@ -131,7 +131,7 @@ impl Tables {
         let mut catalog = MeshCatalog::new(self.catalog.known(), addressed);
         self.catalog
             .every_service()
-            .for_each(|service| catalog.add(service));
+            .for_each(|service| catalog.add(service, &View::of(&self.entries)));
         let intentions = intentions::all(&self.entries.of_kind(intentions::KIND));
         let drawn = topology::topology(request, &catalog, &intentions, &View::of(&self.entries));
         ServiceTopology {
@@ -149,9 +149,10 @@ impl Tables {
             let mesh = self.catalog.mesh_health(&link.name, &[], false);
             let sidecars = mesh.into_iter();
             let sidecars = sidecars.filter(|one| one.service.kind == CONNECT_PROXY);
-            for one in own.into_iter().chain(sidecars) {
+            for mut one in own.into_iter().chain(sidecars) {
                 // A proxy may also be listed as a service itself.
                 if taken.insert((one.node.node.clone(), one.service.id.clone())) {
+                    self.merge(&mut one.service);
                     instances.push(one);
                 }
             }

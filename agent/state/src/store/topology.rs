@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Service;
+use crate::entries::central_config;
 use crate::entries::chain::{ChainRequest, EntryLookup, compile, is_http};
 use crate::entries::consistency::{self, CHAIN};
 use crate::entries::gateways::{self, INGRESS, RegisteredService, SERVERS};
@@ -112,7 +113,7 @@ struct MeshEndpoint {
 }
 
 impl MeshEndpoint {
-    fn of(service: &Service) -> Option<Self> {
+    fn of(service: &Service, found: &dyn EntryLookup) -> Option<Self> {
         let mesh = service.mesh.as_deref()?;
         if service.kind == CONNECT_PROXY {
             let given = proxy(service);
@@ -121,7 +122,7 @@ impl MeshEndpoint {
             let named = upstreams.filter(|one| text(one, "DestinationType") != "prepared_query");
             return Some(Self {
                 service: mesh.destination.clone(),
-                transparent: is_transparent(&given),
+                transparent: central_config::is_transparent(&mesh.destination, &given, found),
                 native: mesh.native,
                 upstreams: named
                     .map(|one| text(one, "DestinationName").to_owned())
@@ -176,10 +177,10 @@ impl MeshCatalog {
     }
 
     /// Adds an instance.
-    pub fn add(&mut self, service: &Service) {
+    pub fn add(&mut self, service: &Service, found: &dyn EntryLookup) {
         let slot = self.names.entry(service.service.to_lowercase());
         slot.or_insert_with(|| service.service.clone());
-        self.ends.extend(MeshEndpoint::of(service));
+        self.ends.extend(MeshEndpoint::of(service, found));
     }
 
     fn ends_of(&self, service: &str) -> impl Iterator<Item = &MeshEndpoint> {

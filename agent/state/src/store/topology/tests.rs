@@ -88,7 +88,7 @@ impl Bench {
         let mut catalog = MeshCatalog::new(known, self.addressed.clone());
         self.services
             .iter()
-            .for_each(|service| catalog.add(service));
+            .for_each(|service| catalog.add(service, &Written::new(&self.entries)));
         let entries = self.entries.iter().cloned();
         let rows: Vec<_> = entries
             .map(|entry| Arc::new(read(entry).unwrap()))
@@ -380,4 +380,16 @@ fn ingress_gateway_is_a_downstream_of_its_services() {
         Topology::default(),
         "nobody knows it"
     );
+}
+
+#[test]
+fn the_mode_may_come_from_config_entries() {
+    let bench = Bench::default()
+        .sidecars("web db", json!({}))
+        .sidecars("api", json!({"Mode": "direct"}))
+        .entry(json!({"Kind": "proxy-defaults", "Name": "global", "Mode": "transparent"}))
+        .entry(json!({"Kind": "service-defaults", "Name": "db", "Mode": "direct"}));
+    let modes = ["web", "db", "api"].map(|name| bench.of(name).transparent);
+    assert_eq!(modes, [true, false, false]);
+    assert_eq!(bench.allowing("web").upstreams.len(), 2);
 }
