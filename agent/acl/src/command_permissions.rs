@@ -65,7 +65,7 @@ impl ResolvedToken {
             | Command::Attributed { .. }
             | Command::SetClusterId(_)
             | Command::EndLockDelays(_)
-            | Command::Virtual(VirtualIpCommand::Begin)
+            | Command::Virtual(VirtualIpCommand::Begin | VirtualIpCommand::Retain)
             | Command::Ca(_)
             | Command::History(_)
             | Command::BeginSessionChecks => Err(internal()),

@@ -148,6 +148,8 @@ struct LeadershipState {
     history: HistoryRecorder,
     /// Positions of the config entries of `entries` that are done.
     entries_done: BTreeSet<usize>,
+    /// Time of the next search for transparent proxies.
+    proxy_search_at: Instant,
     /// Expiry of sessions, lock delays and tombstones.
     expiry: Expiry,
     /// Time of the next check for expired tokens.
@@ -172,6 +174,7 @@ impl LeadershipState {
             server_change: ServerChange::default(),
             history: HistoryRecorder::default(),
             entries_done: BTreeSet::new(),
+            proxy_search_at: Instant::now(),
             expiry: Expiry::start(timers, coordinates, Instant::now()),
             token_expiry_at: Instant::now(),
             first_token: None,
@@ -408,7 +411,7 @@ impl Duties {
                 Task::History if !status.membership_committed || status.joint => Ok(false),
                 Task::History => self.write_history(&members, state).await,
                 Task::InitialToken => self.create_initial_token(state).await,
-                Task::Mesh => self.reconcile_mesh(cluster, state).await,
+                Task::Mesh => self.reconcile_mesh(cluster, &members, state).await,
                 // The gate would refuse it, with a warning and a pause.
                 Task::SessionChecks
                     if !all_servers_support(&members, Feature::SessionChecks.tag()) =>

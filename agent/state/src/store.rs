@@ -140,6 +140,8 @@ struct Tables {
     revisions: revisions::Revisions,
     /// Whether checks of type `session` follow their sessions.
     session_checks: bool,
+    /// Set by [`VirtualIpCommand::Retain`].
+    retains_virtual_ips: bool,
     primary: Option<Arc<PrimaryLineage>>,
     staging: Option<restore::Staging>,
     /// Log index of the last applied entry.
@@ -170,6 +172,8 @@ struct Change<'a> {
     changed_topics: &'a mut ChangedTopics,
     /// Services (lower case) whose mesh membership may have changed, and with it their virtual IP.
     mesh: BTreeSet<Arc<str>>,
+    /// Names (lower case) that have lost their last instance or a config entry, which may have retained a virtual IP.
+    removed_names: Vec<Arc<str>>,
     /// The cluster whose snapshot the command has restored.
     restored_from: Option<Uuid>,
     /// The keys and config entries that the command has replaced; `None` while their history is off.
@@ -212,6 +216,7 @@ impl Store {
             unix_ms: stamped.unix_ms,
             changed_topics: &mut self.changed_topics,
             mesh: BTreeSet::new(),
+            removed_names: Vec::new(),
             restored_from: None,
             replaced: self.tables.revisions.is_on().then(Vec::new),
             writer: None,
@@ -316,6 +321,14 @@ impl Store {
         self.tables.session_checks
     }
 
+    /// Whether [`VirtualIpCommand::Retain`] is due, because transparent proxies use virtual IPs. May read the whole catalog.
+    pub fn needs_retained_virtual_ips(&self) -> bool {
+        let tables = &self.tables;
+        !tables.retains_virtual_ips
+            && !tables.catalog.mesh.is_empty()
+            && tables.has_transparent_mode()
+    }
+
     /// Whether [`Command::BeginSessionChecks`] is due, because there is such a check.
     pub fn needs_session_checks(&self) -> bool {
         !self.tables.session_checks && !self.tables.catalog.session_checks.is_empty()
@@ -366,6 +379,7 @@ impl Store {
         saved.tables.history = history::History::default();
         saved.tables.revisions = revisions::Revisions::default();
         saved.tables.session_checks = false;
+        saved.tables.retains_virtual_ips = false;
         saved.tables.primary = None;
         // The parts of an unfinished restore could make the file too large to restore.
         saved.tables.staging = None;

@@ -59,7 +59,7 @@ pub(super) const DETAILS: &[&str] = &[
     "Identities of tokens and roles may have capitals, and repeated ones are not merged. No range of token IDs is reserved.",
     "In transactions, `check-not-exists` needs only `key:read`, and reading a check also needs `node:read`.",
     "A request without a token can read its own token, the anonymous one. That has the index 0 until it is changed.",
-    "A service has a virtual IP once it has a proxy, a native instance, a chain or a terminating gateway. In Consul, `service-defaults` or an intention is enough, and other addresses are given. With the last of these, it loses the address; in Consul, an instance without a proxy keeps it.",
+    "A service has a virtual IP once it has a proxy, a native instance, a chain or a terminating gateway. In Consul, `service-defaults` or an intention is enough, and other addresses are given. An instance, `service-defaults` or an intention keeps the address only in a cluster that has used transparent proxies.",
     "The virtual IPs behind a terminating gateway are in answers about services, and not in those about its node.",
     "Conditions in `Status` of gateways and routes have no `LastTransitionTime`, and there are no `bound-api-gateway` entries: see [API gateway](../mesh/api-gateway.md#differences-from-consul).",
     "The gossip tags of members describe consulcluster's protocol.",

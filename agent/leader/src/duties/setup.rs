@@ -1,15 +1,24 @@
 //! What the leader writes into the state of a new cluster: id, autopilot configuration, management token, virtual IPs,
 //! config entries, certificate authority. Also the start of checks that follow sessions.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{Duties, LeadershipState};
 use crate::backoff::Subject;
+use crate::feature_gate::all_servers_support;
 use agent_ca as ca;
+use agent_gossip::Member;
 use agent_state::{
-    AclCommand, CaCommand, Command, ConfigEntry, ConfigEntryCommand, Outcome, VirtualIpCommand,
+    AclCommand, CaCommand, Command, ConfigEntry, ConfigEntryCommand, Feature, Outcome,
+    VirtualIpCommand,
 };
+
+/// Interval of the search for transparent proxies, which reads the whole catalog.
+const PROXY_SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Duties {
     /// Writes the cluster id and the first autopilot configuration, one at a time. Returns whether it tried one.
@@ -81,6 +90,7 @@ impl Duties {
     pub(super) async fn reconcile_mesh(
         &self,
         cluster: Uuid,
+        members: &[Arc<Member>],
         state: &mut LeadershipState,
     ) -> Result<bool, agent_raft::Error> {
         let now = Instant::now();
@@ -90,6 +100,17 @@ impl Duties {
             let command = Command::Virtual(VirtualIpCommand::Begin);
             self.propose(Subject::VirtualIps, command, state).await?;
             return Ok(true);
+        }
+        if now >= state.proxy_search_at {
+            state.proxy_search_at = now + PROXY_SEARCH_INTERVAL;
+            // Only on demand, because servers of 0.4.0 cannot take over the state afterwards.
+            if self.shared.load().needs_retained_virtual_ips()
+                && all_servers_support(members, Feature::RetainedIps.tag())
+            {
+                let command = Command::Virtual(VirtualIpCommand::Retain);
+                self.propose(Subject::VirtualIps, command, state).await?;
+                return Ok(true);
+            }
         }
         if let Some((position, subject)) = self.next_bootstrap_entry(state, now) {
             let entry = &self.entries[position];

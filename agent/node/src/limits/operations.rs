@@ -225,7 +225,7 @@ impl Operation {
             | Command::SetClusterId(_)
             | Command::SetPrimary(_)
             | Command::EndLockDelays(_)
-            | Command::Virtual(VirtualIpCommand::Begin)
+            | Command::Virtual(VirtualIpCommand::Begin | VirtualIpCommand::Retain)
             | Command::Ca(_)
             | Command::History(_)
             | Command::BeginSessionChecks => INTERNAL,

@@ -208,6 +208,7 @@ impl Entries {
                 if let Some(old) = self.rows.remove(&key) {
                     change.mesh.extend(virtual_ips::affected(&old));
                 }
+                change.removed_names.push(name.clone());
                 self.changed(change, kind, name);
             }
         }

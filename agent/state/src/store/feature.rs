@@ -23,6 +23,8 @@ pub enum Feature {
     Mesh,
     /// The primary datacenter's cluster, in a secondary one.
     Primary,
+    /// Virtual IPs that outlast the proxies of their service.
+    RetainedIps,
     /// The history of keys and config entries.
     Revisions,
     /// Checks that follow sessions.
@@ -46,6 +48,7 @@ impl Feature {
             Self::Intermediate => "ft_intermediate",
             Self::Mesh => "ft_mesh",
             Self::Primary => "ft_primary",
+            Self::RetainedIps => "ft_retained_ips",
             Self::Revisions => "ft_revisions",
             Self::SessionChecks => "ft_session_checks",
             Self::TokenNames => "ft_token_names",
@@ -63,6 +66,7 @@ impl Store {
             Feature::Intermediate => self.ca_roots().iter().any(|root| has_intermediate(root)),
             Feature::Mesh => self.has_virtual_ips() || self.ca_config().is_some(),
             Feature::Primary => self.primary().is_some(),
+            Feature::RetainedIps => self.tables.retains_virtual_ips,
             Feature::Revisions => self.has_used_revisions(),
             Feature::SessionChecks => self.has_session_checks(),
             Feature::TokenNames => self.acl().has_token_names(),
@@ -109,6 +113,7 @@ impl Command {
             | Self::Virtual(VirtualIpCommand::Begin | VirtualIpCommand::Assign { .. }) => {
                 Some(Feature::Mesh)
             }
+            Self::Virtual(VirtualIpCommand::Retain) => Some(Feature::RetainedIps),
             Self::Acl(AclCommand::SetNamedToken { .. }) => Some(Feature::TokenNames),
             Self::Acl(
                 AclCommand::Bootstrap { .. }

@@ -178,6 +178,7 @@ impl Tables {
             revisions: _,
             // What its servers support does not change either.
             session_checks: _,
+            retains_virtual_ips: _,
             primary: _,
             staging: _,
             last_index: _,

@@ -69,6 +69,7 @@ const INDEX_OFFSET: u8 = 36;
 const REVISION_STATE: u8 = 37;
 const REVISIONS: u8 = 38;
 const PRIMARY: u8 = 39;
+const VIRTUAL_RETAINED: u8 = 40;
 
 /// Indexes and the cluster id. One row in its section.
 #[derive(Default, Serialize, Deserialize)]
@@ -178,6 +179,7 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
         history,
         revisions,
         session_checks,
+        retains_virtual_ips,
         primary,
         staging,
         last_index,
@@ -220,6 +222,7 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
     let counters = Some(virtual_ips.counters).filter(|counters| counters.begun);
     pieces.rows(VIRTUAL_COUNTERS, counters)?;
     pieces.rows(VIRTUAL_FREE, virtual_ips.free.iter())?;
+    pieces.rows(VIRTUAL_RETAINED, retains_virtual_ips.then_some(true))?;
     pieces.rows(CA_CONFIG, &ca.config)?;
     pieces.rows(CA_ROOTS, ca.roots.iter())?;
     let index = Some(ca.roots_index).filter(|index| *index > 0);
@@ -264,6 +267,7 @@ pub(super) fn sizes(tables: &Tables) -> Vec<(&'static str, usize, usize)> {
         history: _,
         revisions: _,
         session_checks: _,
+        retains_virtual_ips: _,
         primary: _,
         staging: _,
         last_index: _,
@@ -387,6 +391,7 @@ struct Rows {
     revision_state: Vec<RevisionState>,
     revisions: Vec<Arc<Revision>>,
     session_checks: Vec<bool>,
+    virtual_retained: Vec<bool>,
     primary: Vec<Arc<PrimaryLineage>>,
     index_offset: Vec<u64>,
 }
@@ -515,6 +520,7 @@ impl Rows {
             VIRTUAL_IPS => rows(bytes, complete, &mut self.virtual_ips),
             VIRTUAL_COUNTERS => rows(bytes, complete, &mut self.virtual_counters),
             VIRTUAL_FREE => rows(bytes, complete, &mut self.virtual_free),
+            VIRTUAL_RETAINED => rows(bytes, complete, &mut self.virtual_retained),
             CA_CONFIG => rows(bytes, complete, &mut self.ca_config),
             CA_ROOTS => rows(bytes, complete, &mut self.ca_roots),
             CA_ROOTS_INDEX => rows(bytes, complete, &mut self.ca_roots_index),
@@ -592,6 +598,7 @@ impl Rows {
                 self.revisions,
             ),
             session_checks: self.session_checks.contains(&true),
+            retains_virtual_ips: self.virtual_retained.contains(&true),
             primary: self.primary.pop(),
             last_index: state.last_index,
             index_offset: self.index_offset.pop().unwrap_or(0),

@@ -185,6 +185,7 @@ impl Tables {
             unix_ms: 0,
             changed_topics: &mut ChangedTopics::default(),
             mesh: BTreeSet::new(),
+            removed_names: Vec::new(),
             restored_from: None,
             replaced: None,
             writer: None,

@@ -16,6 +16,7 @@ use super::command::Outcome;
 use super::{Change, Indexes, Tables};
 use crate::entries::ConfigEntry;
 use crate::entries::{self, gateways};
+use crate::topology;
 
 /// Key of the virtual IP in a service's tagged addresses. Consul's.
 pub const CONSUL_VIRTUAL: &str = "consul-virtual";
@@ -25,6 +26,9 @@ const BASE: u32 = 240 << 24;
 const LAST: u32 = u32::MAX - 1 - BASE;
 /// Kinds of config entries that make a service part of the mesh.
 const CHAIN: [&str; 3] = ["service-router", "service-splitter", "service-resolver"];
+
+/// Kinds of config entries that keep a virtual IP after [`VirtualIpCommand::Retain`]. Source: Consul.
+const RETAINING: [&str; 2] = ["service-defaults", "service-intentions"];
 
 /// The virtual IP of a service.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +74,9 @@ pub enum VirtualIpCommand {
         /// IP addresses in their usual form.
         addresses: Vec<String>,
     },
+    /// From now on, a service that leaves the mesh keeps its virtual IP while it has an instance, `service-defaults` or
+    /// intentions. Release 0.4.0 does not know it.
+    Retain,
 }
 
 /// The table of virtual IPs.
@@ -240,6 +247,10 @@ impl Tables {
                 }
                 Outcome::Done
             }
+            VirtualIpCommand::Retain => {
+                self.retains_virtual_ips = true;
+                Outcome::Done
+            }
             VirtualIpCommand::Assign { service, addresses } => {
                 self.virtual_ips.give(change, service, addresses)
             }
@@ -248,7 +259,13 @@ impl Tables {
 
     /// Assigns or releases the virtual IPs of the services that a command affects.
     pub(super) fn update_virtual_ips(&mut self, change: &mut Change<'_>) {
-        let affected = std::mem::take(&mut change.mesh);
+        let mut affected = std::mem::take(&mut change.mesh);
+        if self.retains_virtual_ips {
+            let removed = change.removed_names.drain(..);
+            affected.extend(removed.filter(|name| {
+                self.virtual_ips.rows.contains_key(name) && !self.catalog.mesh.contains_key(name)
+            }));
+        }
         if !self.virtual_ips.counters.begun {
             return;
         }
@@ -257,12 +274,33 @@ impl Tables {
                 if let Some(address) = self.virtual_ips.assign(change, service) {
                     self.catalog.show_virtual(change, service, address);
                 }
-            } else {
+            } else if !self.is_retained(service) {
                 self.virtual_ips.release(change, service);
             }
         }
         // The catalog has already recorded the changes of rows that show an address.
         change.mesh.clear();
+    }
+
+    fn is_retained(&self, service: &Arc<str>) -> bool {
+        let has = |kind: &&str| self.entries.find(kind, service).is_some();
+        self.retains_virtual_ips
+            && (self.catalog.services.contains_key(service) || RETAINING.iter().any(has))
+    }
+
+    /// Whether a config entry or a registration turns transparent proxies on.
+    pub(super) fn has_transparent_mode(&self) -> bool {
+        // Most rows need not be parsed.
+        let is_on = |json: &str| {
+            json.contains("\"transparent\"")
+                && topology::is_transparent(&serde_json::from_str(json).unwrap_or_default())
+        };
+        let mut proxies = self
+            .catalog
+            .every_service()
+            .filter_map(|one| one.mesh.as_ref());
+        self.entries.rows.values().any(|row| is_on(&row.json))
+            || proxies.any(|mesh| is_on(&mesh.proxy))
     }
 
     fn is_in_mesh(&self, service: &Arc<str>) -> bool {

@@ -599,6 +599,7 @@ impl Catalog {
         self.touch_instance(change, service);
         let service_name = lower(&service.service);
         if remove_instance(&mut self.services, &service_name, &instance) {
+            change.removed_names.push(Arc::from(&*service_name));
             self.index.services_gone = change.index;
         }
         change.mesh.extend(service.mesh_target().map(Arc::from));

@@ -120,7 +120,8 @@ fn commands((kind, a, b): Step, store: &Store, saved: &[u8]) -> Vec<Command> {
             Command::BeginSessionChecks,
             Command::SetClusterId(id(b)),
             Command::Noop,
-        ][a % 4]
+            Command::Virtual(VirtualIpCommand::Retain),
+        ][a % 5]
             .clone(),
         20 => Command::Prepared(PreparedQueryCommand::Create(Box::new(PreparedQuery {
             id: id(a),

@@ -290,3 +290,38 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_instance_or_an_entry_retains_a_virtual_ip() {
+    let mut f = Fixture::new();
+    f.apply(begin());
+    // Each registration replaces the proxy or the instance before it.
+    let proxy = |of: &str| Service {
+        id: "proxy".into(),
+        ..sidecar(of)
+    };
+    let instance = |of: &str| Service {
+        id: "instance".into(),
+        service: of.into(),
+        ..Service::default()
+    };
+    f.register("n", vec![proxy("old"), instance("old")], vec![]);
+    f.register("n", vec![proxy("web")], vec![]);
+    assert_eq!(f.address("old"), None, "as in the logs of 0.4.0");
+    assert!(!f.store.needs_retained_virtual_ips());
+    f.apply(set(
+        json!({"Kind": "service-defaults", "Name": "db", "Mode": "transparent"}),
+    ));
+    assert!(f.store.needs_retained_virtual_ips());
+    f.apply(Command::Virtual(VirtualIpCommand::Retain));
+    assert!(!f.store.needs_retained_virtual_ips());
+    assert!(!f.store.without_history().uses(crate::Feature::RetainedIps));
+
+    f.register("n", vec![proxy("db"), instance("Web")], vec![]);
+    f.register("n", vec![proxy("api")], vec![]);
+    assert_eq!(f.address("web").as_deref(), Some("240.0.0.1"));
+    assert_eq!(f.address("db").as_deref(), Some("240.0.0.2"));
+    f.register("n", vec![instance("api")], vec![]);
+    f.apply(delete("service-defaults", "db"));
+    assert_eq!((f.address("web"), f.address("db")), (None, None));
+}
