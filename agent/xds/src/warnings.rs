@@ -151,7 +151,7 @@ fn of_mesh(mesh: &Mesh) -> Vec<String> {
 }
 
 fn of_ingress(gateway: &IngressGateway) -> Vec<String> {
-    let mut warnings = Vec::new();
+    let (mut warnings, mut limits) = (Vec::new(), BTreeMap::new());
     for (at, listener) in gateway.listeners.iter().enumerate() {
         let settings = listener.tls.or(&gateway.tls);
         let mut services = listener.services.iter();
@@ -163,6 +163,10 @@ fn of_ingress(gateway: &IngressGateway) -> Vec<String> {
         let mut owners = BTreeMap::new();
         for (number, service) in listener.services.iter().enumerate() {
             let place = format!("Listeners[{at}].Services[{number}]");
+            let own: &crate::model::IngressLimits = &service.limits;
+            if *limits.entry(&service.name).or_insert(own) != own && service.name != "*" {
+                warnings.push(format!("{place} gets the limits and health check of the first listener with that service: give both the same"));
+            }
             for host in &service.hosts {
                 let first = *owners.entry(host.to_lowercase()).or_insert(number);
                 if first != number {

@@ -200,7 +200,7 @@ fn listener<'a>(envoy: &'a Envoy, upstream: &Upstream) -> (Check, Vec<&'a Chain>
             ),
             Upstream::Id(id) => failed(
                 format!("there is none for {id}"),
-                "Add the upstream to the registration of the sidecar, with a LocalBindPort. 'agent troubleshoot upstreams' lists the others.",
+                "Add the upstream to the registration of the sidecar, with a LocalBindPort. If it is there, the agent's log says why it is left out. 'agent troubleshoot upstreams' lists the others.",
             ),
             Upstream::Ip(_) => failed(
                 "this is not a transparent proxy".to_owned(),
@@ -353,7 +353,7 @@ fn endpoints<'a>(envoy: &'a Envoy, name: &str) -> (Check, Option<&'a Cluster>) {
             cluster.failed_connections
         );
         let remedy = format!(
-            "If that number grows, check that the sidecars of {service} run, and that no firewall blocks their ports."
+            "If that number grows, check that the sidecars of {service} run, that no firewall blocks their ports, and that the service is registered in this letter case."
         );
         Check::new(stage, Outcome::Uncertain, found, remedy)
     } else {

@@ -47,6 +47,11 @@ pub(super) fn check(builder: &Builder<'_>, upstream: &Upstream, earlier: &[Upstr
         ..one.config.clone()
     };
     let name = &upstream.destination_name;
+    if name.is_empty() {
+        builder
+            .view
+            .warn("an upstream leads to no service: set its DestinationName");
+    }
     let mut same_name = earlier.iter().filter(|one| one.destination_name == *name);
     if same_name.any(|one| {
         id_of(one, datacenter) == id_of(upstream, datacenter)

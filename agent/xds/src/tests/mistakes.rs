@@ -318,3 +318,13 @@ fn an_address_of_a_destination_is_matched_once() {
     let host = &http.get(Kind::Route, "destination")["virtual_hosts"][0];
     assert_eq!(host["domains"], json!(["[fd00::1]", "[fd00::1]:80"]));
 }
+
+#[test]
+fn a_nameless_upstream_and_second_limits_of_a_service_are_warned_about() {
+    let web = sidecar("web", json!({"Upstreams": [{"LocalBindPort": 1}]}));
+    World::default().serve(&web).assert_warns("DestinationName");
+    let listeners =
+        [1, 2].map(|n| json!({"Port": n, "Services": [{"Name": "db", "MaxConnections": n}]}));
+    let entry = json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": listeners});
+    assert_eq!(warnings(&entry).len(), 1);
+}
