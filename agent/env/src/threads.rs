@@ -12,7 +12,7 @@
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::num::NonZeroUsize;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -64,6 +64,8 @@ thread_local! {
     pub(crate) static ROLE: Cell<Option<Role>> = const { Cell::new(None) };
     /// The main runtime, on a stream thread, and on the pool while it works for one.
     static MAIN_RUNTIME: RefCell<Option<Handle>> = const { RefCell::new(None) };
+    /// The request threads, on the main thread.
+    static REQUEST_THREADS: RefCell<Weak<RequestThreads>> = const { RefCell::new(Weak::new()) };
 }
 
 /// Runs code that creates tasks or sockets which other requests will wait for. They belong to the caller's runtime, unless
@@ -72,6 +74,13 @@ pub fn for_all_requests<T>(create: impl FnOnce() -> T) -> T {
     let main = MAIN_RUNTIME.with_borrow(Clone::clone);
     let _entered = main.as_ref().map(Handle::enter);
     create()
+}
+
+/// Adds request threads if the main thread is about to wake many tasks. tokio only counts those that other threads wake.
+pub fn expect_burst(tasks: usize) {
+    if let Some(threads) = REQUEST_THREADS.with_borrow(Weak::upgrade) {
+        threads.record_burst(tasks);
+    }
 }
 
 /// Whether the caller runs on the thread for work with a deadline.
@@ -99,6 +108,7 @@ impl Threads {
             streams: Arc::new(RequestThreads::new(Role::Streams, main, limit)),
             pool: Arc::new(Pool::new(limit)),
         });
+        REQUEST_THREADS.set(Arc::downgrade(&shared.requests));
         let guard = ThreadsGuard {
             shared: shared.clone(),
             _timers: timers,

@@ -136,9 +136,11 @@ impl SharedStore {
             && let Ok(runtime) = Handle::try_current()
         {
             self.woken.get_or_init(|| {
-                let (waker, mut woken) = mpsc::unbounded_channel();
+                let (waker, mut woken) = mpsc::unbounded_channel::<Vec<Arc<Notify>>>();
                 runtime.spawn(async move {
                     while let Some(wait_lists) = woken.recv().await {
+                        // Each waiter holds its wait list.
+                        agent_env::expect_burst(wait_lists.iter().map(Arc::strong_count).sum());
                         notify(wait_lists);
                     }
                 });

@@ -27,7 +27,7 @@ const CROWDED_WAITING_MIN: f64 = 0.1;
 /// Time until more threads are tried again after that.
 const CROWDED_PAUSE: Duration = Duration::from_secs(3);
 
-/// Tasks that other threads have woken, and that justify one more thread. Each takes 10 µs or more.
+/// Woken tasks that justify one more thread. Each takes 10 µs or more.
 pub(super) const BURST_PER_THREAD: usize = 1024;
 
 /// Shares of a window in which a thread was running, and in which it was waiting for a core.
@@ -67,6 +67,8 @@ impl Loads {
         let wanted = (1 + tasks / BURST_PER_THREAD).min(self.measured.len());
         if wanted > self.in_use && now >= self.may_grow_at {
             (self.in_use, self.needed_at, self.uncrowded_at) = (wanted, now, now);
+        } else if wanted == self.in_use {
+            self.needed_at = now;
         }
         self.in_use
     }

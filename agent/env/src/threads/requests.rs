@@ -120,10 +120,9 @@ impl RequestThreads {
         self.in_use.load(Relaxed)
     }
 
-    /// Uses more threads if many tasks wait for this one, as after a write that thousands of blocking queries watch.
-    fn look_for_burst(&self) {
-        let tasks = Handle::current().metrics().global_queue_depth();
-        if tasks >= BURST_PER_THREAD * self.in_use.load(Relaxed) {
+    /// Uses more threads if many tasks are ready, as after a write that thousands of blocking queries watch.
+    pub(super) fn record_burst(&self, tasks: usize) {
+        if tasks >= BURST_PER_THREAD {
             let mut loads = self.loads.lock().unwrap_or_else(PoisonError::into_inner);
             self.in_use
                 .store(loads.record_burst(tasks, Instant::now()), Relaxed);
@@ -141,6 +140,7 @@ impl RequestThreads {
         tokio::spawn(Moving {
             threads: self.clone(),
             number: self.next_task.fetch_add(1, Relaxed),
+            in_use: self.in_use.load(Relaxed),
             task: Some(task),
         });
     }
@@ -178,6 +178,8 @@ impl RequestThreads {
 struct Moving {
     threads: Arc<RequestThreads>,
     number: usize,
+    /// The number of threads in use at its last poll.
+    in_use: usize,
     task: Option<Pooled<()>>,
 }
 
@@ -189,14 +191,21 @@ impl Future for Moving {
         let polls = POLLS.replace(POLLS.get().wrapping_add(1));
         if polls.is_multiple_of(POLLS_PER_MEASUREMENT) {
             this.threads.measure();
-            this.threads.look_for_burst();
+            this.threads.record_burst(Handle::current().metrics().global_queue_depth());
         }
+        let in_use = this.threads.in_use.load(Relaxed);
+        let has_grown = std::mem::replace(&mut this.in_use, in_use) < in_use;
         if let Some(handle) = this.threads.elsewhere(this.number) {
             handle.spawn(Self {
                 threads: this.threads.clone(),
                 number: this.number,
+                in_use,
                 task: this.task.take(),
             });
+        } else if has_grown {
+            // The tasks that move go first. Otherwise a new thread gets them one by one, and sleeps in between.
+            context.waker().wake_by_ref();
+            return Poll::Pending;
         }
         match &mut this.task {
             Some(task) => Pin::new(task).poll(context),

@@ -150,3 +150,15 @@ fn a_connection_that_has_moved_no_longer_needs_its_first_thread() {
         assert_eq!(answer, [1]);
     });
 }
+
+#[test]
+fn a_burst_that_the_main_thread_wakes_gets_another_thread() {
+    with_threads(2, async |threads| {
+        let (report, mut roles) = tokio::sync::mpsc::unbounded_channel();
+        for report in [report.clone(), report] {
+            threads.spawn_connection(async move { report.send(ROLE.get()).unwrap() });
+        }
+        expect_burst(10_000);
+        assert_ne!(roles.recv().await, roles.recv().await);
+    });
+}
