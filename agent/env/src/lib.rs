@@ -45,7 +45,8 @@ pub use shortage::{Shortage, ShortageError};
 pub use sockets::listen_tcp;
 pub use threads::{
     EventLoop, Pooled, RunState, RuntimeThread, ThreadId, ThreadState, Threads, ThreadsGuard,
-    expect_burst, for_all_requests, is_timers_thread, leave_pool, main_runtime, move_to_pool, thread_states,
+    expect_burst, for_all_requests, is_timers_thread, leave_pool, main_runtime, move_to_pool,
+    thread_states,
 };
 pub use unfinished_file::UnfinishedFile;
 

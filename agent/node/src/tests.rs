@@ -215,9 +215,16 @@ async fn info_names_both_sets_of_voters_while_a_removal_cannot_be_committed() {
     let (stays, goes) = (a.id().to_string(), b.id().to_string());
     let id = status(&b).id;
     b.shutdown().await;
+    let server = a.inner.server.as_ref().unwrap();
+    let repeated = async {
+        until("the removal began", async || status(&a).joint).await;
+        let request = agent_rpc::Request::RemovePeer(PeerRef::Id(goes.clone()));
+        let answer = server.answer_as_leader(&request, a.route(), tokio::time::Instant::now());
+        tokio::time::timeout(HANG, answer).await.unwrap()
+    };
     tokio::select! {
-        removed = a.inner.server.as_ref().unwrap().consensus.remove(id) => panic!("{removed:?}"),
-        () = until("the removal began", async || status(&a).joint) => {}
+        removed = server.consensus.remove(id) => panic!("{removed:?}"),
+        repeated = repeated => assert_eq!(repeated.0.err(), Some(Error::Unknown)),
     }
     let raft = raft();
     assert_eq!(raft["voters_incoming"], stays);

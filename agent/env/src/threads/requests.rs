@@ -191,7 +191,8 @@ impl Future for Moving {
         let polls = POLLS.replace(POLLS.get().wrapping_add(1));
         if polls.is_multiple_of(POLLS_PER_MEASUREMENT) {
             this.threads.measure();
-            this.threads.record_burst(Handle::current().metrics().global_queue_depth());
+            this.threads
+                .record_burst(Handle::current().metrics().global_queue_depth());
         }
         let in_use = this.threads.in_use.load(Relaxed);
         let has_grown = std::mem::replace(&mut this.in_use, in_use) < in_use;

@@ -389,7 +389,11 @@ impl Server {
             return Response(Err(error));
         }
         Response(match request {
-            Request::RemovePeer(peer) => self.remove_peer(peer, &status).await,
+            Request::RemovePeer(peer) => {
+                // The remaining voters may be no quorum. The leader completes the removal when they are.
+                let removed = tokio::time::timeout_at(deadline, self.remove_peer(peer, &status));
+                removed.await.unwrap_or(Err(Error::Unknown))
+            }
             Request::TransferLeader(to) => self.transfer_leader(*to, &status, deadline).await,
             Request::RenewSession(id) => self.renew_session(*id, deadline).await,
             Request::UpdateCoordinate(name, coordinate) => {
