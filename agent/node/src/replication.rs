@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{AgentTokens, Route, Router, Scope};
+use crate::LimitedBy;
 use crate::{Error, ReadOptions, Server};
 use agent_rpc::{Replicated, ReplicationProblem};
 
@@ -17,7 +18,7 @@ use acl::copy_acl;
 use authority::follow_primary_ca;
 use lineage::VerifiedPrimary;
 
-use agent_env::{Backoff, Random};
+use agent_env::with_jitter;
 use agent_state::{Answer, Command, ConfigEntry, ConfigEntryCommand, Outcome, Query};
 
 /// Longest wait for a change in the primary datacenter. Entries are compared again after it.
@@ -26,11 +27,8 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Pause after a failure, plus a random time of up to the same length.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Interval of checks whether a new primary was restored or accepted.
-const NEW_PRIMARY_PAUSE: Duration = Duration::from_secs(1);
-
-/// Longest pause while rows are refused, without the random time.
-const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Pause after the first failure, and between checks whether a new primary was restored or accepted.
+const SHORT_PAUSE: Duration = Duration::from_secs(1);
 
 /// Commands that make the local config entries equal to the primary datacenter's. Deletions come first, so that two
 /// conflicting entries never exist together. Pure.
@@ -85,7 +83,7 @@ async fn confirm_deletions<F: Future<Output = Result<Answer, Error>>>(
 async fn apply_all<F: Future<Output = Result<Outcome, Error>>>(
     commands: impl Iterator<Item = Command>,
     mut propose: impl FnMut(Command) -> F,
-) -> Result<(), Error> {
+) -> Result<Option<ReplicationProblem>, Error> {
     let mut refusal = None;
     for command in commands {
         match propose(command).await {
@@ -99,7 +97,7 @@ async fn apply_all<F: Future<Output = Result<Outcome, Error>>>(
             Err(error) => return Err(error),
         }
     }
-    refusal.map_or(Ok(()), |text| Err(Error::Refused(text)))
+    Ok(refusal.map(|text| Error::Refused(text).into()))
 }
 
 /// Logs that a problem has begun, changed or ended.
@@ -120,32 +118,15 @@ fn log_change(what: Replicated, datacenter: &str, problem: Option<&ReplicationPr
     }
 }
 
-/// Pauses between attempts. They grow while rows are refused: each attempt writes these to the Raft log again, and seldom
-/// with another result.
-struct RetryPauses(Backoff);
-
-impl RetryPauses {
-    fn new() -> Self {
-        Self(Backoff::new(RETRY_PAUSE, REFUSED_PAUSE_MAX))
-    }
-
-    fn after(&mut self, error: &Error, random: &dyn Random) -> Duration {
-        if !matches!(error, Error::Refused(_)) {
-            self.0.reset();
-        }
-        self.0.next_pause(random)
-    }
-}
-
 /// Position of the last successful replication.
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 struct Position {
     /// Index in the primary datacenter; 0 before the first replication.
     index: u64,
     /// Time of the next step even without a change there, in milliseconds since the Unix epoch.
     until_ms: u64,
-    /// Whether ACLs have hidden a part of the data.
-    is_partial: bool,
+    /// Why a part of the data was left out. Further changes are still followed at once.
+    omission: Option<ReplicationProblem>,
 }
 
 /// Replicates one kind of data whenever it changes, while this server is the leader.
@@ -155,7 +136,11 @@ pub(crate) async fn replicate_from_primary(
     tokens: Arc<AgentTokens>,
     what: Replicated,
 ) {
-    let scope = Scope::default().without_rate_limits();
+    // A limit in the primary must not hold up a denial or the deletion of a token.
+    let scope = Scope {
+        limited_by: LimitedBy::Nobody,
+        ..Scope::default()
+    };
     let (server, own_route) = (&*server, router.route(&scope));
     let datacenter = &server.config.primary_datacenter;
     let (mut position, mut last_problem) = (Position::default(), None);
@@ -165,7 +150,6 @@ pub(crate) async fn replicate_from_primary(
             all.extend(problem.map(|problem| (what, problem)));
         });
     };
-    let mut pauses = RetryPauses::new();
     let mut restores = server.shared.watch_restores();
     loop {
         if !server.leads() {
@@ -179,21 +163,14 @@ pub(crate) async fn replicate_from_primary(
             .with_caller(tokens.replication())
             .for_datacenter(datacenter, &server.config);
         let primary = router.route(&primary);
-        let of_index = |index| Position {
-            index,
-            ..Position::default()
-        };
         let step = async {
             match what {
                 Replicated::ConfigEntries => {
                     copy_entries(server, own_route, primary, position.index).await
                 }
-                Replicated::Acl => {
-                    let copied = copy_acl(server, own_route, primary, position.index).await;
-                    copied.map(of_index)
-                }
+                Replicated::Acl => copy_acl(server, own_route, primary, position.index).await,
                 Replicated::CertificateAuthority => {
-                    follow_primary_ca(server, primary, position).await
+                    follow_primary_ca(server, primary, &position).await
                 }
             }
         };
@@ -208,7 +185,7 @@ pub(crate) async fn replicate_from_primary(
             continue;
         };
         let problem = match &result {
-            Ok(now) => now.is_partial.then_some(ReplicationProblem::HiddenEntries),
+            Ok(now) => now.omission.clone(),
             Err(problem) => Some(problem.clone()),
         };
         if problem != last_problem {
@@ -216,12 +193,11 @@ pub(crate) async fn replicate_from_primary(
         }
         // One failure is normal during an election, and before the first join.
         let is_first_failure =
-            last_problem.is_none() && matches!(problem, Some(ReplicationProblem::Failed(_)));
+            last_problem.is_none() && matches!(result, Err(ReplicationProblem::Failed(_)));
         report(problem.clone().filter(|_| !is_first_failure));
         last_problem = problem;
         position = match result {
             Ok(now) => {
-                pauses = RetryPauses::new();
                 // A lower index means that the primary was restored.
                 if now.index < position.index {
                     Position::default()
@@ -229,8 +205,9 @@ pub(crate) async fn replicate_from_primary(
                     now
                 }
             }
-            Err(ReplicationProblem::Failed(error)) => {
-                let pause = pauses.after(&error, &*server.env.random);
+            Err(_) if !server.leads() => Position::default(),
+            Err(ReplicationProblem::Failed(error)) if !is_first_failure => {
+                let pause = with_jitter(RETRY_PAUSE, &*server.env.random);
                 match (&server.membership.wan, error) {
                     // A join ends the pause.
                     (Some(wan), Error::NoPath | Error::Unreachable) => {
@@ -246,7 +223,7 @@ pub(crate) async fn replicate_from_primary(
                 Position::default()
             }
             Err(_) => {
-                tokio::time::sleep(NEW_PRIMARY_PAUSE).await;
+                tokio::time::sleep(SHORT_PAUSE).await;
                 Position::default()
             }
         };
@@ -296,11 +273,11 @@ async fn copy_entries(
         }
         Command::Entry(step)
     });
-    apply_all(steps, |command| own_route.propose(command)).await?;
+    let refusal = apply_all(steps, |command| own_route.propose(command)).await?;
     Ok(Position {
         index: reply.index,
         until_ms: 0,
-        is_partial: reply.filtered,
+        omission: refusal.or(reply.filtered.then_some(ReplicationProblem::HiddenEntries)),
     })
 }
 
@@ -309,7 +286,6 @@ mod tests {
     use std::future::ready;
 
     use super::*;
-    use agent_env::SeededRandom;
     use agent_state::Refusal;
 
     fn entry(kind: &str, name: &str, json: &str) -> Arc<ConfigEntry> {
@@ -369,7 +345,10 @@ mod tests {
                 _ => Ok(Outcome::Done),
             })
         });
-        assert_eq!(result.await, Err(Error::Refused("not now".to_owned())));
+        assert_eq!(
+            result.await,
+            Ok(Some(Error::Refused("not now".to_owned()).into()))
+        );
         assert_eq!(tried, 4);
 
         // Without a leader, the others would fail as well.
@@ -396,25 +375,6 @@ mod tests {
             })
         });
         assert_eq!(confirmed.await, Ok(steps(&visible, &own[..1])));
-    }
-
-    #[test]
-    fn pauses_grow_while_rows_are_refused() {
-        let (mut pauses, random) = (RetryPauses::new(), SeededRandom::new(1));
-        let refused = Error::Refused("invalid".to_owned());
-        for (error, least) in [
-            (&refused, 5),
-            (&refused, 10),
-            (&refused, 20),
-            (&refused, 40),
-            (&refused, 60),
-            (&refused, 60),
-            (&Error::NoLeader, 5),
-            (&Error::NoLeader, 5),
-        ] {
-            let (least, pause) = (Duration::from_secs(least), pauses.after(error, &random));
-            assert!(least <= pause && pause < least * 2, "{error}: {pause:?}");
-        }
     }
 
     #[test]

@@ -501,11 +501,12 @@ impl<'a> Route<'a> {
         }
         let signed = self.with_caller_token(request);
         let sent = signed.as_ref().unwrap_or(request);
-        let mark = if self.router.config.server && !matches!(request, Request::InDatacenter { .. })
-        {
-            Some(Mark::Counted)
+        let mark = if self.scope.limited_by == LimitedBy::Nobody {
+            Some(Mark::Unlimited)
         } else {
-            (self.scope.limited_by == LimitedBy::Nobody).then_some(Mark::Unlimited)
+            let is_counted =
+                self.router.config.server && !matches!(request, Request::InDatacenter { .. });
+            is_counted.then_some(Mark::Counted)
         };
         match sent
             .send_as(&self.router.rpc_pool, server, timeout, mark)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{VerifiedPrimary, WAIT_MAX, apply_all};
+use super::{Position, VerifiedPrimary, WAIT_MAX, apply_all};
 use crate::{Error, ReadOptions, Reply, Route, Server};
 use agent_acl::replication::{ReplicationStatus, Rows, steps};
 use agent_rpc::ReplicationProblem;
@@ -15,34 +15,41 @@ use agent_state::{
 
 use std::sync::Arc;
 
-/// Waits for a change after `last_index`, replicates it, and returns the new index.
+/// Waits for a change after `last_index`, and replicates it.
 pub(super) async fn copy_acl(
     server: &Server,
     own_route: Route<'_>,
     primary: Route<'_>,
     last_index: u64,
-) -> Result<u64, ReplicationProblem> {
+) -> Result<Position, ReplicationProblem> {
     if !server.config.copies_tokens() {
         // A new leader may not have applied its own tokens yet.
         server.up_to_date(Instant::now() + WAIT_MAX).await?;
         if !server.resolves_in_primary() {
             tokio::time::sleep(WAIT_MAX).await;
-            return Ok(0);
+            return Ok(Position::default());
         }
     }
     let copied = replicate_acl(server, own_route, primary, last_index).await;
     let now_ms = server.env.clock.unix_ms();
     server.update_replication_status(|status| match &copied {
+        Err(problem)
+        | Ok((
+            Position {
+                omission: Some(problem),
+                ..
+            },
+            _,
+        )) => {
+            status.error_ms = Some(now_ms);
+            status.error = problem.to_string();
+        }
         Ok((_, indexes)) => {
             (status.policies, status.roles, status.tokens) = *indexes;
             status.success_ms = Some(now_ms);
         }
-        Err(error) => {
-            status.error_ms = Some(now_ms);
-            status.error = error.to_string();
-        }
     });
-    copied.map(|(index, _)| index)
+    copied.map(|(position, _)| position)
 }
 
 async fn replicate_acl(
@@ -50,7 +57,7 @@ async fn replicate_acl(
     own_route: Route<'_>,
     primary: Route<'_>,
     last_index: u64,
-) -> Result<(u64, (u64, u64, u64)), ReplicationProblem> {
+) -> Result<(Position, (u64, u64, u64)), ReplicationProblem> {
     let verified = VerifiedPrimary::new(primary, server).await?;
     let copies_tokens = server.config.copies_tokens();
     // Read from the leader: a server that has just started has no tokens yet, and all local ones would be removed.
@@ -69,10 +76,7 @@ async fn replicate_acl(
     if index > 1 && server.shared.load().acl().reset_index() == 0 {
         // Without any stored row, anybody could bootstrap this datacenter after its promotion.
         let step = AclCommand::set_token(Box::new(AclToken::anonymous()), 0);
-        apply_all(std::iter::once(Command::Acl(step)), |command| {
-            own_route.propose(command)
-        })
-        .await?;
+        own_route.propose(Command::Acl(step)).await?;
     }
     let ask = async |query| {
         primary
@@ -101,7 +105,7 @@ async fn replicate_acl(
     verified.confirm(primary, server).await?;
     if !(copies_tokens || server.resolves_in_primary()) {
         // A snapshot with tokens was restored meanwhile.
-        return Ok((0, (0, 0, 0)));
+        return Ok((Position::default(), (0, 0, 0)));
     }
     let local = server.local_rows()?;
     let steps = steps(&wanted, &local, server.env.clock.unix_ms());
@@ -109,8 +113,13 @@ async fn replicate_acl(
         tracing::debug!(target: "acl", "replication: {step:?}");
         Command::Acl(step)
     });
-    apply_all(steps, |command| own_route.propose(command)).await?;
-    Ok((index, (policies_index, roles_index, tokens_index)))
+    let omission = apply_all(steps, |command| own_route.propose(command)).await?;
+    let position = Position {
+        index,
+        until_ms: 0,
+        omission,
+    };
+    Ok((position, (policies_index, roles_index, tokens_index)))
 }
 
 fn acl(reply: Reply) -> Result<(AclAnswer, u64), Error> {

@@ -23,7 +23,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) async fn follow_primary_ca(
     server: &Server,
     primary: Route<'_>,
-    position: Position,
+    position: &Position,
 ) -> Result<Position, ReplicationProblem> {
     let verified = VerifiedPrimary::new(primary, server).await?;
     let left = position.until_ms.saturating_sub(server.env.clock.unix_ms());
@@ -47,7 +47,7 @@ pub(super) async fn follow_primary_ca(
                 return Ok(Position {
                     index,
                     until_ms,
-                    is_partial: false,
+                    omission: None,
                 });
             }
             Step::Apply(step) => step,

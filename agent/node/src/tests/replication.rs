@@ -166,3 +166,18 @@ async fn a_secondary_refuses_an_entry_from_a_client_that_takes_it_for_the_primar
     );
     tokio::join!(server.shutdown(), client.shutdown());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_limit_in_the_primary_does_not_hold_up_replication() {
+    let fixture = Fixture::new();
+    let limited = r#", "bootstrap": true, "limits": {"request_limits": {"mode": "enforcing", "read_rate": 0}}"#;
+    let (primary, secondary) =
+        tokio::join!(fixture.start(1, limited), leader(&fixture, 2, "dc2", "dc1"));
+    primary
+        .membership()
+        .join_wan(&fixture.address(2))
+        .await
+        .unwrap();
+    replicates(&primary, &secondary, "web").await;
+    tokio::join!(primary.shutdown(), secondary.shutdown());
+}

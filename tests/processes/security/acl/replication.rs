@@ -345,6 +345,73 @@ fn a_request_to_another_datacenter_is_authorized_only_there() {
 }
 
 #[test]
+fn the_status_reports_hidden_entries_and_refused_rows_until_they_are_corrected() {
+    let both = Datacenters::of_servers("enable_token_replication = true");
+    let wait_for_report = |words: &str, is_wanted: bool| {
+        eventually(words, || {
+            let shown = get(
+                &both.secondary(),
+                "/v1/internal/ui/cluster",
+                MANAGEMENT_TOKEN,
+            )
+            .text()
+            .to_string();
+            (shown.contains(words) == is_wanted)
+                .then_some(())
+                .ok_or(shown)
+        });
+    };
+    both.create(
+        "policy",
+        &json!({"Name": "narrow", "Rules": r#"acl = "write" operator = "write""#}),
+    );
+    let narrow = both.create("token", &json!({"Policies": [{"Name": "narrow"}]}));
+    both.wait_for_status("/v1/acl/policy/name/narrow", 200);
+    let entry = |name| {
+        let entry = json!({"Kind": "service-defaults", "Name": name});
+        json_of(&put(
+            &both.primary(),
+            "/v1/config",
+            MANAGEMENT_TOKEN,
+            &entry,
+        ));
+    };
+    for (name, secret, is_hidden) in [
+        ("a", text(&narrow, "SecretID").as_str(), true),
+        ("b", MANAGEMENT_TOKEN, false),
+    ] {
+        let set = put(
+            &both.secondary(),
+            "/v1/agent/token/replication",
+            MANAGEMENT_TOKEN,
+            &json!({"Token": secret}),
+        );
+        is_200(&set).unwrap();
+        entry(name);
+        wait_for_report("hides config entries", is_hidden);
+    }
+
+    let local = json!({"Local": true, "SecretID": OLD_TOKEN});
+    eventually("a local token", || {
+        is_200(&put(
+            &both.secondary(),
+            "/v1/acl/token",
+            MANAGEMENT_TOKEN,
+            &local,
+        ))
+    });
+    let global = both.create("token", &json!({"SecretID": OLD_TOKEN}));
+    wait_for_report("SecretID is already in use", true);
+    for token in [narrow, global] {
+        both.delete(
+            &format!("/v1/acl/token/{}", text(&token, "AccessorID")),
+            403,
+        );
+    }
+    wait_for_report("not-replicated", false);
+}
+
+#[test]
 fn a_secondary_datacenter_has_local_auth_methods_only() {
     let both = Datacenters::new(MANAGEMENT_TOKEN);
     both.wait_for_replication();
