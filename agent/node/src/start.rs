@@ -365,7 +365,12 @@ impl Node {
             name: config.node_name.clone(),
             bootstrap: config.bootstrap == Bootstrap::Alone,
             autopilot: autopilot(config),
-            entries: config.config_entries.clone(),
+            // Replication would delete them again.
+            entries: if config.is_secondary() {
+                Vec::new()
+            } else {
+                config.config_entries.clone()
+            },
             stability: server.stability.clone(),
             timers: server.timers.clone(),
             coordinates: server.coordinates.clone(),

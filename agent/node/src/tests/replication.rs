@@ -181,3 +181,18 @@ async fn a_read_limit_in_the_primary_does_not_hold_up_replication() {
     replicates(&primary, &secondary, "web").await;
     tokio::join!(primary.shutdown(), secondary.shutdown());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_secondary_writes_no_bootstrap_entries() {
+    let fixture = Fixture::new();
+    let more = r#", "bootstrap": true, "primary_datacenter": "dc9",
+        "config_entries": {"bootstrap": [{"kind": "service-defaults", "name": "web"}]}"#;
+    let node = fixture.start(1, more).await;
+    until("the leader has done its setup", async || {
+        state(&node).counts().service_instances > 0
+    })
+    .await;
+    put(&node, "later").await.unwrap();
+    assert!(state(&node).entry(KIND, "web").is_none());
+    node.shutdown().await;
+}
