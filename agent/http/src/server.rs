@@ -449,6 +449,13 @@ impl<A: Api> Server<A> {
             let api = self.api.with_token(&request.token.0);
             let permission = match to {
                 Some(Destination::Remote(_)) => authorization::remote_permission(route, method),
+                // A secondary forwards most of these to the primary.
+                None if matches!(route, Route::Acl(_))
+                    && method != "GET"
+                    && !self.is_of_primary() =>
+                {
+                    authorization::remote_permission(route, method)
+                }
                 _ => authorization::required_permission(route, method),
             };
             let holder = match permission.is_checked_here() {

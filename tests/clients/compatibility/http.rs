@@ -44,7 +44,7 @@ pub(super) const DETAILS: &[&str] = &[
     "A local alias follows every change at once. Consul notices some only after a minute.",
     "With ACLs, a worse status reaches the catalog [with the agent token](../start/services.md#when-the-catalog-refuses-a-change) if that of the registration is denied. In Consul, the old status stays.",
     "A stored script check that is no longer allowed stays critical. Consul removes it.",
-    "Requests for the ACL objects or snapshots of another datacenter also need their permission in the datacenter of the agent, and events need a token that exists there. The catalog overview needs `operator:read` only there. Consul checks these in the target datacenter.",
+    "With `translate_wan_addrs`, `?filter=` sees the translated addresses, and in Consul the original ones.",
     "Keys and names are UTF-8.",
     "Bytes after the JSON value of a body are ignored only if they contain no quotation mark.",
     "`LockIndex` of a key only grows. In Consul, a write without `acquire` sets it to 0.",

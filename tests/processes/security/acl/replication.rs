@@ -319,6 +319,8 @@ fn a_request_to_another_datacenter_is_authorized_only_there() {
             200,
         );
         let (http, secret) = (both.primary(), text(&token, "SecretID"));
+        let forwarded = put(&both.secondary(), "/v1/acl/token", &secret, &json!({}));
+        assert_eq!(forwarded.status, if scope == "dc1" { 200 } else { 403 });
         for path in [
             "acl/tokens",
             "snapshot",
