@@ -150,6 +150,7 @@ pub(crate) async fn replicate_from_primary(
             all.extend(problem.map(|problem| (what, problem)));
         });
     };
+    let mut last_token = None;
     let mut restores = server.shared.watch_restores();
     loop {
         if !server.leads() {
@@ -158,9 +159,13 @@ pub(crate) async fn replicate_from_primary(
             let leads = |status: &agent_raft::Status| status.is_leader().then_some(());
             server.consensus.wait_until(leads).await;
         }
-        // The replication token may have changed.
+        // Another token may see other rows, without a change of the index.
+        let token = tokens.replication();
+        if last_token.replace(token.clone()).as_ref() != Some(&token) {
+            position = Position::default();
+        }
         let primary = scope
-            .with_caller(tokens.replication())
+            .with_caller(token)
             .for_datacenter(datacenter, &server.config);
         let primary = router.route(&primary);
         let step = async {
