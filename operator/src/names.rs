@@ -49,7 +49,7 @@ pub(crate) const CHECKED: &str = "consulcluster.dev/checked";
 /// Annotation of a StatefulSet whose template has not been ready in all pods: the last revision that was.
 pub(crate) const TRIAL: &str = "consulcluster.dev/trial";
 
-/// Annotation of the DaemonSet during a rollout: the last pod template that was ready, as JSON. Empty afterwards.
+/// Annotation of a workload during a rollout: the last pod template that was ready, as JSON. Empty or absent afterwards.
 pub(crate) const FORMER_TEMPLATE: &str = "consulcluster.dev/former-template";
 
 /// Annotation of a ConsulCluster: while it is `true`, every new pod gets the latest template.

@@ -112,6 +112,22 @@ fn a_template_that_kubernetes_refuses_reaches_one_server() {
     );
 }
 
+#[test]
+#[ignore = "make test-all"]
+fn servers_that_are_scaled_to_0_in_a_trial_come_back_with_the_former_template() {
+    let env = start("scaled-trial", &json!({"servers": 3}));
+    env.apply(
+        "c",
+        json!({"servers": 3, "config": {"log_file": "/usr/agent.log"}}),
+    );
+    wait_stalled(&env, "does not start");
+    comes_back(&env, |_| {
+        drop(run(&env, "kubectl scale statefulset c-server --replicas=0"))
+    });
+    env.apply("c", json!({"servers": 3}));
+    env.wait_ready("c");
+}
+
 /// The cluster is one of release 0.4.0, whose pods read one shared file.
 #[test]
 #[ignore = "make test-all"]

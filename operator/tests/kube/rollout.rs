@@ -301,6 +301,36 @@ async fn a_stateful_set_that_is_restored_without_its_status_stays_in_its_trial()
 }
 
 #[tokio::test]
+async fn pods_that_are_scaled_to_0_before_or_in_a_trial_come_back_with_the_former_template() {
+    let mut spec = unprotected(3);
+    spec["clients"] = json!(2);
+    spec["updatePolicy"] = json!({"checkImage": false});
+    let start = settled(spec).await;
+    for (set, rounds_before, expected) in [
+        ("demo-server", 0, 1),
+        ("demo-server", 8, 1),
+        ("demo-client", 8, 0),
+    ] {
+        let platform = start.fork();
+        platform.world().change("image", json!("bad"));
+        rounds(&platform, rounds_before).await;
+        platform.world().edit("statefulsets", set)["spec"]["replicas"] = json!(0);
+        (0..3).for_each(|_| platform.world().turn());
+        rounds(&platform, 15).await;
+        let world = platform.world();
+        assert!(
+            world.agents.runs(&format!("{set}-0")),
+            "{set} {rounds_before}"
+        );
+        assert_eq!(
+            endangered(&world, set).len(),
+            expected,
+            "{set} {rounds_before}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn an_edit_of_the_template_in_a_trial_stops_no_server_while_another_one_is_down() {
     let platform = settled(unprotected(3)).await;
     platform.world().change("image", json!("agent:2"));

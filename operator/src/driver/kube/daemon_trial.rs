@@ -9,15 +9,11 @@ use kube::api::ListParams;
 use serde_json::json;
 
 use super::objects::{self, Object, PodRole};
+use super::trial::former_template;
 use super::{Error, Kube, names, pod_status};
 
 /// Number of updated pods that are read. There may be thousands, and a bad template fails in the first ones.
 const UPDATED_PODS_MAX: u32 = 20;
-
-/// The template from before the present rollout.
-pub(super) fn former_template(set: &DaemonSet) -> Option<PodTemplateSpec> {
-    serde_json::from_str(set.annotations().get(names::FORMER_TEMPLATE)?).ok()
-}
 
 /// The template to fall back to. None if no pod has been ready.
 fn last_ready(set: &DaemonSet) -> Option<PodTemplateSpec> {

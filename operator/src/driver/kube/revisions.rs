@@ -7,9 +7,8 @@ use kube::ResourceExt as _;
 use kube::api::PropagationPolicy;
 
 use super::attempts::Attempts;
-use super::daemon_trial::former_template;
 use super::objects::{self, Kind, Object, PodRole, mounted_files};
-use super::trial::Trial;
+use super::trial::{Trial, former_template};
 use super::{Error, Kube, names, ownership, pod_status};
 use crate::observe::{Observed, Rollout};
 use crate::plan::{ClusterState, MAX_SERVERS, Mode};

@@ -4,12 +4,12 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::Patch;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::api_writes::patch_despite_status;
 use super::diff::holds;
 use super::objects::{self, Kind, Object, replica_count};
-use super::trial::{Gate, Trial};
+use super::trial::{self, Gate, Trial};
 use super::{Error, Kube, names, patch_params, pod_status};
 use crate::observe::{Agent, Observed};
 use crate::plan::{ClusterState, Mode};
@@ -46,7 +46,7 @@ impl Kube {
     pub(super) fn is_on_trial(&self, mode: Mode, observed: &Observed) -> bool {
         let wanted = self.wanted_revision(mode);
         self.objects.set(mode).is_some_and(|set| {
-            self.is_protected(set, observed)
+            self.is_protected(mode, set, observed)
                 && Trial::next(set).revision != wanted
                 && !self.is_proven(mode, wanted, observed)
         })
@@ -56,6 +56,9 @@ impl Kube {
     fn is_proven(&self, mode: Mode, revision: &str, observed: &Observed) -> bool {
         let state = ClusterState::new(&self.desired, observed);
         let replicas = self.objects.set(mode).map_or(0, replica_count);
+        if replicas == 0 {
+            return false;
+        }
         // A pod that has to restart for another reason has a suffix.
         let has_it = |agent: &Agent| {
             agent.answers.is_some()
@@ -84,9 +87,14 @@ impl Kube {
         note.is_some_and(|value| value == "true")
     }
 
-    /// Whether the StatefulSet has pods that should come back with the template they have.
-    fn is_protected(&self, set: &StatefulSet, observed: &Observed) -> bool {
-        replica_count(set) > 0
+    /// Whether the pods of the StatefulSet should come back with the template they had, also after somebody scaled it to 0.
+    fn is_protected(&self, mode: Mode, set: &StatefulSet, observed: &Observed) -> bool {
+        let spec = &self.cluster.spec;
+        let will_return = match mode {
+            Mode::Server => observed.hibernation.is_none(),
+            Mode::Client => Trial::of(set).is_some() && spec.clients > 0 && !spec.hibernate,
+        };
+        (replica_count(set) > 0 || will_return)
             && !pod_status::has_bootstrap_template(set)
             && observed.foreign_volumes.is_none()
             && !self.skips_trial()
@@ -206,7 +214,7 @@ impl Kube {
         } else {
             self.is_proven(mode, &revision, observed)
         };
-        if is_over || !self.is_protected(set, observed) {
+        if is_over || !self.is_protected(mode, set, observed) {
             return self.write_trial(mode, None, Gate::Open).await;
         }
         let gate = trial.gate(&self.objects, set, Timestamp::now());
@@ -249,35 +257,43 @@ impl Kube {
         else {
             return Ok(());
         };
-        self.check_leadership()?;
-        let note = trial.map(serde_json::to_string).transpose()?;
-        let patch = json!({
-            "metadata": {"annotations": {names::TRIAL: note}},
-            "spec": {"updateStrategy": gate.strategy()},
-        });
-        let stored = patch_despite_status(&self.api(), set, names::MANAGER, patch).await;
-        let stored =
-            stored.map_err(|error| self.about(Kind::StatefulSet, &set.name_any(), error))?;
+        let stored = self.merge_set(set, trial::patch(set, trial, gate)?).await?;
         self.objects.store_set(mode, stored);
         Ok(())
     }
 
-    /// Sets the number of pods. The template only changes if there is none yet, or it has `-bootstrap`.
+    async fn merge_set(&self, set: &StatefulSet, patch: Value) -> Result<StatefulSet, Error> {
+        self.check_leadership()?;
+        let stored = patch_despite_status(&self.api(), set, names::MANAGER, patch).await;
+        stored.map_err(|error| self.about(Kind::StatefulSet, &set.name_any(), error))
+    }
+
+    /// Sets the number of pods. They only get the template of the spec if there is none yet, or it has `-bootstrap`.
     pub(super) async fn scale(&self, mode: Mode, replicas: usize) -> Result<(), Error> {
         let live = self.objects.set(mode);
-        if let Some(set) = live.filter(|set| !pod_status::has_bootstrap_template(set)) {
-            let mut patch = json!({"spec": {"replicas": replicas}});
-            if Trial::of(set).is_some() {
-                patch["spec"]["updateStrategy"] = Gate::Closed.strategy();
-            }
-            self.check_leadership()?;
-            let stored = patch_despite_status(&self.api(), set, names::MANAGER, patch).await;
-            return stored
-                .map(drop)
-                .map_err(|error| self.about(Kind::StatefulSet, &set.name_any(), error));
+        let Some(set) = live.filter(|set| !pod_status::has_bootstrap_template(set)) else {
+            let set = self.wanted_set(mode, replicas)?;
+            return self
+                .apply_workload(&set, live.map(|live| &live.metadata))
+                .await;
+        };
+        if replica_count(set) == 0
+            && let Some(former) = trial::former_template(set)
+        {
+            // Without pods, Kubernetes takes the rollout for complete and drops the former revision. So the pods start
+            // with that as their template, and the trial begins again.
+            let mut object = self.wanted_set(mode, 0)?;
+            object.value["spec"]["template"] = json!(former);
+            object.value["metadata"]["annotations"][names::CHECKED] = json!("");
+            let set = Box::pin(self.update_workload(&object, &set.metadata)).await?;
+            let mut patch = trial::patch(&set, None, Gate::Open)?;
+            patch["spec"]["replicas"] = json!(replicas);
+            return self.merge_set(&set, patch).await.map(drop);
         }
-        let set = self.wanted_set(mode, replicas)?;
-        self.apply_workload(&set, live.map(|live| &live.metadata))
-            .await
+        let mut patch = json!({"spec": {"replicas": replicas}});
+        if Trial::of(set).is_some() {
+            patch["spec"]["updateStrategy"] = Gate::Closed.strategy();
+        }
+        self.merge_set(set, patch).await.map(drop)
     }
 }

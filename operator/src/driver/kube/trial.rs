@@ -4,7 +4,7 @@
 //! `updateStrategy.rollingUpdate.partition` from `status.currentRevision`, and all others from the template.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,9 @@ const CLOSED: usize = 1000;
 
 /// Interval at which a pod that Kubernetes refuses with both templates gets another turn.
 const RETRY_INTERVAL: SignedDuration = SignedDuration::from_secs(60);
+
+/// Largest template that is recorded. All annotations of an object share 256 KiB.
+const TEMPLATE_BYTES_MAX: usize = 200_000;
 
 /// The record of a trial, in the annotation [`names::TRIAL`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -246,11 +249,35 @@ pub(super) fn revision_of_missing(set: &StatefulSet, ordinal: usize, now: Timest
         .map_or_else(|| pod_status::set_revision(set), |trial| trial.revision)
 }
 
+/// The template from before the present rollout of a workload.
+pub(super) fn former_template(workload: &impl kube::Resource) -> Option<PodTemplateSpec> {
+    serde_json::from_str(workload.annotations().get(names::FORMER_TEMPLATE)?).ok()
+}
+
+/// The merge patch that begins, continues or ends a trial.
+pub(super) fn patch(
+    set: &StatefulSet,
+    trial: Option<&Trial>,
+    gate: Gate,
+) -> serde_json::Result<Value> {
+    let mut notes = json!({names::TRIAL: trial.map(serde_json::to_string).transpose()?});
+    if trial.is_none() {
+        notes[names::FORMER_TEMPLATE] = Value::Null;
+    } else if Trial::of(set).is_none() {
+        let text = serde_json::to_string(&set.spec.as_ref().map(|spec| &spec.template))?;
+        notes[names::FORMER_TEMPLATE] = json!((text.len() <= TEMPLATE_BYTES_MAX).then_some(text));
+    }
+    Ok(json!({"metadata": {"annotations": notes}, "spec": {"updateStrategy": gate.strategy()}}))
+}
+
 /// Copies the trial of the live StatefulSet into the one that is to be applied.
 pub(super) fn keep(wanted: &mut Value, live: Option<&StatefulSet>) {
     if let Some(live) = live.filter(|live| Trial::of(live).is_some()) {
-        wanted["metadata"]["annotations"][names::TRIAL] =
-            json!(live.annotations().get(names::TRIAL));
+        for key in [names::TRIAL, names::FORMER_TEMPLATE] {
+            if let Some(note) = live.annotations().get(key) {
+                wanted["metadata"]["annotations"][key] = json!(note);
+            }
+        }
         if Gate::of(live) != Gate::Open {
             wanted["spec"]["updateStrategy"] = Gate::of(live).strategy();
         }
