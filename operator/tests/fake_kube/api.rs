@@ -27,6 +27,21 @@ pub(super) fn ok(value: &Value) -> Answer {
     (StatusCode::OK, value.to_string())
 }
 
+/// As in Kubernetes, list elements of built-in kinds do not contain their type.
+fn list_item(plural: &str, object: &Value) -> String {
+    let is_shown =
+        |key: &str| plural.starts_with("consul") || !matches!(key, "kind" | "apiVersion");
+    let fields = object
+        .as_object()
+        .unwrap()
+        .iter()
+        .filter(|(key, _)| is_shown(key));
+    let fields: Vec<_> = fields
+        .map(|(key, value)| format!("\"{key}\":{value}"))
+        .collect();
+    format!("{{{}}}", fields.join(","))
+}
+
 /// JSON merge patch.
 pub(super) fn merge(live: &mut Value, patch: &Value) {
     let Value::Object(patch) = patch else {
@@ -241,21 +256,15 @@ impl World {
             };
         }
         let selector = parameter(query, "labelSelector").unwrap_or_default();
-        let mut items: Vec<_> = objects
+        let items: Vec<_> = objects
             .iter()
             .filter(|((plural, _), object)| plural == rest[0] && selected(object, &selector))
-            .map(|(_, object)| object.clone())
+            .map(|(_, object)| list_item(rest[0], object))
             .collect();
-        // As in Kubernetes, list elements of built-in kinds do not contain their type.
-        let built_in = !rest[0].starts_with("consul");
-        for item in items.iter_mut().filter_map(Value::as_object_mut) {
-            if !built_in {
-                continue;
-            }
-            item.remove("kind");
-            item.remove("apiVersion");
-        }
-        ok(&json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items}))
+        let items = items.join(",");
+        let list =
+            format!(r#"{{"kind":"List","apiVersion":"v1","metadata":{{}},"items":[{items}]}}"#);
+        (StatusCode::OK, list)
     }
 
     fn write(&mut self, method: &Method, rest: &[&str], body: &Value, apply: bool) -> Answer {
@@ -315,7 +324,7 @@ impl World {
             "a set with the flag is made although a cluster was formed"
         );
         self.objects
-            .insert((plural.to_owned(), name.to_owned()), object);
+            .insert((plural.to_owned(), name.to_owned()), object.into());
     }
 
     pub(super) fn patch(&mut self, plural: &str, name: &str, body: &Value, apply: bool) -> Answer {
@@ -372,8 +381,9 @@ impl World {
             object["data"] = body["data"].clone();
         }
         if apply && plural == "statefulsets" {
-            object["spec"]["template"]["spec"] = Value::Null;
+            self.drop_applied_template(name, body);
         }
+        let object = self.edit(plural, name);
         merge(object, body);
         if *object == before {
             return ok(&before);
@@ -397,6 +407,22 @@ impl World {
             self.remove(plural, name);
         }
         ok(&object)
+    }
+
+    /// Removes what the last apply set in the pod template. Labels and annotations of others stay.
+    fn drop_applied_template(&mut self, name: &str, next: &Value) {
+        let next = next["spec"]["template"]["metadata"].clone();
+        let last = self
+            .applied
+            .insert(name.to_owned(), next)
+            .unwrap_or_default();
+        let template = &mut self.edit("statefulsets", name)["spec"]["template"];
+        template["spec"] = Value::Null;
+        for (field, entries) in template["metadata"].as_object_mut().unwrap() {
+            if let Some(entries) = entries.as_object_mut() {
+                entries.retain(|key, _| last[field].get(key).is_none());
+            }
+        }
     }
 
     /// A server must not be a peer when its pod is removed by scaling.

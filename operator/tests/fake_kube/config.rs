@@ -1,6 +1,8 @@
 //! The configuration of the agents: the kubelet updates the files of a pod a while after the ConfigMap, and an agent
 //! reads them at its start and at a reload.
 
+use std::sync::Arc;
+
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 
@@ -171,6 +173,7 @@ impl World {
         self.objects
             .retain(|(_, name), _| !name.starts_with("demo-config-"));
         for ((plural, _), object) in &mut self.objects {
+            let object = Arc::make_mut(object);
             if let Some(notes) = object
                 .pointer_mut("/metadata/annotations")
                 .and_then(Value::as_object_mut)

@@ -1,6 +1,7 @@
 //! The StatefulSet controller, the kubelets and the disruption budget.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator::observe::{Answers, RaftRole};
@@ -72,7 +73,7 @@ impl World {
         self.turn_jobs();
         let (ready, desired) = self.node_agents;
         let key = ("daemonsets".to_owned(), "demo-client-agent".to_owned());
-        if let Some(set) = self.objects.get_mut(&key) {
+        if let Some(set) = self.objects.get_mut(&key).map(Arc::make_mut) {
             set["status"] = json!({"observedGeneration": set["metadata"]["generation"], "numberReady": ready, "numberMisscheduled": 0,
                 "desiredNumberScheduled": desired, "currentNumberScheduled": desired, "updatedNumberScheduled": desired});
         }
@@ -85,7 +86,7 @@ impl World {
     }
 
     fn turn_set(&mut self, set_name: &str) {
-        let Some(set) = self.get("statefulsets", set_name).cloned() else {
+        let Some(set) = self.shared("statefulsets", set_name) else {
             return;
         };
         let pods: Vec<_> = self
@@ -107,18 +108,20 @@ impl World {
                 let gone =
                     set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete";
                 let claim = ("persistentvolumeclaims".to_owned(), format!("data-{pod}"));
-                if let Some(claim) = self.objects.get_mut(&claim).filter(|_| gone) {
+                if let Some(claim) = self
+                    .objects
+                    .get_mut(&claim)
+                    .filter(|_| gone)
+                    .map(Arc::make_mut)
+                {
                     claim["metadata"]["deletionTimestamp"] = json!(NOW);
                 }
             }
         }
         for number in 0..replicas {
             let pod = format!("{set_name}-{number}");
-            let claims = set["spec"]["volumeClaimTemplates"]
-                .as_array()
-                .cloned()
-                .unwrap_or_default();
-            for template in claims {
+            let claims = set["spec"]["volumeClaimTemplates"].as_array();
+            for template in claims.into_iter().flatten() {
                 let claim = format!("data-{pod}");
                 if self.get("persistentvolumeclaims", &claim).is_none() {
                     let mut object = template.clone();
@@ -191,7 +194,7 @@ impl World {
 
     /// The kubelet: runs the containers of a pod with its arguments and the current environment.
     fn turn_pod(&mut self, pod: &str) {
-        let Some(object) = self.get("pods", pod).cloned() else {
+        let Some(object) = self.shared("pods", pod) else {
             return;
         };
         let runs = self.agents.runs(pod);
@@ -267,10 +270,7 @@ impl World {
         if !pod.starts_with("demo-server-") {
             return;
         }
-        let config = self
-            .get("configmaps", "demo-config")
-            .cloned()
-            .unwrap_or_default();
+        let config = self.shared("configmaps", "demo-config").unwrap_or_default();
         if let Some(cluster) = config["data"]["AGENT_SET_ASIDE_CLUSTER"].as_str()
             && asks("AGENT_SET_ASIDE_CLUSTER")
         {

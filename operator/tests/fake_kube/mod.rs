@@ -45,7 +45,8 @@ pub(crate) const PLACE: (&str, &str) = ("prod", "demo");
 /// Plural and name.
 pub(crate) type Key = (String, String);
 
-pub(crate) type Objects = BTreeMap<Key, Value>;
+/// Earlier states and forks share the objects that have not changed.
+pub(crate) type Objects = BTreeMap<Key, Arc<Value>>;
 
 #[derive(Clone)]
 pub(crate) struct World {
@@ -104,6 +105,8 @@ pub(crate) struct World {
     pub(crate) plugin_runs: bool,
     /// Templates that the StatefulSets have had, by their hash.
     revisions: BTreeMap<String, Value>,
+    /// Labels and annotations of the pods that were last applied, by StatefulSet.
+    applied: BTreeMap<String, Value>,
     /// Whether the StorageClass has `allowVolumeExpansion`.
     pub(crate) volumes_grow: bool,
     /// What becomes of changed resources of a running pod.
@@ -186,6 +189,7 @@ impl FakeKube {
             plugin_runs: false,
             refused_path: None,
             revisions: BTreeMap::new(),
+            applied: BTreeMap::new(),
             volumes_grow: true,
             resizing: Resizing::InPlace,
             forbidden: "",
@@ -379,7 +383,7 @@ const ROUNDS_MAX: usize = 150;
 
 impl World {
     /// Checks the invariants.
-    pub(crate) fn check(&self) {
+    pub(crate) fn check(&mut self) {
         // If somebody scales the StatefulSet, new pods have `-bootstrap`, but only the first one
         // may use it.
         let flagged: Vec<_> = self
@@ -412,22 +416,34 @@ impl World {
         self.objects
             .iter()
             .filter(move |((kind, _), _)| kind == plural)
-            .map(|(_, object)| object)
+            .map(|(_, object)| &**object)
     }
 
     pub(crate) fn get(&self, plural: &str, name: &str) -> Option<&Value> {
-        self.objects.get(&(plural.to_owned(), name.to_owned()))
+        self.objects
+            .get(&(plural.to_owned(), name.to_owned()))
+            .map(Arc::as_ref)
+    }
+
+    /// As [`World::get`], for a caller that changes the world meanwhile.
+    fn shared(&self, plural: &str, name: &str) -> Option<Arc<Value>> {
+        self.objects
+            .get(&(plural.to_owned(), name.to_owned()))
+            .cloned()
     }
 
     pub(crate) fn edit(&mut self, plural: &str, name: &str) -> &mut Value {
         let key = (plural.to_owned(), name.to_owned());
         self.objects
             .get_mut(&key)
+            .map(Arc::make_mut)
             .unwrap_or_else(|| panic!("there is no {plural}/{name}"))
     }
 
     pub(crate) fn remove(&mut self, plural: &str, name: &str) -> Option<Value> {
-        self.objects.remove(&(plural.to_owned(), name.to_owned()))
+        self.objects
+            .remove(&(plural.to_owned(), name.to_owned()))
+            .map(Arc::unwrap_or_clone)
     }
 
     pub(crate) fn cluster(&self) -> &Value {

@@ -85,19 +85,22 @@ impl World {
                 self.terminate(&outdated, false);
             }
         }
-        self.edit("statefulsets", &name(set))["status"] = json!({
+        let new = json!({
             "replicas": replicas,
             "observedGeneration": set["metadata"]["generation"],
             "currentRevision": current,
             "updateRevision": update,
         });
+        if new != *status {
+            self.edit("statefulsets", &name(set))["status"] = new;
+        }
     }
 
     /// The kubelets report the readiness of their pods without delay.
     pub(super) fn probe(&mut self) {
         let ready: Vec<_> = self
             .list("pods")
-            .filter(|pod| self.is_ready(pod))
+            .filter(|pod| pod["status"]["conditions"][0]["status"] != "True" && self.is_ready(pod))
             .map(name)
             .collect();
         for pod in ready {

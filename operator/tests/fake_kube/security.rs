@@ -2,6 +2,7 @@
 //! may appear in any other object.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use agent_client::tls::digest_of;
 use base64::Engine as _;
@@ -9,9 +10,9 @@ use base64::engine::general_purpose::STANDARD;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::World;
 use super::api::{Answer, Call, ok, refuse};
 use super::controllers::name;
+use super::{Objects, World};
 
 /// State of the agents.
 #[derive(Clone, Default)]
@@ -23,6 +24,8 @@ pub(crate) struct Protection {
     keys: Option<(BTreeSet<String>, String)>,
     /// Management and recovery token that each pod was started with, by its UID.
     started: BTreeMap<String, [Option<String>; 2]>,
+    /// The secrets that were last searched for, and the objects without them.
+    searched: (Vec<String>, Objects),
 }
 
 impl World {
@@ -172,7 +175,7 @@ impl World {
     }
 
     /// Checks that no secret value is in any other object or Event.
-    pub(crate) fn check_secrets(&self) {
+    pub(crate) fn check_secrets(&mut self) {
         let secrets = [
             "token",
             "agent.token",
@@ -182,13 +185,18 @@ impl World {
         ];
         let secrets = secrets.map(|key| self.secret("demo-security", key));
         let secrets: Vec<_> = secrets.into_iter().flatten().collect();
-        for ((plural, name), object) in &self.objects {
+        let (former, clean) = &self.protection.searched;
+        for (key @ (plural, name), object) in &self.objects {
+            if *former == secrets && clean.get(key).is_some_and(|old| Arc::ptr_eq(old, object)) {
+                continue;
+            }
             let is_shown = |secret: &String| plural != "secrets" && contains(object, secret);
             assert!(
                 !secrets.iter().any(is_shown),
                 "{plural}/{name} shows a secret"
             );
         }
+        self.protection.searched = (secrets, self.objects.clone());
     }
 }
 

@@ -12,11 +12,11 @@ use operator::plan::Step;
 const SECRET: &str = "demo-security";
 const RENDERED: [&str; 2] = ["demo-server-secure", "demo-client-secure"];
 
-fn lose(platform: &FakeKube, names: &[&str]) -> Vec<((String, String), Value)> {
+fn lose(platform: &FakeKube, names: &[&str]) -> Vec<((String, String), std::sync::Arc<Value>)> {
     let mut world = platform.world();
     let take = |name: &&str| {
         let object = world.remove("secrets", name).unwrap();
-        (("secrets".to_owned(), (*name).to_owned()), object)
+        (("secrets".to_owned(), (*name).to_owned()), object.into())
     };
     names.iter().map(take).collect()
 }
@@ -107,7 +107,7 @@ async fn the_quick_check_detects_a_lost_or_changed_secret() {
     let before = cluster_secret(&platform);
     for rendered in RENDERED {
         for changed in [false, true] {
-            let (_, mut object) = lose(&platform, &[rendered]).remove(0);
+            let mut object = platform.world().remove("secrets", rendered).unwrap();
             let kept = object["data"].clone();
             if changed {
                 object["data"]["ca.pem"] = json!("");
@@ -195,7 +195,7 @@ async fn a_damaged_secret_stalls_the_operator_with_the_reason() {
         platform
             .world()
             .objects
-            .insert(("secrets".into(), SECRET.into()), kept);
+            .insert(("secrets".into(), SECRET.into()), kept.into());
         rest(&platform).await;
         assert_eq!(cluster_secret(&platform), before.0);
     }
@@ -226,7 +226,7 @@ async fn different_stages_in_template_and_status_stall_the_operator() {
     platform
         .world()
         .objects
-        .insert(("statefulsets".into(), "demo-server".into()), set);
+        .insert(("statefulsets".into(), "demo-server".into()), set.into());
     rest(&platform).await;
 }
 

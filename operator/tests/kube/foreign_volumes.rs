@@ -116,7 +116,7 @@ async fn claims_without_an_owner_are_recognised_by_the_id_of_an_older_cluster() 
         world.edit("consulclusters", "demo")["metadata"]["creationTimestamp"] =
             json!("2026-01-01T00:00:00Z");
         let key = ("consulclusters".to_owned(), "first".to_owned());
-        world.objects.insert(key, original);
+        world.objects.insert(key, original.into());
     }
     codes(&platform, "old/first").await;
 }

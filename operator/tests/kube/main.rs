@@ -40,6 +40,9 @@ use fake_kube::{Cut, FakeKube, PLACE};
 use operator::plan::{Stall, Step};
 use serde_json::{Value, json};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn ended(platform: &FakeKube, servers: usize, what: &str) {
     let world = platform.world();
     assert_eq!(world.agents.formed, 1, "{what}");

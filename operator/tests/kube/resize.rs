@@ -156,7 +156,7 @@ async fn a_node_without_room_is_waited_for_and_then_the_server_restarts() {
             break;
         }
         for object in platform.world().objects.values_mut() {
-            let Some(note) = object.pointer_mut(RESIZING) else {
+            let Some(note) = std::sync::Arc::make_mut(object).pointer_mut(RESIZING) else {
                 continue;
             };
             if let Some((label, _)) = note.as_str().and_then(|note| note.split_once(' ')) {
