@@ -20,6 +20,10 @@ where
     K: CustomResourceExt + DeserializeOwned,
 {
     let mut object = serde_json::to_value(object)?;
+    // Generating the schema is slow, and usually nothing is unknown.
+    if let Ok(resource) = K::deserialize(&object) {
+        return Ok(resource);
+    }
     for version in K::crd().spec.versions {
         let schema = version.schema.and_then(|schema| schema.open_api_v3_schema);
         // Only `spec` and `status`: Kubernetes knows the others.

@@ -28,26 +28,32 @@ pub(crate) enum Admission {
     RewritesImages,
 }
 
-fn update_revision(set: &Value) -> String {
-    let mut template = set["spec"]["template"].clone();
-    template.sort_all_objects();
-    let mut hasher = DefaultHasher::new();
-    template.to_string().hash(&mut hasher);
-    format!("{:x}", hasher.finish())
-}
-
 fn partition(set: &Value) -> Option<u64> {
     set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_u64()
 }
 
 impl World {
+    fn update_revision(&self, set: &Value) -> String {
+        let template = &set["spec"]["template"];
+        if let Some(known) = set["status"]["updateRevision"].as_str()
+            && self.revisions.get(known) == Some(template)
+        {
+            return known.to_owned();
+        }
+        let mut template = template.clone();
+        template.sort_all_objects();
+        let mut hasher = DefaultHasher::new();
+        template.to_string().hash(&mut hasher);
+        format!("{:x}", hasher.finish())
+    }
+
     /// The pod that the StatefulSet controller would create now.
     pub(crate) fn next_pod(&self, set: &Value, ordinal: u64) -> Value {
         let current = set["status"]["currentRevision"].as_str();
         let (mut pod, revision) =
             match current.filter(|_| partition(set).is_some_and(|first| ordinal < first)) {
                 Some(current) => (self.revisions[current].clone(), current.to_owned()),
-                None => (set["spec"]["template"].clone(), update_revision(set)),
+                None => (set["spec"]["template"].clone(), self.update_revision(set)),
             };
         pod["metadata"]["name"] = json!(format!("{}-{ordinal}", name(set)));
         pod["metadata"]["labels"][HASH] = json!(revision);
@@ -61,10 +67,7 @@ impl World {
     /// Replaces outdated pods from the partition on, whatever that does to a quorum, and writes the status.
     pub(super) fn turn_revisions(&mut self, set: &Value, replicas: u64) {
         let status = &set["status"];
-        let known = status["updateRevision"]
-            .as_str()
-            .filter(|known| self.revisions.get(*known) == Some(&set["spec"]["template"]));
-        let update = known.map_or_else(|| update_revision(set), str::to_owned);
+        let update = self.update_revision(set);
         self.revisions
             .entry(update.clone())
             .or_insert_with(|| set["spec"]["template"].clone());

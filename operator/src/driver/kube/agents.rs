@@ -325,6 +325,8 @@ impl Agents {
     }
 
     /// The same agent with the operator's own token. None if that does not exist, for example just after a restore.
+    ///
+    /// For Jobs and connections, which keep one token. Single requests save this round trip, and retry after a 403.
     pub(crate) async fn with_own_token(&self, target: &Target) -> Option<Target> {
         let token = target.credentials.operator.as_ref()?;
         let is_known = self.knows_token(target, token).await;

@@ -65,15 +65,16 @@ pub(super) fn template(cluster: &ConsulCluster, image: &str, what: PodRole) -> (
     // The order in which the code sets fields must not change the hash, or all servers would
     // restart.
     lasting.sort_all_objects();
-    let hash = |template: &Value, config: &str| crate::plan::hash(&format!("{template}\n{config}"));
+    let hash = |template: &str, config: &str| crate::plan::hash(&format!("{template}\n{config}"));
     let restart = support::restart_text(cluster);
-    let current = hash(&lasting, &restart);
-    let former = hash(&lasting, &support::config_text(cluster));
+    let text = lasting.to_string();
+    let current = hash(&text, &restart);
+    let former = hash(&text, &support::config_text(cluster));
     lasting["spec"]["containers"][0]["resources"] = Value::Null;
     let revision = Revision {
         current,
         former,
-        without_resources: hash(&lasting, &restart),
+        without_resources: hash(&lasting.to_string(), &restart),
     };
     (template, revision)
 }
