@@ -13,7 +13,7 @@ use kube::{Api, Client, ResourceExt as _};
 
 use super::status_text::{StatusInput, age, render};
 use crate::cli::findings::{Access, Findings};
-use crate::crd::{ConsulCluster, ConsulSnapshotSchedule, read_lenient};
+use crate::crd::{ConsulCluster, ConsulRestore, ConsulSnapshotSchedule, read_lenient};
 use crate::driver::kube::agents::{Agents, Reach, Target};
 use crate::driver::kube::{credentials_by_pod, read_cluster_secrets, target};
 use crate::names;
@@ -46,6 +46,18 @@ impl KubeContext {
     {
         let resource = ApiResource::erase::<K>(&());
         Api::namespaced_with(self.client.clone(), &self.namespace, &resource)
+    }
+
+    /// The resources of a kind. Empty for a user without access to them, who still sees the rest of the status.
+    async fn readable<K>(&self) -> Vec<K>
+    where
+        K: kube::Resource<DynamicType = ()> + kube::CustomResourceExt + serde::de::DeserializeOwned,
+    {
+        let list = self.stored::<K>().list(&ListParams::default()).await;
+        let all = list.map(|list| list.items).unwrap_or_default();
+        all.into_iter()
+            .filter_map(|one| read_lenient(one).ok())
+            .collect()
     }
 
     /// The cluster with that name, or the only one in the namespace.
@@ -138,23 +150,16 @@ pub(super) async fn status_text_of(
     let answering = targets.iter().filter(|one| answers.contains_key(&one.node));
     let server = answering.min_by_key(|one| Some(one.node.as_str()) != leader);
     let findings = findings(&agents, server).await.unwrap_or_default();
-    // A user without access to schedules still sees the rest.
-    let schedules = context
-        .stored::<ConsulSnapshotSchedule>()
-        .list(&ListParams::default())
-        .await
-        .map(|list| list.items)
-        .unwrap_or_default();
-    let schedules: Vec<_> = schedules
-        .into_iter()
-        .filter_map(|schedule| read_lenient::<ConsulSnapshotSchedule>(schedule).ok())
-        .filter(|schedule| schedule.spec.cluster == own)
-        .collect();
+    let mut schedules = context.readable::<ConsulSnapshotSchedule>().await;
+    schedules.retain(|schedule| schedule.spec.cluster == own);
+    let mut restores = context.readable::<ConsulRestore>().await;
+    restores.retain(|restore| restore.spec.cluster == own);
     let text = render(&StatusInput {
         cluster: &cluster,
         pods: &pods,
         answers: &answers,
         schedules: &schedules,
+        restores: &restores,
         leases: &leases,
         now: Timestamp::now(),
     });

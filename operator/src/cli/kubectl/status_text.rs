@@ -8,8 +8,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::crd::{
-    ConsulCluster, ConsulClusterStatus, ConsulSnapshotSchedule, MemberRole, MemberStatus, Security,
-    condition,
+    ConsulCluster, ConsulClusterStatus, ConsulRestore, ConsulSnapshotSchedule, MemberRole,
+    MemberStatus, Security, condition,
 };
 use crate::names;
 use crate::observe::Answers;
@@ -24,6 +24,7 @@ pub(super) struct StatusInput<'a> {
     /// has no access.
     pub(super) answers: &'a BTreeMap<String, Answers>,
     pub(super) schedules: &'a [ConsulSnapshotSchedule],
+    pub(super) restores: &'a [ConsulRestore],
     /// The Leases of operators.
     pub(super) leases: &'a [Lease],
     pub(super) now: Timestamp,
@@ -360,6 +361,17 @@ fn backups(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
         ),
         None => "backup       no verified snapshot\n".to_owned(),
     };
+    for restore in input.restores {
+        let name = restore.metadata.name.as_deref().unwrap_or_default();
+        let status = restore.status.clone().unwrap_or_default();
+        if !status.phase.is_final() {
+            let message = status.message.as_deref().unwrap_or("not reconciled yet");
+            text.push_str(&format!(
+                "restore      {name} is {:?}: {message}\n",
+                status.phase
+            ));
+        }
+    }
     for schedule in input.schedules {
         let name = schedule.metadata.name.as_deref().unwrap_or_default();
         let status = schedule.status.clone().unwrap_or_default();
@@ -426,6 +438,32 @@ mod tests {
     }
 
     #[test]
+    fn unfinished_restores_are_shown() {
+        let restores = ["Pending", "Completed"].map(|phase| {
+            let mut restore = ConsulRestore::new(
+                "back",
+                serde_json::from_value(json!({"cluster": "demo", "source": {}})).unwrap(),
+            );
+            restore.status =
+                serde_json::from_value(json!({"phase": phase, "message": "why"})).unwrap();
+            restore
+        });
+        let text = render(&StatusInput {
+            cluster: &cluster(json!({})),
+            pods: &[],
+            answers: &BTreeMap::new(),
+            schedules: &[],
+            restores: &restores,
+            leases: &[],
+            now: now(),
+        });
+        assert!(
+            text.contains("back is Pending: why") && !text.contains("Completed"),
+            "{text}"
+        );
+    }
+
+    #[test]
     fn a_steady_cluster() {
         let status = json!({
             "observedGeneration": 2, "phase": "Running", "message": "steady: the cluster matches the spec", "clusterID": "6f2c1f7e-5f6b-4a0e-9d46-2f8f4d1b7a11",
@@ -460,6 +498,7 @@ mod tests {
             pods: &[running(0), running(1), running(2)],
             answers: &answers,
             schedules: &[serde_json::from_value(schedule).unwrap()],
+            restores: &[],
             leases: &[],
             now: now(),
         });
@@ -486,6 +525,7 @@ mod tests {
             pods: &[running(0), running(1), pod(2, waiting)],
             answers: &BTreeMap::new(),
             schedules: &[],
+            restores: &[],
             leases: &[],
             now: now(),
         });
@@ -501,6 +541,7 @@ mod tests {
             pods: &[],
             answers: &BTreeMap::new(),
             schedules: &[],
+            restores: &[],
             leases: &[],
             now: now(),
         });
@@ -526,6 +567,7 @@ mod tests {
             pods: &[running(0)],
             answers: &BTreeMap::new(),
             schedules: &[],
+            restores: &[],
             leases: &[],
             now: now(),
         });
@@ -542,6 +584,7 @@ mod tests {
                 pods: &[],
                 answers: &BTreeMap::new(),
                 schedules: &[],
+                restores: &[],
                 leases: &[],
                 now: now(),
             })
@@ -565,6 +608,7 @@ mod tests {
             pods: &[],
             answers: &BTreeMap::new(),
             schedules: &[],
+            restores: &[],
             leases: &[],
             now: now(),
         });
@@ -588,6 +632,7 @@ mod tests {
             pods: &[running(0)],
             answers: &BTreeMap::new(),
             schedules: &[],
+            restores: &[],
             leases: &[],
             now: now(),
         });
