@@ -320,7 +320,9 @@ fn a_native_service_authorizes_connections_without_servers() {
     };
     let before = roots(&cluster["D"]);
     assert!(is_allowed(&cluster["D"], "web"));
+    let own = leaf(&cluster["D"], "db", "");
     cluster["A"].kill();
+    assert_eq!(leaf(&cluster["D"], "db", "").chain, own.chain);
     assert!(is_allowed(&cluster["D"], "api"));
     assert!(!is_allowed(&cluster["D"], "batch"));
     assert_eq!(certs(&roots(&cluster["D"])), certs(&before));

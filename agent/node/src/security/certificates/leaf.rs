@@ -69,7 +69,12 @@ impl LeafWatch {
         wait: Duration,
     ) -> Result<(SharedLeaf, bool), Error> {
         let until = Instant::now() + wait;
-        let mut roots = route.ca_roots(0, Duration::ZERO).await;
+        // Without servers, the read would hold back a cached certificate for `rpc_hold_timeout`.
+        let mut roots = if wait.is_zero() && is_client_without_leader(route).await {
+            Err(Error::NoLeader)
+        } else {
+            route.ca_roots(0, Duration::ZERO).await
+        };
         loop {
             let (leaf, known) = self.cached_or_new_leaf(route, roots.as_ref().ok()).await?;
             let now = Instant::now();
@@ -199,6 +204,16 @@ fn has_ingress_entry(store: &Store, service: &str) -> bool {
         let (kind, name) = (kind.to_owned(), service.to_owned());
         matches!(store.query(&Query::Entry { kind, name }), agent_state::Answer::Entries(found) if !found.is_empty())
     })
+}
+
+/// Whether this is a client agent whose cache cannot refresh the CA roots.
+async fn is_client_without_leader(route: Route<'_>) -> bool {
+    let (options, cache) = (ReadOptions::default(), Some(crate::CacheControl::default()));
+    !route.router.config.server
+        && route
+            .find(&Query::CaRoots, &options, cache)
+            .await
+            .is_ok_and(|found| !found.known_leader)
 }
 
 fn is_due(leaf: &Leaf, now_ms: u64, roots: Option<&CaRoots>) -> bool {
