@@ -348,7 +348,8 @@ pub(crate) async fn authorize<A: Api>(
             return refuse("ClientCertURI not a valid Service identifier");
         }
         // Its trust domain is not looked at, as in Consul: that it may come from there, the handshake has found.
-        Some(spiffe::Id::Service(id)) => id.service,
+        Some(spiffe::Id::Service(id)) if id.namespace == "default" => id.service,
+        Some(spiffe::Id::Service(id)) => format!("{}/{}", id.namespace, id.service),
     };
     let (decision, headers) = decide_at_agent(server, &request.params, &source, target).await?;
     let (authorized, reason) = match decision {

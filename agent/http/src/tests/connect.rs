@@ -330,6 +330,10 @@ async fn intentions_decide_who_may_connect() {
         let wanted = json!({"Authorized": authorized, "Reason": reason});
         assert_eq!(ask(source).await, wanted);
     }
+    let namesake =
+        json!({"Target": "db", "ClientCertURI": "spiffe://a.consul/ns/other/dc/dc1/svc/web"});
+    let answer = bench.send("POST", AUTHORIZE, namesake.to_string()).await;
+    assert_eq!(answer.json(), ask("other").await);
     for (body, why) in [
         (
             json!({"ClientCertURI": "x"}),
