@@ -143,6 +143,15 @@ impl Server {
                 self.after_acl_bootstrap();
                 Ok(Outcome::Done)
             }
+            Ok(Ok(Outcome::Txn(mut results))) => {
+                match self.holder(&self.shared.load(), caller) {
+                    Ok(None) => {}
+                    Ok(Some(holder)) => results.retain(|result| holder.sees_result(result)),
+                    // The token has ended meanwhile, but the writes were applied.
+                    Err(_) => results.clear(),
+                }
+                Ok(Outcome::Txn(results))
+            }
             Ok(result) => Ok(result?),
             Err(_) => Err(Error::Unknown),
         }
