@@ -37,6 +37,7 @@ pub(crate) async fn apply<A: Api>(
         entries::Error::Malformed(text) => undecodable(text),
         entries::Error::Invalid(text) => Error::internal(text),
     })?;
+    server.admit_entry(&request, &entry.kind)?;
     let cas = match request.params.non_empty("cas") {
         Some(_) => request.params.number("cas")?,
         None => None,

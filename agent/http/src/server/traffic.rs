@@ -11,7 +11,7 @@ use crate::Api;
 use crate::error::Error;
 use crate::request::Request;
 use agent_rpc::traffic::Subject;
-use agent_state::entries::rate_limit;
+use agent_state::entries::{intentions, rate_limit};
 use agent_state::{CheckStatus, Command};
 use agent_types::go_bool;
 
@@ -29,7 +29,7 @@ pub(super) struct Arrival<'a> {
 #[derive(PartialEq)]
 enum Limit {
     Applies,
-    /// The handler decides, with [`Server::admit_command`] or [`Server::admit_check_status`].
+    /// The handler decides, with [`Server::admit_command`], [`Server::admit_entry`] or [`Server::admit_check_status`].
     UnlessBadNews,
     Exempt,
 }
@@ -61,6 +61,11 @@ impl<A: Api> Server<A> {
     /// Refuses a write to the catalog by a client over its limit, unless it is bad news.
     pub(crate) fn admit_command(&self, request: &Request, command: &Command) -> Result<(), Error> {
         refuse_if(request.is_over_limit && !self.api().is_bad_news(command))
+    }
+
+    /// Refuses a config entry of a client over its limit, unless it may lift that limit or deny connections.
+    pub(crate) fn admit_entry(&self, request: &Request, kind: &str) -> Result<(), Error> {
+        refuse_if(request.is_over_limit && ![rate_limit::KIND, intentions::KIND].contains(&kind))
     }
 
     /// Refuses a TTL report by a client over its limit, unless it makes the check worse.
@@ -104,8 +109,8 @@ impl Arrival<'_> {
             }
             Route::Operator(Operator::Usage | Operator::Keyring) => Limit::Applies,
             // The kind of the entry is in the body.
-            Route::Config(Config::Apply)
-            | Route::Status(_)
+            Route::Config(Config::Apply) => Limit::UnlessBadNews,
+            Route::Status(_)
             | Route::Agent(_)
             | Route::Operator(_)
             | Route::Snapshot

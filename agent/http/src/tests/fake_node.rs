@@ -259,8 +259,8 @@ impl Api for Arc<FakeNode> {
         false
     }
 
-    fn admits_client(&self, _: &str, _: Option<std::net::IpAddr>) -> bool {
-        true
+    fn admits_client(&self, secret: &str, _: Option<std::net::IpAddr>) -> bool {
+        secret != "limited"
     }
 
     async fn traffic(&self, _: bool) -> Result<agent_rpc::TrafficReport, NodeError> {
