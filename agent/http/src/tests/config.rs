@@ -265,8 +265,14 @@ async fn a_limited_client_writes_intentions_but_no_defaults() {
     let bench = TestServer::new();
     for (body, status) in [
         (r#"{"Kind":"service-defaults","Name":"a"}"#, 429),
-        (r#"{"Kind":"service-intentions","Name":"a","Sources":[{"Name":"b","Action":"deny"}]}"#, 200),
+        (
+            r#"{"Kind":"service-intentions","Name":"a","Sources":[{"Name":"b","Action":"deny"}]}"#,
+            200,
+        ),
     ] {
-        assert_eq!(bench.put("/v1/config?token=limited", body).await.status, status);
+        assert_eq!(
+            bench.put("/v1/config?token=limited", body).await.status,
+            status
+        );
     }
 }
