@@ -23,12 +23,19 @@ const READY_SECONDS_MAX: f64 = 12.0;
 /// Longest that the operator's own waits may be in a round, in seconds.
 const WAIT_SECONDS_MAX: f64 = 1.0;
 
+/// Variables for the sizes, and their defaults. 0 skips a measurement.
+pub(crate) const SETTINGS: [(&str, u64); 5] = [
+    ("BENCH_KUBE_ROUNDS", 20),
+    ("BENCH_FLEET", 200),
+    ("BENCH_CHANGES", 3),
+    ("BENCH_RESTORE_KEYS", 1_000_000),
+    ("BENCH_SYNC_SERVICES", 2_000),
+];
+
 pub(crate) fn measure() -> Vec<Row> {
-    let rounds = setting("BENCH_KUBE_ROUNDS", 20);
-    let clusters = setting("BENCH_FLEET", 200);
-    let changes = setting("BENCH_CHANGES", 3);
-    let keys = usize::try_from(setting("BENCH_RESTORE_KEYS", 1_000_000)).expect("a number of keys");
-    let services = setting("BENCH_SYNC_SERVICES", 2_000);
+    let [rounds, clusters, changes, keys, services] =
+        SETTINGS.map(|(name, default)| setting(name, default));
+    let keys = usize::try_from(keys).expect("a number of keys");
     let mut rows = Vec::new();
     if rounds > 0 {
         rows.extend(apply_to_ready(rounds));

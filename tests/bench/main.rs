@@ -169,6 +169,7 @@ fn main() {
     ]
     .iter()
     .chain(&hollow::SETTINGS)
+    .chain(&kube::SETTINGS.map(|(name, _)| name))
     .any(|name| std::env::var_os(name).is_some());
     if let Some(section) = section(&part).filter(|_| !is_resized) {
         publish(section, &about, &parts);
