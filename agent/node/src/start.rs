@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -147,9 +147,12 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     let config = Arc::new(config);
     let protocol = Arc::new(Versions::new(own_versions));
     let tls = Arc::new(Tls::load(&config)?);
-    create_folder(&env, &config.data_dir)?;
     let serf = config.data_dir.join("serf");
-    create_folder(&env, &serf)?;
+    agent_env::create_dir_durably(&*env.disk, &serf).map_err(|source| StartError::DataDir {
+        action: "create",
+        path: serf.clone(),
+        source,
+    })?;
     let node_id = node_id(&env, &config)?;
     let pool = gossip_settings(&config, node_id, tags(&config, node_id));
     agent_gossip::check_not_running(&env, &pool).await?;
@@ -446,20 +449,6 @@ async fn start_raft(
     let options = raft_options(&config);
     let consensus = Consensus::start(&env, &folder, options, addresses, protocol, shared);
     Ok((listener, consensus.await?))
-}
-
-fn create_folder(env: &Env, path: &Path) -> Result<(), StartError> {
-    let failed = |source| StartError::DataDir {
-        action: "create",
-        path: path.to_owned(),
-        source,
-    };
-    env.disk.create_dir_all(path).map_err(failed)?;
-    for parent in path.ancestors().skip(1) {
-        // Makes the new names survive a power loss. A parent that the agent may not open was not created by it.
-        let _ = env.disk.sync_dir(parent);
-    }
-    Ok(())
 }
 
 /// The node id: the one in the data directory, else the one of `-node-id`, else a new one. It is then stored in the
