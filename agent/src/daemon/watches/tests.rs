@@ -95,7 +95,7 @@ async fn handler_is_called_once_for_each_change() {
     let handler = HttpHandler {
         url: format!("http://me:a%20b@{}/x?y", listener.local_addr().unwrap()),
         method: "PUT".into(),
-        header: [("X-Own".into(), vec!["1".into()])].into(),
+        header: [("X-Own".into(), vec!["1".into(), "ä".into()])].into(),
         timeout: Duration::from_secs(60),
         skip_verify: false,
     };
@@ -108,7 +108,8 @@ async fn handler_is_called_once_for_each_change() {
     for wanted in [
         "\r\nauthorization: basic bwu6ysbi\r\n",
         "\r\nx-consul-index: 7\r\n",
-        "\r\nx-own: 1\r\n",
+        "\r\nx-own: 1\r\nx-own: ä\r\n",
+        "\r\nconnection: close\r\n",
         "\r\n\r\n[1]\n",
     ] {
         assert!(first.contains(wanted), "{first}");
