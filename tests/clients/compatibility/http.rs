@@ -34,6 +34,7 @@ pub(super) const DETAILS: &[&str] = &[
     "An HTTP check whose body does not end is critical at its timeout, unless 64 KiB have arrived. In Consul, the status alone decides.",
     "A failure never improves a check, and an alias keeps its status while the servers are down. In Consul, `FailuresBeforeWarning` can turn critical into warning, and such an alias fails.",
     "Checks need ports as numbers, not as names such as `ssh`. A missing weight of a service is 1; in Consul's API it is 0.",
+    "In address templates, `sort` by `-address` or `-size` puts IPv6 first, unlike in Consul. `type,-size` works in both.",
     "Checks keep the start of a long output, and their `OutputMaxSize` may exceed the agent's limit. Consul keeps the end.",
     "`/v1/agent/health/service/` returns text only with `?format=text`, and in Consul also with `Accept: text/plain`.",
     "Checks need TLS 1.2 with ECDHE, or TLS 1.3. Some keys and cipher suites work [only with `tls_skip_verify`](../start/services.md#checks-over-tls).",
