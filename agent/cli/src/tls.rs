@@ -97,7 +97,11 @@ fn save(name: &str, text: &str, secret: bool, io: &mut Io<'_>) -> Result<(), Fai
             file.write_all(text.as_bytes())?;
             file.sync_all()
         });
-    written.map_err(Failure::because(&format!("cannot write {name}")))?;
+    written.map_err(|error| {
+        let remedy = agent_env::startup::permission_remedy(&error);
+        let remedy = remedy.map_or_else(String::new, |text| format!(". {text}"));
+        Failure::Message(format!("cannot write {name}: {error}{remedy}"))
+    })?;
     writeln!(io.out, "==> Saved {name}")?;
     Ok(())
 }
