@@ -7,6 +7,7 @@ pause=localhost/pause:1
 
 run_dir=/run/$name
 group=/sys/fs/cgroup/pids/$name
+cpu_group=/sys/fs/cgroup/cpu/$name
 network=10.123.0   # network of the nodes; node N has .N
 domain=cluster.local
 
@@ -25,7 +26,7 @@ build_programs() {
 up() {
     local nodes=$1 node
     [[ -d /sys/fs/cgroup/pids ]] || die "the bare provider needs cgroup v1 with the pids controller: use PROVIDER=kind here"
-    mkdir -p "$state"/{log,pki,conf,volumes,var-log-pods,var-log-containers,var-lib-cni} "$run_dir"
+    mkdir -p "$state"/{log,pki,conf,volumes,var-log-containers,var-lib-cni} "$run_dir"
     make_groups "$nodes"
     make_networks "$nodes"
     make_namespace
@@ -55,9 +56,11 @@ make_groups() {
             make_group "$controller" "$name/node-$node"
         done
     done
-    mkdir -p "$group/components"
-    # By default all pods together weigh as much as one thread outside, and starve beside the API server.
-    echo 12288 >"/sys/fs/cgroup/cpu/$name/cpu.shares"
+    mkdir -p {"$group","$cpu_group"}/components
+    # By default the cluster weighs as much as one thread outside. Inside, the components weigh as much as all pods:
+    # operators lose their Leases if the API server starves.
+    echo 12288 >"$cpu_group/cpu.shares"
+    echo $((1024 * nodes)) >"$cpu_group/components/cpu.shares"
 }
 
 # make_group CONTROLLER NAME
@@ -109,8 +112,7 @@ make_namespace() {
     in_group setsid unshare --mount --propagation private sh -c '
         set -e
         mount --make-rshared /
-        mkdir -p /var/log/pods /var/log/containers /var/lib/cni /run/containerd
-        mount --bind "$1/var-log-pods" /var/log/pods
+        mkdir -p /var/log/containers /var/lib/cni /run/containerd
         mount --bind "$1/var-log-containers" /var/log/containers
         mount --bind "$1/var-lib-cni" /var/lib/cni
         mount -t tmpfs none /run/containerd
@@ -123,6 +125,7 @@ make_namespace() {
 
 in_group() (
     echo "$BASHPID" >"$group/components/cgroup.procs"
+    echo "$BASHPID" >"$cpu_group/components/cgroup.procs"
     exec "$@"
 )
 
@@ -270,6 +273,8 @@ evictionHard: {memory.available: "50Mi", nodefs.available: "100Mi", imagefs.avai
 imageGCHighThresholdPercent: 100
 imageMinimumGCAge: 24h
 maxPods: 200
+# In a shared directory, each kubelet would delete the logs of the other nodes' pods.
+podLogsDir: "$work/pod-logs"
 volumePluginDir: "$work/plugins"
 nodeStatusUpdateFrequency: 4s
 # How soon a changed Secret reaches the files of a running pod. The default is a minute, and some tests wait for several
