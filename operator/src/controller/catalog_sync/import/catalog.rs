@@ -63,7 +63,7 @@ impl Catalog {
     ) -> Result<(), Blocker> {
         tokio::time::sleep(self.pause.min(PAUSE_MAX)).await;
         let (names, critical) = tokio::select! {
-            names = consul.get_after(NAMES, self.names_index) => (Some(names?), None),
+            names = next_names(consul, planner, self.names_index) => (Some(names?), None),
             critical = consul.get_after(CRITICAL, self.critical_index), if planner.needs_backends() => (None, Some(critical?)),
         };
         let began = Instant::now();
@@ -174,6 +174,22 @@ impl Catalog {
     }
 }
 
+/// Waits for a change of the services, or of their instances if the planner needs those. Our agents end a blocking query
+/// early only for other names or tags. A changed instance shows in the index at the end of the wait.
+async fn next_names(consul: &Consul, planner: &Planner, index: u64) -> Result<Reply, Blocker> {
+    if !planner.needs_backends() {
+        return consul.get_after(NAMES, index).await;
+    }
+    loop {
+        let reply = consul
+            .get(&format!("{NAMES}?index={index}&wait=1s"))
+            .await?;
+        if reply.index != index || index == 0 {
+            return Ok(reply);
+        }
+    }
+}
+
 async fn backends(
     consul: &Consul,
     name: String,
@@ -191,4 +207,28 @@ async fn backends(
         reply.json::<Option<_>>()?.unwrap_or_default(),
         visibility,
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_testing::ScriptedServer;
+    use serde_json::{from_value, json};
+
+    use super::super::super::consul::Transport;
+    use super::*;
+    use crate::catalog_sync::Key;
+
+    #[tokio::test]
+    async fn endpoints_do_not_wait_for_a_change_of_the_names() {
+        for (kind, wait) in [("ClusterIP", "wait=1s"), ("ExternalName", "wait=20s")] {
+            let server = ScriptedServer::start(&[(200, "{}")]).await;
+            let consul = Consul::new(Transport::Direct(
+                agent_client::Client::new(&server.address).unwrap(),
+            ));
+            let spec = from_value(json!({"toKubernetes": {"serviceType": kind}})).unwrap();
+            let planner = Planner::new(&Key::default(), &spec, "consul").unwrap();
+            next_names(&consul, &planner, 6).await.unwrap();
+            assert!(server.lines()[0].contains(wait), "{kind}");
+        }
+    }
 }
