@@ -123,6 +123,11 @@ impl Builder<'_> {
         if self.has_cluster(&name) {
             return;
         }
+        if super::mistakes::is_reserved(&name) {
+            return self.view.warn(format!(
+                "Envoy reserves the name {name:?}: rename that service or subset"
+            ));
+        }
         // Without this, Envoy sends traffic to unhealthy endpoints once they are the majority.
         cluster["common_lb_config"] = json!({"healthy_panic_threshold": {}});
         match self.with_host_names(&assignment) {

@@ -69,6 +69,11 @@ pub(crate) fn is_address(address: &str) -> bool {
         || !address.is_empty() && !address.contains(['*', ':']) && is_one_line(address)
 }
 
+/// Whether Envoy takes the name of a resource for a wildcard or a URL, and then rejects the others of its type.
+pub(crate) fn is_reserved(name: &str) -> bool {
+    name == "*" || name.starts_with("xdstp:")
+}
+
 /// Whether Envoy would reject a listener that matches this server name.
 pub(crate) fn has_partial_wildcard(name: &str) -> bool {
     name.contains('*') && !name.starts_with("*.")

@@ -15,10 +15,10 @@ impl<'a> Builder<'a> {
     /// The discovery chain of an upstream.
     pub(crate) fn chain_of(&self, upstream: &Upstream) -> Option<&'a Chain> {
         let (service, settings) = (&upstream.destination_name, &upstream.config);
-        if service == "*" {
-            // Envoy takes a route configuration of this name for a subscription to all, and rejects the others.
-            self.view
-                .warn("the service \"*\" cannot be an upstream: rename it");
+        if mistakes::is_reserved(service) {
+            self.view.warn(format!(
+                "Envoy reserves the name {service:?}: rename that service"
+            ));
             return None;
         }
         let mut protocol = settings.protocol.to_lowercase();

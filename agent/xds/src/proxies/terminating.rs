@@ -136,6 +136,7 @@ fn add_clusters(
             }
         }
     }
+    names.retain(|name| !mistakes::is_reserved(name));
     names
 }
 

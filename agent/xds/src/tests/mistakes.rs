@@ -271,7 +271,7 @@ fn the_clusters_of_a_mesh_gateway_are_named_in_lower_case() {
 fn a_star_in_a_name_leaves_the_listener_of_a_terminating_gateway_valid() {
     let resolver = json!({"Kind": "service-resolver", "Name": "db", "Subsets": {"v*": {}}});
     assert_eq!(warnings(&resolver).len(), 1);
-    let services = json!([{"Name": "db"}, {"Name": "a*b"}]);
+    let services = json!([{"Name": "db"}, {"Name": "a*b"}, {"Name": "xdstp:a"}]);
     let served = World::default()
         .entry(resolver)
         .entry(json!({"Kind": "terminating-gateway", "Name": "out", "Services": services}))
@@ -284,6 +284,7 @@ fn a_star_in_a_name_leaves_the_listener_of_a_terminating_gateway_valid() {
         1
     );
     served.assert_warns("remove the `*`");
+    served.assert_warns("Envoy reserves");
 }
 
 #[test]
