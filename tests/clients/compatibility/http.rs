@@ -154,7 +154,7 @@ pub(super) const ROWS: &[Row] = &[
     same("GET", "/v1/catalog/nodes", "go node curl"),
     differs("PUT", "/v1/catalog/register", "go python prometheus curl", "accepts the address `0.0.0.0` and a proxy without a destination; refuses a port above 65535"),
     same("GET", "/v1/catalog/service/", "go python curl"),
-    differs("GET", "/v1/catalog/services", "go python prometheus", "with `filter`, only nodes that the token may read count"),
+    differs("GET", "/v1/catalog/services", "go python prometheus", "with `filter`, only nodes that the token may read count; a blocking query returns when names or tags change, not for every change of an instance"),
     differs("PUT", "/v1/config", "go", "discovery chains are limited to 64 nested splitters and 1,024 parts; fields and values that proxies do not apply are accepted, also where Consul refuses them, and named in the header `X-Consul-Config-Warning`"),
     same("GET", "/v1/config/", "go"),
     same("DELETE", "/v1/config/", "go"),
