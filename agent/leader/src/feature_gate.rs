@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use uuid::Uuid;
 
 use super::peers::server_addr;
 use agent_gossip::{Member, Status};
@@ -65,11 +66,26 @@ pub fn all_servers_support(members: &[Arc<Member>], tag: &str) -> bool {
         .all(|m| m.tags.contains_key(tag))
 }
 
+/// Whether all live servers support a feature, and also the Raft peers with these node IDs. A peer that is down, or that
+/// gossip does not know yet, may return with an older release, and would stop at the feature's first command.
+pub fn all_peers_support(
+    members: &[Arc<Member>],
+    mut peers: impl Iterator<Item = Uuid>,
+    feature: Feature,
+) -> bool {
+    let tag = feature.tag();
+    all_servers_support(members, tag)
+        && peers.all(|id| {
+            members
+                .iter()
+                .any(|m| m.id == id && m.tags.contains_key(tag))
+        })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use agent_state::{AclCommand, AclToken, Command, RestoreCommand, VirtualIpCommand};
-    use uuid::Uuid;
 
     fn member(tags: &[&str], status: Status) -> Arc<Member> {
         let tags = tags
@@ -83,6 +99,20 @@ mod tests {
             status,
             tags: tags.collect(),
         })
+    }
+
+    #[test]
+    fn a_peer_that_is_down_holds_up_a_feature_unless_it_has_announced_it() {
+        let feature = Feature::RetainedIps;
+        let supports = |members: &[Arc<Member>]| {
+            all_peers_support(members, std::iter::once(Uuid::nil()), feature)
+        };
+        assert!(supports(&[member(
+            &["port", feature.tag()],
+            Status::Failed
+        )]));
+        assert!(!supports(&[member(&["port"], Status::Failed)]));
+        assert!(!supports(&[]));
     }
 
     #[test]

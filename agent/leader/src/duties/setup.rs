@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{Duties, LeadershipState};
 use crate::backoff::Subject;
-use crate::feature_gate::all_servers_support;
+use crate::feature_gate::all_peers_support;
 use agent_ca as ca;
 use agent_gossip::Member;
 use agent_state::{
@@ -103,10 +103,11 @@ impl Duties {
         }
         if now >= state.proxy_search_at {
             state.proxy_search_at = now + PROXY_SEARCH_INTERVAL;
+            let status = self.consensus.status();
+            let peers = status.peers.values().map(|peer| peer.node_id);
+            let is_supported = all_peers_support(members, peers, Feature::RetainedIps);
             // Only on demand, because servers of 0.4.0 cannot take over the state afterwards.
-            if self.shared.load().needs_retained_virtual_ips()
-                && all_servers_support(members, Feature::RetainedIps.tag())
-            {
+            if self.shared.load().needs_retained_virtual_ips() && is_supported {
                 let command = Command::Virtual(VirtualIpCommand::Retain);
                 self.propose(Subject::VirtualIps, command, state).await?;
                 return Ok(true);

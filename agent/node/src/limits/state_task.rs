@@ -123,16 +123,11 @@ async fn follow_history(server: &Server, others: &Others) -> bool {
     let current = store.revision_settings();
     let mut peers = status.peers.iter().filter(|(id, _)| **id != status.id);
     let may_change = match (&wanted, current) {
-        // Also a server that is down would stop at the command when it returns.
-        (Some(_), None) => {
-            let members = server.membership.servers();
-            let mut supporting = members
-                .iter()
-                .filter(|one| one.tags.contains_key(Feature::Revisions.tag()));
-            let supporting: Vec<_> = supporting.by_ref().map(|one| one.id).collect();
-            server.membership.servers_support(Feature::Revisions.tag())
-                && peers.all(|(_, peer)| supporting.contains(&peer.node_id))
-        }
+        (Some(_), None) => agent_leader::all_peers_support(
+            &server.membership.servers(),
+            peers.map(|(_, peer)| peer.node_id),
+            Feature::Revisions,
+        ),
         // One server that lacks the setting must not delete the history when it leads.
         (None, Some(_)) => peers.all(|(id, _)| others.get(id).is_some_and(|one| !one.has_history)),
         _ => true,

@@ -42,11 +42,9 @@ impl VerifiedPrimary {
             return Err(ReplicationProblem::NewPrimary(member.addr));
         }
         let verified = Self(found.clusters[0]);
-        // A failed server counts too: it may return with the older release.
-        let is_supported =
-            server.membership.servers().iter().all(|one| {
-                one.status == Status::Left || one.tags.contains_key(Feature::Primary.tag())
-            });
+        let (members, status) = (server.membership.servers(), server.consensus.status());
+        let peers = status.peers.values().map(|peer| peer.node_id);
+        let is_supported = agent_leader::all_peers_support(&members, peers, Feature::Primary);
         if store
             .primary()
             .map_or(is_supported, |known| *known != found)
