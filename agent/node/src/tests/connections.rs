@@ -219,8 +219,11 @@ async fn a_client_without_servers_joins_again_but_not_another_cluster() {
             .contains_key("member_of")
     })
     .await;
+    // A server that meets the client before its bootstrap would wait for the client's cluster.
+    let other = fixture.start(2, bootstrap).await;
+    until("the other leads", async || status(&other).is_leader()).await;
     server.shutdown().await;
-    let server = fixture.start(2, bootstrap).await;
+    let server = other;
     until("the client reports the other cluster", async || {
         client
             .own_health()
