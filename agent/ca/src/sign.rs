@@ -17,7 +17,7 @@ use super::{Error, spiffe};
 use agent_client::tls::issuer::Issuer;
 use agent_state::CaRoot;
 
-/// Maximum number of DNS names and addresses in a certificate, and in that of an ingress gateway.
+/// Maximum number of DNS names and addresses in an agent's certificate, and in that of an ingress gateway.
 const NAMES_MAX: usize = 64;
 const INGRESS_NAMES_MAX: usize = 1024;
 
@@ -88,7 +88,7 @@ pub struct SigningScope<'a> {
     pub datacenter: &'a str,
     /// The domain of its DNS names, without a final dot.
     pub domain: &'a str,
-    /// Whether the subject is an ingress or API gateway, whose certificate may have wildcards in the domain.
+    /// Whether the subject is an ingress or API gateway, whose certificate may have host names.
     pub is_ingress: bool,
 }
 
@@ -119,17 +119,24 @@ pub fn sign(
         (name, spiffe::Id::Service(id)) => {
             // Intentions compare the text, so another spelling would escape them.
             let canonical = spiffe::of_service(&id.host, &id.datacenter, &id.service);
-            if name != canonical {
-                return refuse(format!("SPIFFE ID in CSR must be written as {canonical}"));
+            match &csr.params.subject_alt_names[1..] {
+                _ if name != canonical => {
+                    return refuse(format!("SPIFFE ID in CSR must be written as {canonical}"));
+                }
+                [] => {}
+                hosts if scope.is_ingress => validate_names(hosts, scope, INGRESS_NAMES_MAX)?,
+                _ => return refuse("CSR must contain one URI, and nothing else".to_owned()),
             }
             (name, id.host, id.datacenter)
         }
-        (name, spiffe::Id::Agent(id)) => (name, id.host, id.datacenter),
+        (name, spiffe::Id::Agent(id)) => {
+            validate_names(&csr.params.subject_alt_names[1..], scope, NAMES_MAX)?;
+            (name, id.host, id.datacenter)
+        }
         (_, spiffe::Id::Other) => {
             return refuse("SPIFFE ID in CSR must be a service or agent ID".to_owned());
         }
     };
-    validate_names(&csr.params.subject_alt_names[1..], scope)?;
     if !host.eq_ignore_ascii_case(trust_domain) {
         return refuse(format!(
             "SPIFFE ID in CSR from a different trust domain: {host}, we are {trust_domain}"
@@ -211,12 +218,7 @@ fn subject(csr: &CertificateSigningRequestParams) -> Result<(&str, spiffe::Id), 
 }
 
 /// Rejects names with which a client could pose as a server: only operators issue certificates of servers.
-fn validate_names(names: &[SanType], scope: SigningScope<'_>) -> Result<(), Error> {
-    let most = if scope.is_ingress {
-        INGRESS_NAMES_MAX
-    } else {
-        NAMES_MAX
-    };
+fn validate_names(names: &[SanType], scope: SigningScope<'_>, most: usize) -> Result<(), Error> {
     if names.len() > most {
         return refuse(format!("CSR must contain at most {most} other names"));
     }
@@ -243,7 +245,7 @@ fn validate_names(names: &[SanType], scope: SigningScope<'_>) -> Result<(), Erro
             SanType::DnsName(name) if is_of_ingress(name.as_str()) => {}
             SanType::DnsName(name) if is_server_name(name.as_str(), domain) => {
                 return refuse(format!(
-                    "CSR contains the server name {:?}: remove it from the request or from auto_encrypt.dns_san",
+                    "CSR contains the server name {:?}: remove it from auto_encrypt.dns_san",
                     name.as_str()
                 ));
             }

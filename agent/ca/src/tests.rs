@@ -192,37 +192,16 @@ fn agent_certificate_has_its_id_and_no_server_names() {
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     let refused = ask(&many).unwrap_err().to_string();
     assert!(refused.contains("at most 64"), "{refused}");
-}
-
-#[test]
-fn a_service_gets_dns_names_but_no_second_identity() {
-    let root = TestCa::new(json!({})).root();
-    let domain = spiffe::trust_domain(Uuid::from_u128(5));
-    let ask = |host: &str, services: &[&str]| {
-        let mut params = rcgen::CertificateParams::new([host.to_owned()]).unwrap();
-        for service in services {
-            let id = spiffe::of_service(&domain, "dc1", service);
-            params
-                .subject_alt_names
-                .push(crate::cert::uri(&id).unwrap());
-        }
-        let csr = params
-            .serialize_request(&rcgen::KeyPair::generate().unwrap())
-            .unwrap();
-        assert_eq!(subject_of(csr.der()), Some(Subject::Service("web".into())));
-        sign(csr.der(), &root, &domain, SCOPE, TTL, (NOW, 7)).is_ok()
-    };
-    assert!(ask("web.example", &["web"]));
-    assert!(!ask("web.example", &["web", "admin"]));
-    let admin = spiffe::of_service(&domain, "dc1", "admin");
-    for host in [
-        "server.dc1.consul",
-        "*.dc1.consul",
-        "*.ingress.consul",
-        &admin,
-    ] {
-        assert!(!ask(host, &["web"]), "{host}");
-    }
+    // A service's certificate has one name.
+    let web = spiffe::of_service(&domain, "dc1", "web");
+    let csr = request_of_agent(&web, &["localhost".into()], &[])
+        .unwrap()
+        .csr;
+    let refused = sign(&csr, &root, &domain, SCOPE, TTL, (NOW, 7)).unwrap_err();
+    assert!(
+        refused.to_string().contains("and nothing else"),
+        "{refused}"
+    );
 }
 
 #[test]
@@ -479,4 +458,13 @@ fn a_root_that_proxies_could_not_use_is_refused() {
         let torn = format!("-----BEGIN CERTIFICATE-----\nMIIB\n{end}");
         assert!(set(KeyCertSign, b".consul", &torn).is_err());
     }
+}
+
+#[test]
+fn the_uri_of_a_request_may_follow_its_dns_names() {
+    let id = spiffe::of_service(&spiffe::trust_domain(Uuid::from_u128(5)), "dc1", "web");
+    let mut params = rcgen::CertificateParams::new(["web.example".to_owned()]).unwrap();
+    params.subject_alt_names.push(crate::cert::uri(&id).unwrap());
+    let csr = params.serialize_request(&rcgen::KeyPair::generate().unwrap()).unwrap();
+    assert_eq!(subject_of(csr.der()), Some(Subject::Service("web".into())));
 }

@@ -9,7 +9,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     ("AggregatedDiscoveryService/DeltaAggregatedResources", Differs, "the control plane for Envoy; certificates are sent by SDS"),
     ("ACLService/Login", Same, ""),
     ("ACLService/Logout", Same, ""),
-    ("ConnectCAService/Sign", Differs, "DNS names that a server could have are refused"),
+    ("ConnectCAService/Sign", Differs, "only agents, ingress and API gateways get DNS names, so that no service can pose as one of them"),
     ("ConnectCAService/WatchRoots", Same, ""),
     ("DataplaneService/GetSupportedDataplaneFeatures", Same, ""),
     ("DataplaneService/GetEnvoyBootstrapParams", Differs, "the name is in `service`; no `identity`, on which consul-dataplane does not depend"),
