@@ -464,7 +464,11 @@ fn a_root_that_proxies_could_not_use_is_refused() {
 fn the_uri_of_a_request_may_follow_its_dns_names() {
     let id = spiffe::of_service(&spiffe::trust_domain(Uuid::from_u128(5)), "dc1", "web");
     let mut params = rcgen::CertificateParams::new(["web.example".to_owned()]).unwrap();
-    params.subject_alt_names.push(crate::cert::uri(&id).unwrap());
-    let csr = params.serialize_request(&rcgen::KeyPair::generate().unwrap()).unwrap();
+    params
+        .subject_alt_names
+        .push(crate::cert::uri(&id).unwrap());
+    let csr = params
+        .serialize_request(&rcgen::KeyPair::generate().unwrap())
+        .unwrap();
     assert_eq!(subject_of(csr.der()), Some(Subject::Service("web".into())));
 }
