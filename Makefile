@@ -137,7 +137,7 @@ profile:
 ## BENCH=cluster, core, million, dns, catalog or secure: prints one part
 ## BENCH=health, large, production, huge, instructions, mesh, agents, hollow, gossip or kube: writes a table of its own
 bench: prepare
-	$(RELEASE) $(RELEASE_PROGRAMS)
+	$(RELEASE) $(RELEASE_PROGRAMS) $(if $(filter instructions,$(BENCH)),--features rustix/use-libc-auxv)
 	$(RELEASE) -p tests --bin bench --bin bench-limit
 	@if [ "$(BENCH)" != kube ]; then CONSUL="$(CONSUL)" target/release/bench; exit; fi; \
 	tests/setup kube && tests/kube/testbed up && tests/kube/testbed images target/release && \
