@@ -80,6 +80,21 @@ async fn changed_resources_restart_no_server() {
 }
 
 #[tokio::test]
+async fn a_pod_that_is_resized_before_the_template_changes_counts_as_updated() {
+    let (platform, operator) = steady(1).await;
+    platform.world().change("resources", after());
+    rounds(&platform, &operator, 1).await;
+    (0..3).for_each(|_| platform.world().turn());
+    rounds(&platform, &operator, 4).await;
+    assert!(all_have(&platform, &after()));
+    let world = platform.world();
+    assert_eq!(
+        world.get("pods", "demo-server-0").unwrap()["metadata"]["labels"]["controller-revision-hash"],
+        world.get("statefulsets", "demo-server").unwrap()["status"]["updateRevision"]
+    );
+}
+
+#[tokio::test]
 async fn servers_restart_where_kubernetes_cannot_resize_them() {
     let fewer = json!({"requests": {"cpu": "1"}});
     for (resizing, resources) in [

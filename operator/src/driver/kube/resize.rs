@@ -181,12 +181,18 @@ impl Kube {
             .collect();
         let mut labels = json!({names::REVISION: wanted});
         // Otherwise the StatefulSet counts the pod as not updated, and KubeStatefulSetUpdateNotRolledOut fires.
-        if let Some(set) = &self.objects.servers
-            && let Some(status) = &set.status
-            && let Some(revision) = &status.update_revision
-            && status.observed_generation >= set.metadata.generation
-        {
-            labels[CONTROLLER_REVISION] = json!(revision);
+        if let Some(set) = &self.objects.servers {
+            // A resize can be complete before the trial of its template has begun.
+            if pod_status::set_revision(set) != wanted || !pod_status::is_processed(set) {
+                return Ok(Vec::new());
+            }
+            if let Some(revision) = set
+                .status
+                .as_ref()
+                .and_then(|status| status.update_revision.as_ref())
+            {
+                labels[CONTROLLER_REVISION] = json!(revision);
+            }
         }
         let mut attempts = Attempts::default();
         for pod in resized {
