@@ -269,49 +269,55 @@ impl<'a> Route<'a> {
         Either::Left(self.propose_encoded(stamped.encode(), Instant::now() + PROPOSE_TIMEOUT))
     }
 
-    pub(crate) async fn propose_encoded(
+    #[allow(
+        clippy::manual_async_fn,
+        reason = "an `async fn` stores its arguments twice"
+    )]
+    pub(crate) fn propose_encoded(
         self,
         bytes: Bytes,
         deadline: Instant,
-    ) -> Result<Outcome, Error> {
-        let _permit = self
-            .router
-            .limiter
-            .concurrency
-            .proposal(bytes.len())
-            .ok_or(Error::Busy)?;
-        let bytes = &bytes;
-        if let Some(datacenter) = &self.scope.remote_datacenter {
-            let request = || Request::Propose(bytes.clone());
-            return match Box::pin(self.ask_datacenter(datacenter, request, deadline)).await? {
+    ) -> impl Future<Output = Result<Outcome, Error>> + Send + 'a {
+        async move {
+            let _permit = self
+                .router
+                .limiter
+                .concurrency
+                .proposal(bytes.len())
+                .ok_or(Error::Busy)?;
+            let bytes = &bytes;
+            if let Some(datacenter) = &self.scope.remote_datacenter {
+                let request = || Request::Propose(bytes.clone());
+                return match Box::pin(self.ask_datacenter(datacenter, request, deadline)).await? {
+                    Answer::Applied(outcome) => Ok(outcome),
+                    _ => Err(Error::Unknown),
+                };
+            }
+            self.fetch_primary_token_for(bytes).await;
+            // References, because the future holds three copies of what the closure captures.
+            let (route, until) = (&self, &deadline);
+            let answer = self
+                .router
+                .retry_while_leaderless(deadline, || async move {
+                    match route.server() {
+                        Some(server) if server.leads() => {
+                            let proposed = server
+                                .propose(&route.scope.caller, bytes.clone(), *until)
+                                .await;
+                            Response(proposed.map(Answer::Applied))
+                        }
+                        _ => {
+                            // Boxed, to keep the future of a proposal on the leader small.
+                            let request = Request::Propose(bytes.clone());
+                            Box::pin(route.ask_leader(&request, *until)).await
+                        }
+                    }
+                })
+                .await?;
+            match answer {
                 Answer::Applied(outcome) => Ok(outcome),
                 _ => Err(Error::Unknown),
-            };
-        }
-        self.fetch_primary_token_for(bytes).await;
-        // References, because the future holds three copies of what the closure captures.
-        let (route, until) = (&self, &deadline);
-        let answer = self
-            .router
-            .retry_while_leaderless(deadline, || async move {
-                match route.server() {
-                    Some(server) if server.leads() => {
-                        let proposed = server
-                            .propose(&route.scope.caller, bytes.clone(), *until)
-                            .await;
-                        Response(proposed.map(Answer::Applied))
-                    }
-                    _ => {
-                        // Boxed, to keep the future of a proposal on the leader small.
-                        let request = Request::Propose(bytes.clone());
-                        Box::pin(route.ask_leader(&request, *until)).await
-                    }
-                }
-            })
-            .await?;
-        match answer {
-            Answer::Applied(outcome) => Ok(outcome),
-            _ => Err(Error::Unknown),
+            }
         }
     }
 
