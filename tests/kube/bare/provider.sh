@@ -7,7 +7,6 @@ pause=localhost/pause:1
 
 run_dir=/run/$name
 group=/sys/fs/cgroup/pids/$name
-cpu_group=/sys/fs/cgroup/cpu/$name
 network=10.123.0   # network of the nodes; node N has .N
 domain=cluster.local
 
@@ -56,11 +55,9 @@ make_groups() {
             make_group "$controller" "$name/node-$node"
         done
     done
-    mkdir -p {"$group","$cpu_group"}/components
-    # By default the cluster weighs as much as one thread outside. Inside, the components weigh as much as all pods:
-    # operators lose their Leases if the API server starves.
-    echo 12288 >"$cpu_group/cpu.shares"
-    echo $((1024 * nodes)) >"$cpu_group/components/cpu.shares"
+    mkdir -p "$group/components"
+    # By default all pods together weigh as much as one thread outside, and starve beside the API server.
+    echo 12288 >"/sys/fs/cgroup/cpu/$name/cpu.shares"
 }
 
 # make_group CONTROLLER NAME
@@ -125,7 +122,6 @@ make_namespace() {
 
 in_group() (
     echo "$BASHPID" >"$group/components/cgroup.procs"
-    echo "$BASHPID" >"$cpu_group/components/cgroup.procs"
     exec "$@"
 )
 
