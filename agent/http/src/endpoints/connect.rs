@@ -352,6 +352,7 @@ pub(crate) async fn authorize<A: Api>(
         Some(spiffe::Id::Service(id)) => format!("{}/{}", id.namespace, id.service),
     };
     let (decision, headers) = decide_at_agent(server, &request.params, &source, target).await?;
+    let headers = headers.with_effective_consistency();
     let (authorized, reason) = match decision {
         None => (
             server.settings().intentions_allow_by_default,
