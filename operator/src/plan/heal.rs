@@ -42,7 +42,15 @@ pub(super) fn restart_dead(state: &ClusterState<'_>) -> Option<Step> {
 /// No new connection reaches such a server, so the quorum is not waited for.
 pub(super) fn restart_expired(state: &ClusterState<'_>) -> Option<Step> {
     let has_expired = |slot: &&Slot| state.observed.expired.contains(&slot.name);
-    if is_any_restarting(state) {
+    let restarts = |slot: &Slot| {
+        let agent = state.server(slot);
+        let is_silent = agent.answers.is_none() && agent.stuck().is_none() && !has_expired(&slot);
+        agent.running().is_some_and(|running| {
+            running.lost.is_empty()
+                && (running.stopping || (is_silent && running.uptime() < SILENCE_MAX))
+        })
+    };
+    if state.slots().iter().any(restarts) {
         return None;
     }
     if let Some(slot) = state.slots().iter().find(has_expired) {
@@ -53,19 +61,6 @@ pub(super) fn restart_expired(state: &ClusterState<'_>) -> Option<Step> {
     let slot = clients.find(|slot| !state.stopping(state.client(slot), slot))?;
     let client = slot.name.clone();
     Some(Step::StopClient { client })
-}
-
-/// Whether a server is stopping, or has just started and does not respond yet.
-pub(super) fn is_any_restarting(state: &ClusterState<'_>) -> bool {
-    state.slots().iter().any(|slot| {
-        let agent = state.server(slot);
-        let has_expired = state.observed.expired.contains(&slot.name);
-        let is_silent = agent.answers.is_none() && agent.stuck().is_none() && !has_expired;
-        agent.running().is_some_and(|running| {
-            running.lost.is_empty()
-                && (running.stopping || (is_silent && running.uptime() < SILENCE_MAX))
-        })
-    })
 }
 
 /// Moves the data of an accidental second bootstrap server aside, so that it can join this cluster.

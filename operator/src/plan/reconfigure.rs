@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use super::cluster_state::{ClusterState, Leader, startable};
-use super::heal::is_any_restarting;
 use super::healthy::Healthy;
 use super::hibernation::takes_changes;
 use super::safety::{StopMode, Unsafe, may_stop};
@@ -89,16 +88,8 @@ pub(super) fn replace_abandoned(state: &ClusterState<'_>) -> Option<Step> {
             && agent.answers.is_some()
             && !state.caught_up(slot)
     })?;
-    let is_spared = match may_stop(state, slot, StopMode::Stop) {
-        Ok(()) => true,
-        // The election may lack this server's vote. The agent and its probes, which outlast an ordinary election, must
-        // agree that it is in no quorum.
-        Err(Unsafe::NoLeader { .. }) => {
-            state.unfit(slot).is_some() && is_unready(state, slot) && !is_any_restarting(state)
-        }
-        Err(_) => false,
-    };
-    (is_spared && state.flagged().is_none()).then(|| Step::ReplaceServer {
+    let is_spared = state.flagged().is_none() && may_stop(state, slot, StopMode::Stop).is_ok();
+    is_spared.then(|| Step::ReplaceServer {
         server: slot.name.clone(),
     })
 }
