@@ -1,7 +1,7 @@
 //! Brings servers back into the cluster: restart, repair and join.
 
 use super::cluster_state::{ClusterState, startable};
-use super::reconfigure::{SILENCE_MAX, awaits_trial, outdated};
+use super::reconfigure::{SILENCE_MAX, awaits_trial, outdated, report_abandoned};
 use super::step::KeepReason;
 use super::{Slot, Stall, Step, image_check};
 use crate::observe::{Agent, Process, RaftData};
@@ -175,13 +175,14 @@ pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
         Some(Step::Stalled(Stall::Stuck { agent, error }))
     };
     let is_replaced = |slot: &Slot| state.stuck(slot).is_some() && outdated(state, slot);
-    if (awaits_trial(state) || !state.slots().iter().any(is_replaced))
-        && let Some(step) = state.desired.wanted().iter().find_map(stuck)
-    {
+    let replaces_none = awaits_trial(state) || !state.slots().iter().any(is_replaced);
+    if replaces_none && let Some(step) = state.desired.wanted().iter().find_map(stuck) {
         // Another image in the spec may be the remedy.
         return Some(image_check::result(state).unwrap_or(step));
     }
-    quorum_lost(state).or_else(|| node_lost(state))
+    quorum_lost(state)
+        .or_else(|| report_abandoned(state).filter(|_| replaces_none))
+        .or_else(|| node_lost(state))
 }
 
 /// A server on a machine that does not report. Nothing replaces it until somebody says that the machine is off.

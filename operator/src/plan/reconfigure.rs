@@ -73,10 +73,10 @@ fn is_unready_by_change(state: &ClusterState<'_>, slot: &Slot) -> bool {
     !outdated(state, slot) && is_unready(state, slot) && state.desired.wanted().iter().any(works)
 }
 
-/// Replaces a server that a reverted change keeps out of the cluster, although it runs.
-pub(super) fn replace_abandoned(state: &ClusterState<'_>) -> Option<Step> {
+/// The server that a reverted change keeps out of the cluster, although it runs.
+fn abandoned<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
     let (rollout, wanted) = (&state.observed.rollout, state.desired.wanted());
-    let slot = wanted.iter().find(|slot| {
+    wanted.iter().find(|slot| {
         let agent = state.server(slot);
         let had_time = agent
             .running()
@@ -87,10 +87,32 @@ pub(super) fn replace_abandoned(state: &ClusterState<'_>) -> Option<Step> {
             && had_time
             && agent.answers.is_some()
             && !state.caught_up(slot)
-    })?;
+    })
+}
+
+/// Replaces the [`abandoned`] server, if the others can do without it.
+pub(super) fn replace_abandoned(state: &ClusterState<'_>) -> Option<Step> {
+    let slot = abandoned(state)?;
     let is_spared = state.flagged().is_none() && may_stop(state, slot, StopMode::Stop).is_ok();
     is_spared.then(|| Step::ReplaceServer {
         server: slot.name.clone(),
+    })
+}
+
+/// Names the [`abandoned`] server if the election may lack its vote. Safety rule 4 leaves its restart to an
+/// administrator. The readiness probe outlasts an ordinary election, and a server that is starting may end this one.
+pub(super) fn report_abandoned(state: &ClusterState<'_>) -> Option<Step> {
+    let slot = abandoned(state)?;
+    let is_starting = |other: &Slot| {
+        let running = state.server(other).running();
+        running.is_some_and(|running| running.uptime() < SILENCE_MAX)
+    };
+    let blocks_election =
+        state.leader.is_none() && is_unready(state, slot) && !state.slots().iter().any(is_starting);
+    blocks_election.then(|| {
+        Step::Stalled(Stall::Abandoned {
+            server: slot.name.clone(),
+        })
     })
 }
 

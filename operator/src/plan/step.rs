@@ -457,6 +457,11 @@ pub enum Stall {
         /// Error message of the platform.
         error: String,
     },
+    /// There is no leader, and a server that responds still has a reverted change.
+    Abandoned {
+        /// Node name.
+        server: String,
+    },
     /// The platform has lost contact with the machine of a server.
     NodeLost {
         /// Node name of the server.

@@ -30,7 +30,7 @@ impl Stall {
             Stall::OtherCluster { .. } => "OtherCluster",
             Stall::UnknownVoter { .. } => "UnknownVoter",
             Stall::StartFails { .. } => "StartFails",
-            Stall::Stuck { .. } => "Stuck",
+            Stall::Stuck { .. } | Stall::Abandoned { .. } => "Stuck",
             Stall::NodeLost { .. } => "NodeLost",
             Stall::Overdue { .. } | Stall::WithoutEffect { .. } => "Overdue",
             Stall::ImageRefused { .. } => "ImageRefused",
@@ -225,6 +225,11 @@ impl Display for Cause<'_> {
                  spec.updatePolicy.snapshotBeforeChange to false to continue without it"
             ),
             Stall::Stuck { agent, error } => write!(f, "{agent} does not start: {error}"),
+            Stall::Abandoned { server } => write!(
+                f,
+                "there is no leader, and {server} still runs with a change that was reverted: delete its pod; \
+                 without a quorum, the operator stops no server that responds"
+            ),
             Stall::NodeLost { server, remedy } => write!(f, "{server} is lost: {remedy}"),
             Stall::Overdue {
                 waiting,
