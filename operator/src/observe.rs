@@ -4,6 +4,7 @@
 mod addresses;
 mod answers;
 mod federation;
+mod not_ready;
 mod safety_snapshot;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ pub use addresses::Addresses;
 pub(crate) use answers::live_settings;
 pub use answers::{Unreadable, answers, tls_files};
 pub use federation::{Datacenter, Federation, Replication};
+pub use not_ready::NotReady;
 pub use safety_snapshot::{SafetySnapshot, SafetySnapshotState};
 
 /// Everything that the planner knows, observed at one moment. `operator plan --observed` reads the
@@ -352,9 +354,9 @@ pub struct Answers {
     /// Autopilot's `MinQuorum`. Only known for the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_quorum: Option<u32>,
-    /// Why a server is not ready, from `/v1/agent/ready`. Empty if it is, or if that is unknown.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub not_ready: String,
+    /// Why a server is not ready, from `/v1/agent/ready`. None if it is, or if that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_ready: Option<NotReady>,
     /// Node names of the servers that autopilot has found unhealthy for some seconds. Only known for
     /// the leader.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -87,7 +87,7 @@ pub(super) async fn ask(name: &str, agent: &impl Fetch) -> Result<Answers, Strin
             if answers.raft.is_some()
                 && let Ok((StatusCode::SERVICE_UNAVAILABLE, why)) = agent.readiness().await
             {
-                why.trim().clone_into(&mut answers.not_ready);
+                answers.not_ready = Some(why.trim().to_owned().into());
             }
             Ok(answers)
         }
@@ -198,7 +198,7 @@ mod tests {
         let answers = ask("a", &Alone).await.expect("it answers");
         assert_eq!(answers.raft.map(|raft| raft.role), Some(RaftRole::Leader));
         assert_eq!(answers.min_quorum, None);
-        assert_eq!(answers.not_ready, "no contact with a quorum");
+        assert_eq!(answers.not_ready.unwrap().text, "no contact with a quorum");
     }
 
     #[test]

@@ -121,7 +121,7 @@ pub fn answers(
         // A newer agent may write versions that this operator cannot read.
         formats: Formats::deserialize(&own["Stats"]["formats"]).unwrap_or_default(),
         min_quorum: None,
-        not_ready: String::new(),
+        not_ready: None,
         unhealthy: Vec::new(),
         alarms: Deserialize::deserialize(&own["Stats"][alarm::INFO_BLOCK]).unwrap_or_default(),
         quota: quota_use(&own["Stats"]["state"]),

@@ -1,9 +1,9 @@
 //! What the servers say about their own health and that of each other: readiness and alarms.
 
 use agent_types::alarm::{Alarm, AlarmKind};
-use agent_types::readiness::is_transient;
 
 use super::{ClusterState, Slot};
+use crate::observe::NotReady;
 
 /// An alarm that a server has raised.
 #[derive(Debug, Clone, Copy)]
@@ -21,15 +21,22 @@ pub struct RaisedAlarm<'a> {
 impl<'a> ClusterState<'a> {
     /// Why a server that responds could not take part in a write, by its own word or the leader's.
     pub fn unfit(&self, slot: &Slot) -> Option<&'a str> {
-        let answers = self.server(slot).answers.as_ref()?;
-        let own = Some(answers.not_ready.as_str()).filter(|why| !why.is_empty());
+        self.server(slot).answers.as_ref()?;
+        let own = self.not_ready(slot).map(|why| why.text.as_str());
         own.or_else(|| self.unhealthy(slot))
     }
 
     /// As [`Self::unfit`], but not for what happens in every planned restart.
     pub fn impaired(&self, slot: &Slot) -> Option<&'a str> {
-        let own = self.unfit(slot).filter(|why| !is_transient(why));
-        own.or_else(|| self.unhealthy(slot))
+        let own = self.not_ready(slot).filter(|why| !why.is_transient);
+        own.map(|why| why.text.as_str())
+            .or_else(|| self.unhealthy(slot))
+    }
+
+    /// The server's own reason for not being ready.
+    pub fn not_ready(&self, slot: &Slot) -> Option<&'a NotReady> {
+        let reason = self.server(slot).answers.as_ref()?.not_ready.as_ref();
+        reason.filter(|why| !why.text.is_empty())
     }
 
     fn unhealthy(&self, slot: &Slot) -> Option<&'static str> {

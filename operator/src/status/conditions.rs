@@ -12,9 +12,6 @@ use crate::observe::{BootstrapState, GossipStatus, QuotaUse};
 use crate::plan::{ClusterState, FEDERATED, Slot, Step, Waiting};
 use crate::problem::Problem;
 
-/// Part of the reason that an agent gives when its volume is full.
-const DISK_FULL: &str = "no room on the disk";
-
 /// Status, reason and message of a condition.
 struct ConditionValue {
     status: &'static str,
@@ -277,8 +274,11 @@ fn available(state: &ClusterState<'_>) -> ConditionValue {
 fn impaired(state: &ClusterState<'_>) -> String {
     let reason = |slot: &Slot| Some(format!("; {}: {}", slot.name, state.impaired(slot)?));
     let mut text: String = state.slots().iter().filter_map(reason).collect();
-    let mut reasons = state.slots().iter().filter_map(|slot| state.impaired(slot));
-    if reasons.any(|reason| reason.contains(DISK_FULL)) {
+    let mut reasons = state
+        .slots()
+        .iter()
+        .filter_map(|slot| state.not_ready(slot));
+    if reasons.any(|reason| reason.is_disk_full) {
         text.push_str("; grow the volumes with spec.storage.size");
     }
     text

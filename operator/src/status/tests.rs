@@ -324,12 +324,12 @@ fn message<'a>(status: &'a ConsulClusterStatus, name: &str) -> &'a str {
 fn only_servers_that_could_take_part_in_a_write_count() {
     let mut observed = healthy();
     let full = "no room on the disk: 0 bytes";
-    answers(&mut observed, 2).not_ready = full.into();
+    answers(&mut observed, 2).not_ready = Some(full.to_owned().into());
     let status = of(&observed, None);
     assert_eq!(status.ready.as_deref(), Some("2/3"));
     assert_eq!(said(&status, "Ready"), ("False", "Progressing"));
     assert_eq!(said(&status, "Available"), ("True", "Quorum"));
-    answers(&mut observed, 1).not_ready = "leaving".into();
+    answers(&mut observed, 1).not_ready = Some("leaving".to_owned().into());
     assert_eq!(said(&of(&observed, None), "Available"), ("True", "Quorum"));
     answers(&mut observed, 0).unhealthy = vec!["d-server-1".into()];
     assert_eq!(
@@ -338,7 +338,7 @@ fn only_servers_that_could_take_part_in_a_write_count() {
     );
 
     let mut observed = healthy();
-    answers(&mut observed, 0).not_ready = full.into();
+    answers(&mut observed, 0).not_ready = Some(full.to_owned().into());
     let status = of(&observed, None);
     assert_eq!(said(&status, "Available"), ("False", "NoQuorum"));
     assert!(message(&status, "Available").contains("grow the volumes"));
@@ -353,7 +353,7 @@ fn of_two_histories_only_the_server_apart_from_the_leader_is_to_be_moved_aside()
             .alarms
             .insert(key, "Text.".into());
     }
-    answers(&mut observed, 2).not_ready = "no leader is known".into();
+    answers(&mut observed, 2).not_ready = Some("no leader is known".to_owned().into());
     let status = of(&observed, None);
     assert_eq!(said(&status, "Consistent"), ("False", "DivergedHistory"));
     assert_eq!(said(&status, "Ready"), ("False", "DivergedHistory"));

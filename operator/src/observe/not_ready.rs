@@ -1,0 +1,35 @@
+//! Why a server is not ready. `/v1/agent/ready` has only text, which is classified once, here.
+
+use agent_types::readiness::is_transient;
+use serde::{Deserialize, Serialize};
+
+/// Part of the reason that an agent gives when its volume is full.
+const DISK_FULL: &str = "no room on the disk";
+
+/// A server's reason for not being ready. Its serialized form is the text.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub struct NotReady {
+    /// The agent's words.
+    pub text: String,
+    /// Whether the reason also occurs in a planned restart, while writes go on.
+    pub is_transient: bool,
+    /// Whether the server's volume is full.
+    pub is_disk_full: bool,
+}
+
+impl From<String> for NotReady {
+    fn from(text: String) -> Self {
+        NotReady {
+            is_transient: is_transient(&text),
+            is_disk_full: text.contains(DISK_FULL),
+            text,
+        }
+    }
+}
+
+impl From<NotReady> for String {
+    fn from(reason: NotReady) -> Self {
+        reason.text
+    }
+}
