@@ -31,8 +31,8 @@ const ROWS: &[(&str, Status, &str)] = &[
     ("event", Same, ""),
     (
         "exec",
-        Same,
-        "agents run commands only with `disable_remote_exec = false`",
+        Differs,
+        "a command is killed when its caller has ended",
     ),
     ("force-leave", Same, ""),
     (
@@ -60,7 +60,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "lock",
         Differs,
-        "also ends the command when the session could not be renewed for 15 s",
+        "also ends the command on SIGHUP and SIGQUIT, and after 15 s without a renewal",
     ),
     ("maint", Same, ""),
     (
@@ -90,7 +90,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "snapshot",
         Differs,
-        "[another file format](../operate/backup.md#snapshot-formats), but Consul's are inspected and restored, too; Consul's binary saves and restores ours, and cannot inspect them; `decode` prints the objects of the API; `agent` has one destination, a directory or S3; `restore -prefix` is ours",
+        "[another file format](../operate/backup.md#snapshot-formats), but Consul's are inspected and restored, too; Consul's binary saves and restores ours, but 1.16 cannot inspect them; `decode` prints the objects of the API; `agent` has one destination, a directory or S3; `restore -prefix` is ours",
     ),
     (
         "status",

@@ -275,7 +275,7 @@ pub(super) const ROWS: &[Row] = &[
     differs("GET", "/v1/internal/ui/service-topology/", "curl", "a service that only routes is visible to tokens that may read it"),
     differs("GET", "/v1/internal/ui/metrics-proxy/", "", "answers like Consul without `ui_config.metrics_proxy`"),
     ours("GET", "/v1/internal/ui/oidc-auth-methods", "", "an Enterprise feature of Consul. Names and display names only"),
-    differs("GET", "/v1/internal/ui/services", "curl", "`TransparentProxy` has only the `Mode` of registrations"),
+    same("GET", "/v1/internal/ui/services", "curl"),
     ours("POST", "/v1/internal/ui/syntax/", "", "checks YAML and HCL for the key editor of the web interface"),
     same("GET", "/v1/operator/keyring", "go"),
     same("POST", "/v1/operator/keyring", "go"),
