@@ -17,7 +17,7 @@ use super::backoff::{Backoff, Subject};
 use super::catalog;
 use super::coordinates::PendingCoordinates;
 use super::expiry::Expiry;
-use super::feature_gate::{FeatureGate, all_servers_support};
+use super::feature_gate::FeatureGate;
 use super::history::{HistoryRecorder, Observed};
 use super::peers::{Policy, View};
 use super::session_timers::SessionTimers;
@@ -28,7 +28,7 @@ use agent_env::Env;
 use agent_gossip::{self, Event, Gossip, Member};
 use agent_raft::SharedStore;
 use agent_raft::{self, Consensus, RaftId, Status};
-use agent_state::{Autopilot, Command, ConfigEntry, Feature, Outcome, Refusal, Stamped};
+use agent_state::{Autopilot, Command, ConfigEntry, Feature, Outcome, Stamped};
 use server_change::ServerChange;
 
 mod server_change;
@@ -202,15 +202,20 @@ impl LeadershipState {
         }
     }
 
-    /// Records the outcome of a command, and returns whether it took effect.
-    fn record_outcome(&mut self, subject: Subject, outcome: Outcome) -> bool {
-        if let Outcome::Error { text, .. } = outcome {
-            self.record(subject, Some(&text));
-            return false;
+    /// Records the result of a proposal, and returns whether the command took effect.
+    fn record_outcome(
+        &mut self,
+        subject: Subject,
+        result: Result<Outcome, agent_raft::Error>,
+    ) -> Result<bool, agent_raft::Error> {
+        if let Ok(Outcome::Error { text, .. }) | Err(agent_raft::Error::Refused(text)) = &result {
+            self.record(subject, Some(text));
+            return Ok(false);
         }
+        let outcome = result?;
         self.record(subject, None);
         // Another change may have come first. The next reconciliation sees its result.
-        outcome != Outcome::Bool(false)
+        Ok(outcome != Outcome::Bool(false))
     }
 
     /// Records the result of a change of the Raft configuration, if one has ended. Returns whether it did.
@@ -375,7 +380,7 @@ impl Duties {
             .lock()
             .expect("no code panics while it holds this lock")
             .update(status, &members, autopilot, self.env.clock.unix_ms());
-        self.features.follow(&members);
+        self.features.follow(&members, status);
         let (none, paused) = (
             BTreeSet::new(),
             state.backoff.paused_servers(Instant::now()),
@@ -409,15 +414,11 @@ impl Duties {
                 Task::InitialState => self.write_initial_state(cluster, state).await,
                 // It must not hold up the end of a change of the servers.
                 Task::History if !status.membership_committed || status.joint => Ok(false),
-                Task::History => self.write_history(&members, state).await,
+                // The entry would be refused, and lost.
+                Task::History if !self.features.supports(Feature::History) => Ok(false),
+                Task::History => self.write_history(state).await,
                 Task::InitialToken => self.create_initial_token(state).await,
-                Task::Mesh => self.reconcile_mesh(cluster, &members, state).await,
-                // The gate would refuse it, with a warning and a pause.
-                Task::SessionChecks
-                    if !all_servers_support(&members, Feature::SessionChecks.tag()) =>
-                {
-                    Ok(false)
-                }
+                Task::Mesh => self.reconcile_mesh(cluster, state).await,
                 Task::SessionChecks => self.begin_session_checks(state).await,
                 Task::Servers if !status.membership_committed => Ok(false),
                 Task::Servers => Ok(self.reconcile_servers(&view, &policy, state)),
@@ -434,12 +435,8 @@ impl Duties {
     }
 
     /// Writes the next entry of the history of the servers. Returns whether there was one.
-    async fn write_history(
-        &self,
-        members: &[Arc<Member>],
-        state: &mut LeadershipState,
-    ) -> Result<bool, agent_raft::Error> {
-        let Some(entry) = state.history.next(members) else {
+    async fn write_history(&self, state: &mut LeadershipState) -> Result<bool, agent_raft::Error> {
+        let Some(entry) = state.history.next() else {
             return Ok(false);
         };
         let command = Command::History(Box::new(entry));
@@ -478,7 +475,7 @@ impl Duties {
             (change.node, change.event, self.submit(change.command).await)
         });
         for (node, event, outcome) in join_all(proposals).await {
-            if state.record_outcome(Subject::Member(node), outcome?)
+            if state.record_outcome(Subject::Member(node), outcome)?
                 && let Some(event) = event
             {
                 tracing::info!(target: "consul", "{event}");
@@ -529,7 +526,7 @@ impl Duties {
         Ok(true)
     }
 
-    /// Proposes a command. If the state refuses it, the reason is logged, and its subject pauses. Returns whether the
+    /// Proposes a command. If it is refused, the reason is logged, and its subject pauses. Returns whether the
     /// command took effect.
     async fn propose(
         &self,
@@ -537,8 +534,7 @@ impl Duties {
         command: Command,
         state: &mut LeadershipState,
     ) -> Result<bool, agent_raft::Error> {
-        let outcome = self.submit(command).await?;
-        Ok(state.record_outcome(subject, outcome))
+        state.record_outcome(subject, self.submit(command).await)
     }
 
     async fn submit(&self, command: Command) -> Result<Outcome, agent_raft::Error> {
@@ -546,14 +542,9 @@ impl Duties {
             unix_ms: self.env.clock.unix_ms(),
             command,
         };
-        let command = stamped.encode();
-        if let Err(error) = self.features.check(&self.shared.load(), &command) {
-            return Ok(Outcome::Error {
-                code: Refusal::MissingFeature,
-                text: error.to_string(),
-            });
-        }
-        self.consensus.propose(command).await
+        self.features
+            .propose(&self.consensus, &self.shared, stamped.encode())
+            .await
     }
 }
 

@@ -1,28 +1,20 @@
 //! Keeps commands out of the log at which an older server would stop. Every proposal of the leader passes this gate.
+//!
+//! A live server has the features that it announces. A Raft peer that is down may return with the previous release, so it
+//! holds up the new features, unless gossip remembers that it had them. It holds up no others: upgrades skip no release.
 
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use uuid::Uuid;
 
 use super::peers::server_addr;
 use agent_gossip::{Member, Status};
-use agent_state::{DecodeError, Feature, Stamped, Store};
+use agent_raft::{Consensus, Error, SharedStore};
+use agent_state::{Feature, Outcome, Stamped, Store};
 
-/// The features that some live server lacks.
+/// The features that some server lacks, or may lack.
 pub struct FeatureGate(ArcSwap<Vec<Feature>>);
-
-/// Why a command must not be proposed.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error(
-        "a server in this cluster runs a version without the feature {0}, and would stop at this command: upgrade it first"
-    )]
-    MissingFeature(&'static str),
-    #[error(transparent)]
-    Decode(#[from] DecodeError),
-}
 
 impl Default for FeatureGate {
     /// Until the servers are known, every feature counts as missing.
@@ -32,26 +24,56 @@ impl Default for FeatureGate {
 }
 
 impl FeatureGate {
-    /// Reads the features of the servers from their gossip tags.
-    pub fn follow(&self, members: &[Arc<Member>]) {
-        let missing: Vec<_> = Feature::all()
-            .filter(|feature| !all_servers_support(members, feature.tag()))
-            .collect();
+    /// Reads the features of the live servers and of the Raft peers from their gossip tags.
+    pub fn follow(&self, members: &[Arc<Member>], raft: &agent_raft::Status) {
+        let all_peers_support = |tag| {
+            raft.peers.values().all(|peer| {
+                let member = members.iter().find(|member| member.id == peer.node_id);
+                member.is_some_and(|member| member.tags.contains_key(tag))
+            })
+        };
+        let is_missing = |feature: &Feature| {
+            !all_servers_support(members, feature.tag())
+                || (feature.is_new() && !all_peers_support(feature.tag()))
+        };
+        let missing: Vec<_> = Feature::all().filter(is_missing).collect();
         if **self.0.load() != missing {
             self.0.store(Arc::new(missing));
         }
     }
 
-    /// Checks an encoded command. Decodes it only while some feature is missing.
-    pub fn check(&self, store: &Store, command: &Bytes) -> Result<(), Error> {
-        let missing = self.0.load();
-        if missing.is_empty() {
-            return Ok(());
+    /// Whether all servers have a feature. Tasks wait for that, instead of being refused.
+    pub fn supports(&self, feature: Feature) -> bool {
+        !self.0.load().contains(&feature)
+    }
+
+    /// As [`Consensus::propose`], which nothing else may call.
+    ///
+    /// # Errors
+    /// Also [`Error::Refused`], if a server may lack the command's feature.
+    pub async fn propose(
+        &self,
+        consensus: &Consensus,
+        shared: &SharedStore,
+        command: Bytes,
+    ) -> Result<Outcome, Error> {
+        // Mostly nothing is missing, and the command need not be decoded.
+        if !self.0.load().is_empty() {
+            self.check(&shared.load(), &command)?;
         }
-        match Stamped::decode_shared(command)?.command.feature() {
+        consensus.propose(command).await
+    }
+
+    fn check(&self, store: &Store, command: &Bytes) -> Result<(), Error> {
+        let stamped =
+            Stamped::decode_shared(command).map_err(|error| Error::Refused(error.to_string()))?;
+        match stamped.command.feature() {
             // A server that cannot read the state anyway must not hold up the others.
-            Some(feature) if missing.contains(&feature) && !store.uses(feature) => {
-                Err(Error::MissingFeature(feature.tag()))
+            Some(feature) if !self.supports(feature) && !store.uses(feature) => {
+                Err(Error::Refused(format!(
+                    "a server in this cluster runs a version without the feature {}, and would stop at this command: upgrade it first",
+                    feature.tag()
+                )))
             }
             _ => Ok(()),
         }
@@ -66,25 +88,12 @@ pub fn all_servers_support(members: &[Arc<Member>], tag: &str) -> bool {
         .all(|m| m.tags.contains_key(tag))
 }
 
-/// Whether all live servers support a feature, and also the Raft peers with these node IDs. A peer that is down, or that
-/// gossip does not know yet, may return with an older release, and would stop at the feature's first command.
-pub fn all_peers_support(
-    members: &[Arc<Member>],
-    mut peers: impl Iterator<Item = Uuid>,
-    feature: Feature,
-) -> bool {
-    let tag = feature.tag();
-    all_servers_support(members, tag)
-        && peers.all(|id| {
-            members
-                .iter()
-                .any(|m| m.id == id && m.tags.contains_key(tag))
-        })
-}
-
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
+    use agent_raft::PeerNode;
     use agent_state::{AclCommand, AclToken, Command, RestoreCommand, VirtualIpCommand};
 
     fn member(tags: &[&str], status: Status) -> Arc<Member> {
@@ -102,17 +111,24 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_is_down_holds_up_a_feature_unless_it_has_announced_it() {
-        let feature = Feature::RetainedIps;
-        let supports = |members: &[Arc<Member>]| {
-            all_peers_support(members, std::iter::once(Uuid::nil()), feature)
+    fn a_peer_that_is_down_holds_up_only_new_features_that_it_has_not_announced() {
+        let mut raft = agent_raft::Status::of_leader(1, 1, 1);
+        raft.peers.insert(2, PeerNode::default());
+        let passes = |members: &[Arc<Member>], step| {
+            let (gate, command) = (FeatureGate::default(), Command::Virtual(step));
+            gate.follow(members, &raft);
+            let stamped = Stamped {
+                unix_ms: 0,
+                command,
+            };
+            gate.check(&Store::default(), &stamped.encode()).is_ok()
         };
-        assert!(supports(&[member(
-            &["port", feature.tag()],
-            Status::Failed
-        )]));
-        assert!(!supports(&[member(&["port"], Status::Failed)]));
-        assert!(!supports(&[]));
+        let upgraded = member(&["port", "ft_retained_ips"], Status::Failed);
+        assert!(passes(&[upgraded], VirtualIpCommand::Retain));
+        for members in [vec![member(&["port"], Status::Failed)], vec![]] {
+            assert!(!passes(&members, VirtualIpCommand::Retain));
+            assert!(passes(&members, VirtualIpCommand::Begin));
+        }
     }
 
     #[test]
@@ -142,11 +158,12 @@ mod tests {
             });
             for (old, passes) in [(Status::Left, true), (Status::Alive, false)] {
                 let client = member(&[], Status::Alive);
-                gate.follow(&[
+                let members = [
                     member(&["port", tag], Status::Alive),
                     member(&["port"], old),
                     client,
-                ]);
+                ];
+                gate.follow(&members, &agent_raft::Status::of_leader(1, 1, 1));
                 assert_eq!(gate.check(&store, &gated.encode()).is_ok(), passes, "{tag}");
                 gate.check(&store, &plain.encode()).unwrap();
             }

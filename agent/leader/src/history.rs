@@ -9,12 +9,11 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::all_servers_support;
 use super::peers::{Change, RemovalReason};
 use crate::bootstrap::raft_cluster_of;
 use agent_gossip::Member;
 use agent_raft::{PeerNode, RaftId, Status};
-use agent_state::{Feature, HistoryEntry, HistoryEvent, Query, Store};
+use agent_state::{HistoryEntry, HistoryEvent, Query, Store};
 
 /// Most entries that wait to be written. Without older servers, one waits for a few milliseconds.
 const PENDING_MAX: usize = 100;
@@ -49,8 +48,6 @@ enum Reason {
 pub(super) struct HistoryRecorder {
     /// Last log index at the beginning of the leadership.
     began_at: Option<u64>,
-    /// Whether this cluster was formed while a server did not support the history, so that it never gets one.
-    has_none: bool,
     /// The latest change of each server by this leader, until it is recorded.
     reasons: BTreeMap<RaftId, Reason>,
     /// Entries that are not written yet, oldest first.
@@ -81,7 +78,9 @@ impl HistoryRecorder {
             return;
         }
         let written = store.history();
-        if written.is_empty() && !self.begins_now(observed, began_at) {
+        // Only a cluster's first leader, which writes its ID, begins a history. In a cluster of an older release, the first
+        // entry would end the way back to that release.
+        if written.is_empty() && store.changed_index(&Query::ClusterId) <= began_at {
             self.pending.clear();
             self.reasons.clear();
             return;
@@ -104,26 +103,8 @@ impl HistoryRecorder {
     }
 
     /// Takes the next entry to write. One that cannot be written is found again by [`Self::observe`].
-    pub(super) fn next(&mut self, members: &[Arc<Member>]) -> Option<HistoryEntry> {
-        // The entry would be refused, and lost.
-        if self.pending.is_empty() || !all_servers_support(members, Feature::History.tag()) {
-            return None;
-        }
+    pub(super) fn next(&mut self) -> Option<HistoryEntry> {
         self.pending.pop_front().map(Arc::unwrap_or_clone)
-    }
-
-    /// Whether the first entry is due. That is so only while the cluster is being formed, and if all servers support the
-    /// history then. A cluster whose first leader fails before it writes that entry has no history.
-    ///
-    /// A cluster of an older release gets no history after its upgrade: the first entry would end the way back to that
-    /// release.
-    fn begins_now(&mut self, observed: &Observed<'_>, began_at: u64) -> bool {
-        // The first leader of a cluster writes its id.
-        let is_new = observed.store.changed_index(&Query::ClusterId) > began_at;
-        if is_new && !all_servers_support(observed.members, Feature::History.tag()) {
-            self.has_none = true;
-        }
-        is_new && !self.has_none
     }
 
     /// The next entry that the history lacks.

@@ -18,7 +18,6 @@ pub use acl::AclDuty;
 pub use catalog::own_row;
 pub use coordinates::PendingCoordinates;
 pub use duties::Duties;
-pub use feature_gate::FeatureGate;
-pub use feature_gate::{all_peers_support, all_servers_support};
+pub use feature_gate::{FeatureGate, all_servers_support};
 pub use session_timers::SessionTimers;
 pub use timings::Timings;

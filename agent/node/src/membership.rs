@@ -22,7 +22,6 @@ use agent_config::Config;
 use agent_env::Env;
 use agent_gossip::affiliation::LAST_RESTORE;
 use agent_gossip::{Conflict, Gossip, Member, Status};
-use agent_leader::all_servers_support;
 use agent_leader::peers::server_addr;
 use agent_local::MemberPeriod;
 use agent_raft::transport::Versions;
@@ -140,11 +139,6 @@ impl Membership {
         others
             .filter_map(|m| Some((m.name.clone(), server_addr(m)?)))
             .collect()
-    }
-
-    /// Whether all servers that are alive announce a feature by its gossip tag.
-    pub(crate) fn servers_support(&self, tag: &str) -> bool {
-        all_servers_support(&self.servers(), tag)
     }
 
     /// The current runs of this agent and of the servers that are alive.

@@ -1,7 +1,6 @@
 //! What the leader writes into the state of a new cluster: id, autopilot configuration, management token, virtual IPs,
 //! config entries, certificate authority. Also the start of checks that follow sessions.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -9,9 +8,7 @@ use uuid::Uuid;
 
 use super::{Duties, LeadershipState};
 use crate::backoff::Subject;
-use crate::feature_gate::all_peers_support;
 use agent_ca as ca;
-use agent_gossip::Member;
 use agent_state::{
     AclCommand, CaCommand, Command, ConfigEntry, ConfigEntryCommand, Feature, Outcome,
     VirtualIpCommand,
@@ -90,7 +87,6 @@ impl Duties {
     pub(super) async fn reconcile_mesh(
         &self,
         cluster: Uuid,
-        members: &[Arc<Member>],
         state: &mut LeadershipState,
     ) -> Result<bool, agent_raft::Error> {
         let now = Instant::now();
@@ -103,9 +99,7 @@ impl Duties {
         }
         if now >= state.proxy_search_at {
             state.proxy_search_at = now + PROXY_SEARCH_INTERVAL;
-            let status = self.consensus.status();
-            let peers = status.peers.values().map(|peer| peer.node_id);
-            let is_supported = all_peers_support(members, peers, Feature::RetainedIps);
+            let is_supported = self.features.supports(Feature::RetainedIps);
             // Only on demand, because servers of 0.4.0 cannot take over the state afterwards.
             if self.shared.load().needs_retained_virtual_ips() && is_supported {
                 let command = Command::Virtual(VirtualIpCommand::Retain);

@@ -51,12 +51,9 @@ impl Leader {
         leader
     }
 
-    /// Replaces a member. It supports the history, unless `tags` contain `old`.
+    /// Replaces a member.
     fn gossip(&mut self, id: RaftId, status: MemberStatus, tags: &[&str]) {
         let mut all = Tags::from([("role", "consul"), ("port", "8300")]);
-        if !tags.contains(&"old") {
-            all.insert(Feature::History.tag(), "1");
-        }
         for tag in tags {
             all.insert(*tag, "1");
         }
@@ -95,7 +92,7 @@ impl Leader {
     fn write(&mut self) -> Vec<String> {
         let mut texts = Vec::new();
         self.observe();
-        while let Some(entry) = self.recorder.next(&self.members) {
+        while let Some(entry) = self.recorder.next() {
             texts.push(entry.text.clone());
             self.apply(Command::History(Box::new(entry)));
             self.observe();
@@ -233,33 +230,14 @@ fn changes_are_recorded_when_they_are_committed() {
 #[test]
 fn a_cluster_that_was_formed_without_a_history_never_gets_one() {
     // By an older release: it has its id when this leadership begins.
-    let mut upgraded = Leader::of_new_cluster(&[1], true);
-    upgraded.apply(Command::SetClusterId(CLUSTER));
-    // Together with a server of an older release.
-    let mut mixed = Leader::of_new_cluster(&[1], true);
-    mixed.gossip(2, MemberStatus::Alive, &["old"]);
-    assert_eq!(mixed.write(), [""; 0]);
-    mixed.apply(Command::SetClusterId(CLUSTER));
-    for mut leader in [upgraded, mixed] {
-        assert_eq!(leader.write(), [""; 0]);
-        // All servers are upgraded.
-        leader.join(2);
-        assert_eq!(leader.write(), [""; 0]);
-        leader.hand_over(2);
-        assert_eq!(leader.write(), [""; 0]);
-        assert!(leader.store.history().is_empty());
-    }
-}
-
-#[test]
-fn nothing_is_written_while_a_server_does_not_support_it() {
-    let mut leader = Leader::with_cluster_id(&[1], true);
-    leader.write();
-    leader.join(2);
-    leader.gossip(3, MemberStatus::Alive, &["old"]);
+    let mut leader = Leader::of_new_cluster(&[1], true);
+    leader.apply(Command::SetClusterId(CLUSTER));
     assert_eq!(leader.write(), [""; 0]);
-    leader.gossip(3, MemberStatus::Left, &["old"]);
-    assert_eq!(leader.write(), ["s2 joined"]);
+    leader.join(2);
+    assert_eq!(leader.write(), [""; 0]);
+    leader.hand_over(2);
+    assert_eq!(leader.write(), [""; 0]);
+    assert!(leader.store.history().is_empty());
 }
 
 #[test]

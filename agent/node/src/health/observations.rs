@@ -102,13 +102,7 @@ impl Node {
         // The overview is needed most when a limit is exceeded.
         let node = self.clone().unlimited();
         let members = node.members_of_datacenter();
-        let history = async {
-            // An older server does not know this question.
-            match all_servers_support(&members, Feature::History.tag()) {
-                true => node.look_up(Query::History).await,
-                false => None,
-            }
-        };
+        let history = node.look_up(Query::History);
         let (health, configuration, cluster_id, history, roots, status, proxies) = tokio::join!(
             node.current_health(),
             node.known_configuration(),

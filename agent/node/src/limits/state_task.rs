@@ -123,11 +123,7 @@ async fn follow_history(server: &Server, others: &Others) -> bool {
     let current = store.revision_settings();
     let mut peers = status.peers.iter().filter(|(id, _)| **id != status.id);
     let may_change = match (&wanted, current) {
-        (Some(_), None) => agent_leader::all_peers_support(
-            &server.membership.servers(),
-            peers.map(|(_, peer)| peer.node_id),
-            Feature::Revisions,
-        ),
+        (Some(_), None) => server.features.supports(Feature::Revisions),
         // One server that lacks the setting must not delete the history when it leads.
         (None, Some(_)) => peers.all(|(id, _)| others.get(id).is_some_and(|one| !one.has_history)),
         _ => true,

@@ -9,7 +9,7 @@ use crate::{Error, ReadOptions, Reply, Route, Server};
 use agent_acl::replication::{ReplicationStatus, Rows, steps};
 use agent_rpc::ReplicationProblem;
 use agent_state::{
-    AclAnswer, AclCommand, AclPolicy, AclQuery, AclRole, AclToken, Answer, Command, Feature, Query,
+    AclAnswer, AclCommand, AclPolicy, AclQuery, AclRole, AclToken, Answer, Command, Query,
     TokenFilter,
 };
 
@@ -84,14 +84,10 @@ async fn replicate_acl(
             .await
     };
     // Tokens are read first: the roles and policies that they refer to were written before them.
-    let (mut tokens, tokens_index) = match copies_tokens {
+    let (tokens, tokens_index) = match copies_tokens {
         true => tokens(ask(AclQuery::Tokens(TokenFilter::default())).await?)?,
         false => (Vec::new(), 0),
     };
-    if !server.membership.servers_support(Feature::TokenNames.tag()) {
-        let named = tokens.iter_mut().filter(|token| !token.name.is_empty());
-        named.for_each(|token| Arc::make_mut(token).name.clear());
-    }
     let (roles, roles_index) = roles(ask(AclQuery::Roles(None)).await?)?;
     let (policies, policies_index) = policies(ask(AclQuery::Policies).await?)?;
     let wanted = Rows {

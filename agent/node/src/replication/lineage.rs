@@ -42,9 +42,7 @@ impl VerifiedPrimary {
             return Err(ReplicationProblem::NewPrimary(member.addr));
         }
         let verified = Self(found.clusters[0]);
-        let (members, status) = (server.membership.servers(), server.consensus.status());
-        let peers = status.peers.values().map(|peer| peer.node_id);
-        let is_supported = agent_leader::all_peers_support(&members, peers, Feature::Primary);
+        let is_supported = server.features.supports(Feature::Primary);
         if store
             .primary()
             .map_or(is_supported, |known| *known != found)

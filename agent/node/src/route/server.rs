@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::Either;
-use tokio::time::Instant;
+use tokio::time::{Instant, Timeout};
 use uuid::Uuid;
 
 use super::CALL_TIMEOUT;
@@ -130,13 +130,11 @@ impl Server {
                 else {
                     return Err(self.quota_refusal(caller).await);
                 };
-                let command = self.prepare(caller, command)?;
-                Ok(tokio::time::timeout_at(deadline, self.consensus.propose(command)).await)
+                Ok(self.submit(caller, command, deadline)?.await)
             })
             .await?
         } else {
-            let command = self.prepare(caller, command)?;
-            tokio::time::timeout_at(deadline, self.consensus.propose(command)).await
+            self.submit(caller, command, deadline)?.await
         };
         match proposed {
             Ok(Ok(Outcome::Done)) if is_bootstrap => {
@@ -181,28 +179,29 @@ impl Server {
             UndoProposal::Txn(ops) => Command::Txn(ops),
         };
         let unix_ms = self.env.clock.unix_ms();
-        let command = self.prepare(caller, Stamped { unix_ms, command }.encode())?;
-        let proposed = tokio::time::timeout_at(deadline, self.consensus.propose(command)).await;
+        let command = Stamped { unix_ms, command }.encode();
+        let proposed = self.submit(caller, command, deadline)?.await;
         let outcome = proposed.map_err(|_| Error::Unknown)??;
         Ok(Some(Outcome::Bool(matches!(outcome, Outcome::Txn(_)))))
     }
 
-    /// The last step before the log: checks that all servers can apply a command, and gives it the leader's time, and its
-    /// writer if the history is on.
-    fn prepare(&self, caller: &Caller, command: Bytes) -> Result<Bytes, Error> {
+    /// Gives a command the leader's time, and its writer if the history is on. The future proposes it.
+    fn submit(
+        &self,
+        caller: &Caller,
+        command: Bytes,
+        deadline: Instant,
+    ) -> Result<Timeout<impl Future<Output = Result<Outcome, raft::Error>>>, Error> {
         let store = self.shared.load();
-        self.features
-            .check(&store, &command)
-            .map_err(|error| Error::Refused(error.to_string()))?;
         let writer = match store.revision_settings() {
             Some(_) => self.holder(&store, caller)?.map(|holder| holder.accessor()),
             None => None,
         };
-        Ok(Stamped::attribute(
-            command,
-            writer,
-            self.env.clock.unix_ms(),
-        ))
+        let command = Stamped::attribute(command, writer, self.env.clock.unix_ms());
+        let proposed = self
+            .features
+            .propose(&self.consensus, &self.shared, command);
+        Ok(tokio::time::timeout_at(deadline, proposed))
     }
 
     /// The refusal of a change that would break the discovery chain of another service, if so.

@@ -56,10 +56,10 @@ pub(crate) async fn follow_servers(router: Arc<Router>, addresses: AddressBook) 
         let members = router.membership.servers();
         router.membership.report_incompatible(&members, &reported);
         if let Some(server) = &router.server {
-            let peers = server.consensus.status().peers;
-            addresses.store(Arc::new(address_book(&members, &peers)));
+            let status = server.consensus.status();
+            addresses.store(Arc::new(address_book(&members, &status.peers)));
             // A new leader needs this before its duties have run once.
-            server.features.follow(&members);
+            server.features.follow(&members, &status);
         }
         let changes = alive.update(&members);
         for address in changes.gone {

@@ -13,7 +13,7 @@ use agent_acl::login::{
     apply_binding_rules, identity_of, token_name,
 };
 use agent_rpc::{Answer, Request};
-use agent_state::{ANONYMOUS_ACCESSOR, AclCommand, AclMethod, Command, Feature, Outcome, Store};
+use agent_state::{ANONYMOUS_ACCESSOR, AclCommand, AclMethod, Command, Outcome, Store};
 
 mod key_sets;
 mod oidc;
@@ -123,9 +123,7 @@ impl Server {
         drop(store);
         let ids = (env.random.uuid(), env.random.uuid());
         let mut token = login.token(method, bound, ids, env.clock.unix_ms());
-        if self.membership.servers_support(Feature::TokenNames.tag()) {
-            token.name = token_name(method, identity);
-        }
+        token.name = token_name(method, identity);
         if !token.local && config.copies_tokens() {
             let why = "TokenLocality is global, and global tokens can only be created in the primary datacenter";
             return Err(refused(method, why));

@@ -481,8 +481,6 @@ pub enum Refusal {
     InvalidAcl,
     /// Check-and-set failed: the ACL row was changed since it was read.
     AclChanged,
-    /// A server lacks the command's feature. Never sent to another agent, because release 0.4.0 does not know it.
-    MissingFeature,
 }
 
 /// Why a command or a snapshot cannot be deserialised.

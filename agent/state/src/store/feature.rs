@@ -39,6 +39,21 @@ impl Feature {
         Self::VARIANTS.iter().copied()
     }
 
+    /// Whether the previous release lacks it.
+    pub fn is_new(self) -> bool {
+        match self {
+            Self::Primary | Self::RetainedIps => true,
+            Self::Acl
+            | Self::History
+            | Self::IndexOffset
+            | Self::Intermediate
+            | Self::Mesh
+            | Self::Revisions
+            | Self::SessionChecks
+            | Self::TokenNames => false,
+        }
+    }
+
     /// The gossip tag.
     pub fn tag(self) -> &'static str {
         match self {
