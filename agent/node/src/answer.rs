@@ -12,6 +12,27 @@ use agent_config::{Bootstrap, Config};
 use agent_rpc::{self as rpc, Answer, Request, Response};
 use agent_state::{Command, Query, Stamped};
 
+/// Matches the requests that only the leader answers, and that other datacenters may send too. A pattern keeps the match of
+/// all requests exhaustive.
+macro_rules! for_the_leader {
+    () => {
+        Request::RemovePeer(_)
+            | Request::TransferLeader(_)
+            | Request::RenewSession(_)
+            | Request::Health
+            | Request::UpdateCoordinate(..)
+            | Request::SignIntermediate(_)
+            | Request::SetCa(_)
+            | Request::Login(_)
+            | Request::Oidc(_)
+            | Request::Logout
+            | Request::VerifyState
+            | Request::StateUsage { .. }
+            | Request::ReplicationProblems
+            | Request::ReplicationStatus
+    };
+}
+
 impl Node {
     /// Answers a request that arrived over RPC, until `deadline`. It is never forwarded: the sender finds the leader
     /// itself. A large reply puts its memory into `share`.
@@ -104,21 +125,7 @@ impl Node {
                 let (servers, index) = server.configuration();
                 at_once(Ok(Answer::RaftConfiguration(servers, index)))
             }
-            request @ (Request::RemovePeer(_)
-            | Request::TransferLeader(_)
-            | Request::RenewSession(_)
-            | Request::Health
-            | Request::UpdateCoordinate(..)
-            | Request::SignLeaf(_)
-            | Request::SignIntermediate(_)
-            | Request::SetCa(_)
-            | Request::Login(_)
-            | Request::Oidc(_)
-            | Request::Logout
-            | Request::VerifyState
-            | Request::StateUsage { .. }
-            | Request::ReplicationProblems
-            | Request::ReplicationStatus) => Box::pin(async move {
+            request @ (for_the_leader!() | Request::SignLeaf(_)) => Box::pin(async move {
                 server
                     .answer_as_leader(&request, self.route(), deadline)
                     .await
@@ -224,20 +231,7 @@ impl Node {
                 Ok(saved) => server.hold_snapshot(std::future::ready(Ok(saved))).await,
                 Err(error) => Err(error),
             },
-            request @ (Request::RemovePeer(_)
-            | Request::TransferLeader(_)
-            | Request::RenewSession(_)
-            | Request::Health
-            | Request::UpdateCoordinate(..)
-            | Request::SignIntermediate(_)
-            | Request::SetCa(_)
-            | Request::Login(_)
-            | Request::Oidc(_)
-            | Request::Logout
-            | Request::VerifyState
-            | Request::StateUsage { .. }
-            | Request::ReplicationProblems
-            | Request::ReplicationStatus) => node.route().call_leader(request).await,
+            request @ for_the_leader!() => node.route().call_leader(request).await,
             // From a client that cannot reach its leader.
             request @ Request::SignLeaf(_) if datacenter == own && !forwarded => {
                 node.route().call_leader(request).await

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -17,7 +18,7 @@ use uuid::Uuid;
 use super::Server;
 use crate::Node;
 use crate::limits::ReplyShare;
-use crate::security::certificates::certify::CertificateRequests;
+use crate::security::certificates::certify;
 use agent_env::connection_limit::{ConnectionLimit, HandshakeSlot, ServerPort};
 use agent_env::{BoxStream, Listener};
 use agent_leader::peers::server_addr;
@@ -119,17 +120,7 @@ struct Calls {
 
 impl Handler for Calls {
     async fn handle(&self, call: IncomingCall) -> Result<Option<Bytes>, transport::Error> {
-        let IncomingCall {
-            method,
-            body,
-            deadline,
-            ..
-        } = call;
-        if method != Request::METHOD {
-            return Err(transport::Error::Protocol(format!(
-                "unknown method {method}"
-            )));
-        }
+        let (body, deadline) = unpack(call)?;
         let (mut sample, mut is_admitted) = (None, true);
         let mut unlimited = None;
         let request = Request::decode_marked(&body).map(|(request, mark)| {
@@ -184,6 +175,27 @@ impl Handler for Calls {
     }
 }
 
+/// Answers requests on a connection without a client certificate.
+struct CertificateRequests(Arc<Calls>);
+
+impl Handler for CertificateRequests {
+    async fn handle(&self, call: IncomingCall) -> Result<Option<Bytes>, transport::Error> {
+        let (Self(calls), (body, deadline)) = (self, unpack(call)?);
+        let answer = |request| certify::answer(&calls.node, request).map(Response);
+        let answered = calls.within_limits(Request::decode(&body)?, deadline, answer);
+        Ok(answered.await.map(|response| response.encode()))
+    }
+}
+
+/// The encoded [`Request`] of a call, and its deadline.
+fn unpack(call: IncomingCall) -> Result<(Bytes, Instant), transport::Error> {
+    if call.method != Request::METHOD {
+        let why = format!("unknown method {}", call.method);
+        return Err(transport::Error::Protocol(why));
+    }
+    Ok((call.body, call.deadline))
+}
+
 /// Encodes the response to a read, or a refusal if it does not fit into a frame: that would end the connection.
 fn encode_read(response: Response) -> Bytes {
     let bytes = response.encode();
@@ -215,12 +227,22 @@ impl Calls {
         pending().await
     }
 
-    /// The response; `None` after the deadline, when the sender has given up.
-    async fn answer(
+    fn answer(
         &self,
         request: Request,
         deadline: Instant,
         share: &ReplyShare,
+    ) -> impl Future<Output = Option<Response>> {
+        let answer = move |request| self.node.answer(request, deadline, share);
+        self.within_limits(request, deadline, answer)
+    }
+
+    /// The response of `answer`, or the refusal of a limit; `None` after the deadline, when the sender has given up.
+    async fn within_limits<F: Future<Output = Response>>(
+        &self,
+        request: Request,
+        deadline: Instant,
+        answer: impl FnOnce(Request) -> F,
     ) -> Option<Response> {
         let inner = &self.node.inner;
         if let Err(refused) =
@@ -240,7 +262,7 @@ impl Calls {
             return Some(Response(Err(crate::Error::Busy)));
         };
         // What has been proposed by the deadline may still be committed.
-        let answer = self.node.answer(request, deadline, share);
+        let answer = answer(request);
         tokio::time::timeout_at(deadline, answer).await.ok()
     }
 }
@@ -373,10 +395,7 @@ async fn connection(
                 dropped.too_many.fetch_add(1, Ordering::Relaxed);
                 return Ok(());
             }
-            let certificate_requests = Arc::new(CertificateRequests {
-                node: calls.node.clone(),
-                from: calls.from,
-            });
+            let certificate_requests = Arc::new(CertificateRequests(calls.clone()));
             let serving = transport::serve(connection, certificate_requests, pending());
             let serving = AbortOnDropHandle::new(requests.spawn(serving));
             tokio::select! {

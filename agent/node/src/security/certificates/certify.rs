@@ -1,94 +1,42 @@
 //! Server side of `auto_encrypt`: issues certificates to clients that have none, and maintains the CA roots that verify
 //! them.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
-
-use bytes::Bytes;
-use tokio::time::timeout_at;
 
 use crate::{Caller, Error, Node, ReadOptions, Server};
 use agent_ca::{self as ca, spiffe};
-use agent_raft::transport::{self, Handler, IncomingCall};
-use agent_rpc::{Answer, Request, Response};
+use agent_rpc::{Answer, Request};
 use agent_state::{self, CaRoots, Query};
 use agent_tls::Tls;
 
 /// Error message of servers without `auto_encrypt.allow_tls`.
 pub(crate) const AUTO_ENCRYPT_DISABLED: &str = "auto_encrypt.allow_tls is disabled on this server: set it on all servers, so that clients with auto_encrypt.tls get a certificate";
 
-/// Answers requests on connections without a client certificate.
-pub(crate) struct CertificateRequests {
-    pub node: Node,
-    /// The client's address.
-    pub from: SocketAddr,
-}
-
-impl Handler for CertificateRequests {
-    async fn handle(&self, call: IncomingCall) -> Result<Option<Bytes>, transport::Error> {
-        let IncomingCall {
-            method,
-            body,
-            deadline,
-            ..
-        } = call;
-        if method != Request::METHOD {
-            return Err(transport::Error::Protocol(format!(
-                "unknown method {method}"
-            )));
-        }
-        let request = Request::decode(&body)?;
-        if let Err(refused) =
-            self.node
-                .limiter()
-                .check_rate_limit_of(&self.node.scope, self.from, &request)
-        {
-            return Ok(Some(Response(Err(refused)).encode()));
-        }
-        let answered = match self.node.inner.limiter.concurrency.request() {
-            None => Response(Err(Error::Busy)),
-            Some(_permit) => {
-                let answer = self.answer(request);
-                match timeout_at(deadline, answer).await {
-                    Ok(answered) => Response(answered),
-                    // The client has given up.
-                    Err(_) => return Ok(None),
-                }
-            }
-        };
-        Ok(Some(answered.encode()))
+/// Answers a client without a certificate. Unlike for other requests, this server forwards to the leader: the client may
+/// only connect to servers that accept it without a certificate.
+pub(crate) async fn answer(node: &Node, request: Request) -> Result<Answer, Error> {
+    if !node.config().auto_encrypt.allow_tls {
+        return Err(Error::Refused(AUTO_ENCRYPT_DISABLED.to_owned()));
     }
-}
-
-impl CertificateRequests {
-    /// Answers a client without a certificate. Unlike for other requests, this server forwards to the leader: the
-    /// client may only connect to servers that accept it without a certificate.
-    async fn answer(&self, request: Request) -> Result<Answer, Error> {
-        if !self.node.config().auto_encrypt.allow_tls {
-            return Err(Error::Refused(AUTO_ENCRYPT_DISABLED.to_owned()));
+    let (token, request) = match request {
+        Request::WithToken { token, request } => (token.0, *request),
+        request => (String::new(), request),
+    };
+    let node = node
+        .with_caller(Caller::Token(token.into()))
+        .without_rate_limits();
+    match request {
+        Request::Read(Query::CaRoots, _) => {
+            let reply = node.read(Query::CaRoots, ReadOptions::default()).await?;
+            Ok(Answer::Read(Box::new(reply)))
         }
-        let (token, request) = match request {
-            Request::WithToken { token, request } => (token.0, *request),
-            request => (String::new(), request),
-        };
-        let node = self
-            .node
-            .with_caller(Caller::Token(token.into()))
-            .without_rate_limits();
-        match request {
-            Request::Read(Query::CaRoots, _) => {
-                let reply = node.read(Query::CaRoots, ReadOptions::default()).await?;
-                Ok(Answer::Read(Box::new(reply)))
-            }
-            Request::SignLeaf(csr)
-                if matches!(ca::subject_of(&csr), Some(ca::Subject::Agent(_))) =>
-            {
-                node.route().call_leader(Request::SignLeaf(csr)).await
-            }
-            _ => Err(Error::Refused(
-                "only certificate requests are answered on connections without a client certificate".to_owned(),
-            )),
+        Request::SignLeaf(csr) if matches!(ca::subject_of(&csr), Some(ca::Subject::Agent(_))) => {
+            node.route().call_leader(Request::SignLeaf(csr)).await
         }
+        _ => Err(Error::Refused(
+            "only certificate requests are answered on connections without a client certificate"
+                .to_owned(),
+        )),
     }
 }
 
