@@ -15,12 +15,6 @@ use agent_gossip::affiliation::{CLUSTER, Outsider};
 use agent_raft::{Divergence, RaftId};
 use agent_types::alarm::{Alarm, AlarmKind};
 
-/// End of the node name in an alarm about the copy of a server.
-const COPY: &str = " (copy)";
-
-/// End of the node name in an alarm about Raft data that no peer and no member has.
-const NO_MEMBER: &str = " (no member)";
-
 /// Time between two searches for new alarms.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -39,51 +33,43 @@ pub enum Cause {
 }
 
 impl Health {
-    /// The current alarms with their causes.
+    /// The current alarms with their causes, the most severe first, and one of a kind for each node.
     pub(crate) fn alarms_with_causes(&self) -> Vec<(Alarm, Cause)> {
-        let conflicts = self.membership.lan.conflicts();
+        let joins = self.membership.lan.conflicts();
         let cause = |alarm: &Alarm| match (alarm.kind, &self.server) {
             (AlarmKind::ForeignCluster, _) => {
-                let found = conflicts.iter().find(|found| found.alarm == *alarm)?;
+                let found = joins.iter().find(|found| found.alarm == *alarm)?;
                 Some(Cause::Join(found.addr, found.outsider.clone()))
             }
             (AlarmKind::StateMismatch, Some(server)) => {
                 let differs = server.state_check.differs(&alarm.node);
                 differs.then(|| Cause::DataOf(alarm.node.clone()))
             }
-            (AlarmKind::DivergedHistory, Some(server)) if !alarm.node.ends_with(COPY) => {
-                Some(Cause::DataOf(match server.consensus.has_active_leader() {
-                    true if alarm.node.ends_with(NO_MEMBER) => return None,
-                    true => alarm.node.clone(),
-                    false => self.config.node_name.clone(),
-                }))
-            }
             _ => None,
         };
-        let alarms = self.alarms().into_iter();
-        alarms
-            .map(|alarm| {
-                let cause = cause(&alarm).unwrap_or(Cause::Unknown);
-                (alarm, cause)
-            })
-            .collect()
-    }
-
-    /// The current alarms, the most severe first, and one of a kind for each node.
-    pub fn alarms(&self) -> Vec<Alarm> {
+        let with_cause = |alarm| {
+            let cause = cause(&alarm).unwrap_or(Cause::Unknown);
+            (alarm, cause)
+        };
         let conflicts = self.membership.conflicts().into_iter();
-        let mut alarms: Vec<Alarm> = conflicts.map(|conflict| conflict.alarm).collect();
+        let mut alarms: Vec<_> = conflicts.map(|found| with_cause(found.alarm)).collect();
         if let Some(server) = &self.server {
             let divergences = server.consensus.divergences().into_iter();
             alarms.extend(divergences.map(|found| self.divergence_alarm(server, found)));
-            alarms.extend(server.state_check.alarms());
+            alarms.extend(server.state_check.alarms().into_iter().map(with_cause));
         }
-        alarms.sort();
-        alarms.dedup_by(|a, b| (a.kind, &a.node) == (b.kind, &b.node));
+        alarms.sort_by(|(a, _), (b, _)| a.cmp(b));
+        alarms.dedup_by(|(a, _), (b, _)| (a.kind, &a.node) == (b.kind, &b.node));
         alarms
     }
 
-    fn divergence_alarm(&self, server: &Server, found: Divergence) -> Alarm {
+    /// The current alarms, the most severe first.
+    pub fn alarms(&self) -> Vec<Alarm> {
+        let alarms = self.alarms_with_causes().into_iter();
+        alarms.map(|(alarm, _)| alarm).collect()
+    }
+
+    fn divergence_alarm(&self, server: &Server, found: Divergence) -> (Alarm, Cause) {
         let Divergence { id, is_copy, fork } = found;
         let mut known = server.consensus.status().peers;
         known.extend(
@@ -102,31 +88,40 @@ impl Health {
         let (node, who) = match is_copy {
             // A healthy server may have that name by now.
             false if is_former => (
-                format!("{name}{NO_MEMBER}"),
+                format!("{name} (no member)"),
                 format!("Server {name}, with data that no member runs with now,"),
             ),
             true => (
-                format!("{name}{COPY}"),
+                format!("{name} (copy)"),
                 format!("A second process with the identity of server {name}"),
             ),
             false => (name.clone(), format!("Server {name}")),
         };
-        let leader = match server.consensus.has_active_leader() {
+        let has_leader = server.consensus.has_active_leader();
+        let cause = if is_copy || (is_former && has_leader) {
+            Cause::Unknown
+        } else if has_leader {
+            Cause::DataOf(name.clone())
+        } else {
+            Cause::DataOf(self.config.node_name.clone())
+        };
+        let leader = match has_leader {
             true => "has a leader",
             false => "has no leader",
         };
-        Alarm {
+        let alarm = Alarm {
             kind: AlarmKind::DivergedHistory,
             node,
             what: format!(
                 "{who} has a Raft history that diverges from that of {}, which {leader}: {fork}. They exchange no entries, and each may have writes that the other lacks.",
                 self.config.node_name
             ),
-            remedy: match is_former && server.consensus.has_active_leader() {
+            remedy: match is_former && has_leader {
                 true => format!("If {name} was stopped, or its data was set aside, this alarm ends within two minutes. Otherwise stop it, and run `agent operator raft set-aside -data-dir=DIR` there before it starts again."),
                 false => "A data directory was copied, put back from an earlier time, or left out of a recovery. Decide which history to keep, and stop the servers of the other. To add one of them again, run `agent operator raft set-aside -data-dir=DIR` on it and start it; `agent clone` on a copy of its data directory lets you read what it had.".to_owned(),
             },
-        }
+        };
+        (alarm, cause)
     }
 
     /// Logs the alarms, and compares the history with that of copies.
