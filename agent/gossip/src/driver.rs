@@ -20,7 +20,7 @@ use super::events::MemberView;
 use super::foca_codec::Codec;
 use super::identity::Identity;
 use super::known_servers::{KnownServer, KnownServers};
-use super::metadata::{MemberMetadata, SharedMetadata};
+use super::metadata::SharedMetadata;
 use super::snapshot::{KnownMember, Snapshot, Writer};
 use super::swim::{Due, Health, Outbox, Size, SuspectCheck, Swim, Timers, config};
 use super::user::UserEvent;
@@ -253,7 +253,7 @@ impl Driver {
         } = parts;
         let mut tasks = JoinSet::new();
         tasks.spawn(served);
-        let metadata = SharedMetadata::new(MemberMetadata::new(settings.id));
+        let metadata = shared.metadata.clone();
         metadata.lock().user.delivered = snapshot.events;
         let incarnation = Arc::<AtomicU16>::default();
         let swim = Swim::with_custom_broadcast(

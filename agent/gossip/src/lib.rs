@@ -526,6 +526,12 @@ impl Gossip {
         }
     }
 
+    /// Whether a member was removed by [`Self::force_leave`] with `prune`. Others may be missing from the list because this
+    /// node has not found them yet.
+    pub fn is_pruned(&self, id: Uuid) -> bool {
+        self.member_list().get(id).is_none() && self.shared.metadata.lock().is_pruned(id)
+    }
+
     /// Stops without notifying other members, as if the process had died. The port is free afterwards.
     pub async fn shutdown(&self) {
         self.ask(|reply| Command::Shutdown { reply }).await;

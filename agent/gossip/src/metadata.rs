@@ -107,6 +107,14 @@ impl MemberMetadata {
             .map(|(_, intent)| intent)
     }
 
+    /// Whether `force-leave -prune` applies to the latest generation of a member.
+    pub(crate) fn is_pruned(&self, id: Uuid) -> bool {
+        let known = self.record(id).zip(self.intent(id));
+        known.is_some_and(|(record, (generation, intent))| {
+            intent == Intent::Forgotten && generation >= record.generation
+        })
+    }
+
     /// Whether a newer record than the stored one is known to exist.
     pub(crate) fn wants_record(&self, identity: &Identity) -> bool {
         let have = self.record(identity.id).map(Record::order);

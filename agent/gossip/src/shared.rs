@@ -13,14 +13,16 @@ use super::affiliation::Summary;
 use super::conflicts::Conflicts;
 use super::encryption::{self, Sealer};
 use super::keyring::KeyringOp;
+use super::metadata::{MemberMetadata, SharedMetadata};
 use super::{Event, Member, MemberList, UserEvent, codec};
 use agent_types::ReportedErrors;
 use agent_types::coordinate::Coordinate;
 
-/// State published by the driver. Readers never wait for it.
+/// State published by the driver. Readers wait only for the lock of `metadata`.
 pub(crate) struct Shared {
     pub(super) members: ArcSwap<MemberList>,
     pub(super) local: Arc<ArcSwap<Member>>,
+    pub(super) metadata: SharedMetadata,
     pub(super) changes: watch::Sender<u64>,
     pub(super) server_changes: watch::Sender<()>,
     pub(super) events: broadcast::Sender<Event>,
@@ -48,6 +50,7 @@ impl Shared {
         let local = Arc::new(local);
         Self {
             members: ArcSwap::from_pointee(MemberList::from_iter([Arc::clone(&local)])),
+            metadata: SharedMetadata::new(MemberMetadata::new(local.id)),
             local: Arc::new(ArcSwap::new(local)),
             changes: watch::Sender::new(0),
             server_changes: watch::Sender::new(()),

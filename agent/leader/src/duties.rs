@@ -2,7 +2,7 @@
 //!
 //! No task depends on the success of another. The tasks take turns, and what is refused pauses alone.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use super::coordinates::PendingCoordinates;
 use super::expiry::Expiry;
 use super::feature_gate::FeatureGate;
 use super::history::{HistoryRecorder, Observed};
-use super::peers::{Policy, View};
+use super::peers::{Policy, StableLearners, View};
 use super::session_timers::SessionTimers;
 use super::timings::{Timings, Work};
 use agent_config::Connect;
@@ -27,7 +27,7 @@ use agent_data_dir::takeover::awaited::is_awaited;
 use agent_env::Env;
 use agent_gossip::{self, Event, Gossip, Member};
 use agent_raft::SharedStore;
-use agent_raft::{self, Consensus, RaftId, Status};
+use agent_raft::{self, Consensus, Status};
 use agent_state::{Autopilot, Command, ConfigEntry, Feature, Outcome, Stamped};
 use server_change::ServerChange;
 
@@ -140,8 +140,8 @@ struct LeadershipState {
     next_task: usize,
     /// Pauses of what was refused.
     backoff: Backoff,
-    /// Time since which each learner has been caught up.
-    caught_up: BTreeMap<RaftId, Instant>,
+    /// How long each learner has been fit to vote.
+    learners: StableLearners,
     /// The change of the Raft configuration that is in progress.
     server_change: ServerChange,
     /// What the history of the servers does not tell yet.
@@ -170,7 +170,7 @@ impl LeadershipState {
         Self {
             next_task: 0,
             backoff: Backoff::default(),
-            caught_up: BTreeMap::new(),
+            learners: StableLearners::default(),
             server_change: ServerChange::default(),
             history: HistoryRecorder::default(),
             entries_done: BTreeSet::new(),
@@ -243,27 +243,6 @@ impl LeadershipState {
         let pause = self.backoff.next_end(now).unwrap_or(expiry);
         expiry.min(pause).min(now + RECONCILE_INTERVAL)
     }
-
-    /// Learners that have not been caught up for long enough to be promoted.
-    fn unstable(
-        &mut self,
-        view: &View<'_>,
-        policy: &Policy,
-        long_enough: Duration,
-    ) -> BTreeSet<RaftId> {
-        let now = Instant::now();
-        let ready = |id: &RaftId| !view.voters.contains(id) && view.caught_up(*id, policy);
-        self.caught_up.retain(|id, _| ready(id));
-        for id in view.peers.keys().filter(|id| ready(id)) {
-            self.caught_up.entry(*id).or_insert(now);
-        }
-        let is_recent = |since: &Instant| now.duration_since(*since) < long_enough;
-        self.caught_up
-            .iter()
-            .filter(|(_, since)| is_recent(since))
-            .map(|(id, _)| *id)
-            .collect()
-    }
 }
 
 impl Duties {
@@ -332,8 +311,7 @@ impl Duties {
             let next_time = state.next_time();
             let is_leaving = |member: &Arc<Member>| member.status == agent_gossip::Status::Leaving;
             let awaits_response = !now.is_settled()
-                || (!now.silent_voters().is_empty()
-                    && self.gossip.servers().iter().any(is_leaving));
+                || (!now.silent_peers().is_empty() && self.gossip.servers().iter().any(is_leaving));
             tokio::select! {
                 _ = members.changed() => {}
                 alive = status.roles_changed() => if !alive { return },
@@ -385,6 +363,7 @@ impl Duties {
             BTreeSet::new(),
             state.backoff.paused_servers(Instant::now()),
         );
+        let pruned = (status.peers.iter()).filter(|(_, peer)| self.gossip.is_pruned(peer.node_id));
         let mut view = View {
             cluster,
             datacenter: &self.datacenter,
@@ -395,11 +374,13 @@ impl Duties {
             joint: status.joint,
             last_index: status.last_index,
             matched: &status.matched,
-            silent: &status.silent_voters(),
+            silent: &status.silent_peers(),
+            pruned: &pruned.map(|(id, _)| *id).collect(),
             unstable: &none,
             paused: &paused,
         };
-        let unstable = state.unstable(&view, &policy, autopilot.server_stabilization_time);
+        let time_min = autopilot.server_stabilization_time;
+        let unstable = (state.learners).unstable(&view, &policy, time_min, Instant::now());
         view.unstable = &unstable;
         state.history.observe(&Observed {
             cluster,

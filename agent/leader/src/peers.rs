@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
+use std::time::Duration;
 
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::bootstrap::raft_cluster_of;
@@ -54,8 +56,10 @@ pub struct View<'a> {
     pub last_index: u64,
     /// Last log index that each other server is known to have; missing until it has answered.
     pub matched: &'a BTreeMap<RaftId, u64>,
-    /// Voters that do not respond to the leader. Gossip takes seconds to notice a failure.
+    /// Servers that do not respond to the leader. Gossip takes seconds to notice a failure.
     pub silent: &'a BTreeSet<RaftId>,
+    /// Servers that `force-leave -prune` has removed from `members`.
+    pub pruned: &'a BTreeSet<RaftId>,
     /// Learners that have not been healthy for long enough to become voters.
     pub unstable: &'a BTreeSet<RaftId>,
     /// Servers whose last change was refused. They wait for the next attempt, and the others do not wait for them.
@@ -69,6 +73,29 @@ impl View<'_> {
         self.matched
             .get(&id)
             .is_some_and(|matched| trails_to(matched) >= self.last_index)
+    }
+}
+
+/// The time since which each learner has been caught up and has responded.
+#[derive(Debug, Default)]
+pub(crate) struct StableLearners(BTreeMap<RaftId, Instant>);
+
+impl StableLearners {
+    /// Records the learners that are caught up at `now`, and returns those that have not been stable for `time_min`.
+    pub(crate) fn unstable(
+        &mut self,
+        view: &View<'_>,
+        policy: &Policy,
+        time_min: Duration,
+        now: Instant,
+    ) -> BTreeSet<RaftId> {
+        let ready = |id: &RaftId| !view.voters.contains(id) && view.caught_up(*id, policy);
+        // While little is written, a learner that is cut off still counts as caught up.
+        (self.0).retain(|id, _| ready(id) && !view.silent.contains(id));
+        let learners = view.peers.keys().copied().filter(ready);
+        learners
+            .filter(|id| now - *self.0.entry(*id).or_insert(now) < time_min)
+            .collect()
     }
 }
 
@@ -195,7 +222,8 @@ fn removal_of_left(view: &View<'_>, servers: &[Server<'_>]) -> Option<Change> {
                 RemovalReason::Replaced
             } else if same_node.is_some_and(|s| {
                 s.raft_id == id && matches!(s.member.status, Status::Left | Status::Leaving)
-            }) {
+            }) || (view.pruned.contains(&id) && !is_alive(view, servers, id))
+            {
                 RemovalReason::Left
             } else if runs_as_client(view, node) && !is_alive(view, servers, id) {
                 RemovalReason::Client

@@ -98,8 +98,6 @@ pub struct Status {
     pub lacking_space: BTreeSet<RaftId>,
     /// Where writes are stuck on this server, if they are.
     pub stall: Option<Stall>,
-    /// Why Raft has stopped, if it has.
-    pub failed: Option<String>,
 }
 
 impl Status {
@@ -164,11 +162,6 @@ impl Status {
                 .collect(),
             lacking_space: BTreeSet::new(),
             stall: None,
-            failed: metrics
-                .running_state
-                .as_ref()
-                .err()
-                .map(|fatal| fatal.to_string()),
         }
     }
 
@@ -199,7 +192,6 @@ impl Status {
             contacts: BTreeMap::new(),
             lacking_space: BTreeSet::new(),
             stall: None,
-            failed: None,
         }
     }
 
@@ -233,9 +225,9 @@ impl Status {
         silence.is_some_and(|silence| *silence <= RESPONSE_AGE_MAX)
     }
 
-    /// On the leader: the other voters that have not responded to its last heartbeats.
-    pub fn silent_voters(&self) -> BTreeSet<RaftId> {
-        let others = self.voters.iter().copied().filter(|id| *id != self.id);
+    /// On the leader: the other servers that have not responded to its last heartbeats.
+    pub fn silent_peers(&self) -> BTreeSet<RaftId> {
+        let others = self.peers.keys().copied().filter(|id| *id != self.id);
         others.filter(|id| !self.responds(*id)).collect()
     }
 

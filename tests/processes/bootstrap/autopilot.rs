@@ -128,3 +128,38 @@ fn an_isolated_server_returns_without_disturbing_the_leader() {
     assert_eq!(cluster.leader_among(&SERVERS), leader);
     written.check(cluster[isolated].http(), "w", "consistent");
 }
+
+#[test]
+fn force_leave_with_prune_removes_a_voter() {
+    let mut cluster = Cluster::formed();
+    cluster["C"].kill();
+    cluster["B"].cli(&["force-leave", "-prune", "C"]).success();
+    cluster.wait_for_voters(&["A", "B"]);
+}
+
+#[test]
+fn remove_peer_takes_the_dead_one_of_two_servers_with_an_address() {
+    let mut cluster = Cluster::formed();
+    let keep = "-cleanup-dead-servers=false";
+    cluster["A"]
+        .cli(&["operator", "autopilot", "set-config", keep])
+        .success();
+    cluster["C"].kill();
+    let members = [("A", "alive"), ("B", "alive"), ("C", "failed")];
+    cluster.wait_for_members("A", &members);
+    let a = cluster.address("A");
+    cluster["D"].ip = cluster["C"].ip;
+    cluster["D"].start(&["-server", "-retry-join", &a]);
+    eventually("D votes", || match cluster["A"].voters()? {
+        voters if voters.len() == 4 => Ok(()),
+        voters => Err(format!("{voters:?}")),
+    });
+    let address = format!("-address={}", cluster["C"].server_address());
+    cluster["A"]
+        .cli(&["operator", "raft", "remove-peer", &address])
+        .success();
+    let configuration = cluster["A"].json("/v1/operator/raft/configuration");
+    let servers = configuration["Servers"].as_array().expect("a list");
+    let names: Vec<_> = servers.iter().map(|server| &server["Node"]).collect();
+    assert_eq!(names, ["A", "B", "D"]);
+}

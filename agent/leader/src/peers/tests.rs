@@ -16,6 +16,7 @@ struct Cluster {
     voters: BTreeSet<RaftId>,
     matched: BTreeMap<RaftId, u64>,
     silent: BTreeSet<RaftId>,
+    pruned: BTreeSet<RaftId>,
     unstable: BTreeSet<RaftId>,
     paused: BTreeSet<RaftId>,
     joint: bool,
@@ -30,6 +31,7 @@ impl Cluster {
             voters: BTreeSet::new(),
             matched: BTreeMap::new(),
             silent: BTreeSet::new(),
+            pruned: BTreeSet::new(),
             unstable: BTreeSet::new(),
             paused: BTreeSet::new(),
             joint: false,
@@ -83,6 +85,7 @@ impl Cluster {
             last_index: 1000,
             matched: &self.matched,
             silent: &self.silent,
+            pruned: &self.pruned,
             unstable: &self.unstable,
             paused: &self.paused,
         }
@@ -145,6 +148,34 @@ fn a_new_server_is_a_learner_until_it_has_caught_up() {
             node: node(2)
         })
     );
+}
+
+#[test]
+fn the_stabilization_time_starts_again_while_a_learner_does_not_respond() {
+    let mut cluster = Cluster::of(2);
+    cluster.voters.remove(&2);
+    let (mut learners, start) = (StableLearners::default(), Instant::now());
+    let time_min = Duration::from_secs(10);
+    for (second, responds, is_stable) in [
+        (0, true, false),
+        (10, false, false),
+        (19, true, false),
+        (20, true, true),
+    ] {
+        cluster.silent = (!responds).then_some(2).into_iter().collect();
+        let now = start + Duration::from_secs(second);
+        let unstable = learners.unstable(&cluster.view(), &POLICY, time_min, now);
+        assert_eq!(unstable.is_empty(), is_stable, "after {second} s");
+    }
+}
+
+#[test]
+fn a_server_that_gossip_does_not_list_is_removed_only_if_it_was_pruned() {
+    let mut cluster = Cluster::of(3);
+    cluster.members.pop();
+    assert_eq!(cluster.next(), None);
+    cluster.pruned.insert(3);
+    assert!(matches!(cluster.next(), Some(Change::Remove { id: 3, .. })));
 }
 
 #[test]

@@ -465,11 +465,13 @@ impl Server {
     }
 
     async fn remove_peer(&self, peer: &PeerRef, status: &raft::Status) -> Result<Answer, Error> {
-        let found = status.peers.iter().find(|(_, node)| match peer {
+        let found = status.peers.iter().filter(|(_, node)| match peer {
             PeerRef::Address(address) => node.addr.to_string() == *address,
             PeerRef::Id(id) => node.node_id.to_string() == *id,
         });
-        let Some((&id, node)) = found else {
+        // A new server may have the address of the one that it replaces.
+        let silent = status.silent_peers();
+        let Some((&id, node)) = found.max_by_key(|(id, _)| silent.contains(id)) else {
             return Err(match peer {
                 PeerRef::Address(address) => Error::NoSuchPeer(address.clone()),
                 PeerRef::Id(id) => Error::Refused(format!(
