@@ -333,6 +333,7 @@ mod tests {
             last_index: 1,
             matched: &matched,
             silent: &unstable,
+            pruned: &unstable,
             unstable: &unstable,
             paused: &unstable,
         };
