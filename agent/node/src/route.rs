@@ -21,6 +21,7 @@ use agent_rpc::{Answer, Mark, Request, Response};
 use agent_state::{Command, Outcome, Stamped};
 use agent_types::Secret;
 
+mod attempts;
 mod cache;
 mod cut_off;
 mod forwarded;
@@ -36,6 +37,7 @@ pub(super) mod server_addresses;
 pub(super) mod snapshot;
 mod stale;
 
+use attempts::{Attempts, Probes};
 pub use cache::CacheControl;
 pub(super) use cut_off::{LeaderlessSince, leaderless_time_max, watch_leader_contact};
 use forwarded::ForwardedReads;
@@ -72,6 +74,7 @@ pub(crate) struct Router {
     limiter: Arc<Limiter>,
     rpc_pool: Arc<Pool>,
     leader_hint: LeaderHint,
+    probes: Probes,
     /// Shared blocking queries and the agent cache.
     forwarded: ForwardedReads,
 }
@@ -93,6 +96,7 @@ impl Router {
             limiter: limiter.clone(),
             rpc_pool: rpc_pool.clone(),
             leader_hint: LeaderHint::default(),
+            probes: Probes::default(),
             forwarded: ForwardedReads::default(),
         })
     }
@@ -458,11 +462,11 @@ impl<'a> Route<'a> {
         deadline: Instant,
     ) -> Response {
         let mut fallback = None;
+        let mut attempts = Attempts::new(*self, deadline);
         while !servers.is_empty() {
             let pick = self.router.pick_server(servers.len());
-            let answered = self
-                .ask(servers.swap_remove(pick), &request(), deadline)
-                .await;
+            let answered = attempts.ask(servers.swap_remove(pick), request()).await;
+            let answered = answered.map_or(Response(Err(Error::NoLeader)), |(_, one)| one);
             match answered.0 {
                 Err(Error::NoLeader) => {}
                 // A server that has just joined knows no configuration yet.
@@ -479,7 +483,8 @@ impl<'a> Route<'a> {
             let alive = self.router.membership.alive_servers();
             servers.retain(|server| alive.contains(server));
         }
-        fallback.unwrap_or_else(|| Response(Err(self.router.no_server_error())))
+        let answered = attempts.late_response().await.or(fallback);
+        answered.unwrap_or_else(|| Response(Err(self.router.no_server_error())))
     }
 
     /// Sends a request to one server, with the time that remains until `deadline`.

@@ -16,6 +16,7 @@ use agent_state::{Answer, Command, KvCommand, KvOp, KvWrite, Outcome, Query, Ses
 mod connections;
 mod pools;
 mod replication;
+mod silent_server;
 mod startup;
 mod versions;
 

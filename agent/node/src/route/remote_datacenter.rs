@@ -1,17 +1,19 @@
 //! Requests to another datacenter. A client sends them to a server of its own datacenter, which forwards them to a
 //! server of the other one, which forwards them to its leader if necessary.
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::stale::{is_current, only_current};
-use super::{CALL_TIMEOUT, PROPOSE_TIMEOUT};
+use super::{Attempts, CALL_TIMEOUT, PROPOSE_TIMEOUT};
 use crate::limits::Operation;
 use crate::{Caller, Consistency, Datacenter, Error, ReadOptions, Reply, Route, Router, Scope};
 use agent_rpc::{Answer, Request, Response};
 use agent_state::Query;
+use agent_types::Secret;
 
 /// Extra time for a request to another datacenter, which may have to wait for a leader there too.
 const REMOTE_LEADER_TIMEOUT: Duration = Duration::from_secs(7);
@@ -41,6 +43,7 @@ impl Route<'_> {
     ) -> Result<Answer, Error> {
         let (servers, forwarded) = self.next_servers(datacenter)?;
         let sender = self.without_local_token();
+        let mut attempts = Attempts::new(self.with(&sender), deadline);
         let mut lacks_path = false;
         for (at, &server) in servers.iter().enumerate() {
             let request = Request::InDatacenter {
@@ -48,18 +51,21 @@ impl Route<'_> {
                 forwarded,
                 request: Box::new(request()),
             };
-            let answered = self.with(&sender).try_ask(server, &request, deadline).await;
+            let answered = attempts.ask(server, Cow::Owned(request)).await;
             if let Some(wan) = &self.router.membership.wan {
-                let stays = answered.as_ref().is_some_and(has_leader);
+                let current = answered.as_ref().filter(|(_, one)| has_leader(one));
                 let next = servers[(at + 1) % servers.len()];
-                wan.prefer_server(datacenter, if stays { server } else { next });
+                wan.prefer_server(datacenter, current.map_or(next, |(from, _)| *from));
             }
             match answered {
                 // That server may not have joined the WAN pool yet.
-                Some(Response(Err(Error::NoPath))) if !forwarded => lacks_path = true,
-                Some(answered) => return answered.0,
+                Some((_, Response(Err(Error::NoPath)))) if !forwarded => lacks_path = true,
+                Some((_, answered)) => return answered.0,
                 None => {}
             }
+        }
+        if let Some(answered) = attempts.late_response().await {
+            return answered.0;
         }
         Err(match forwarded {
             true => Error::Unreachable,
@@ -73,9 +79,10 @@ impl Route<'_> {
         match (&self.router.membership.wan, self.server()) {
             (Some(wan), _) => {
                 let last = wan.preferred_server(datacenter);
-                let route =
+                let mut route =
                     wan.routing_table()
                         .route(datacenter, last, &*self.router.env.random)?;
+                route.sort_by_cached_key(|server| self.router.probes.is_silent(*server));
                 Ok((route, true))
             }
             (None, Some(_)) => Err(Error::NoPath),
@@ -126,6 +133,20 @@ impl Route<'_> {
             .ask_datacenter(datacenter, || request(options), deadline)
             .await?;
         super::read::into_reply(answer)
+    }
+
+    /// The rules of the caller's token in this route's datacenter.
+    pub(crate) async fn token_rules(self) -> Result<Answer, Error> {
+        if let Some(datacenter) = &self.scope.remote_datacenter {
+            // Without the secret, because that of a local token must stay here.
+            let request = || Request::TokenRules(Secret::default());
+            let deadline = Instant::now() + CALL_TIMEOUT;
+            return self.ask_datacenter(datacenter, request, deadline).await;
+        }
+        match (self.server(), &self.scope.caller) {
+            (Some(server), Caller::Token(secret)) => server.token_rules(secret),
+            _ => Err(Error::Unknown),
+        }
     }
 
     /// Sends a request to any server of this datacenter, for clients.
