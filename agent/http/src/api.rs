@@ -84,6 +84,7 @@ macro_rules! api_of_node {
 api_of_node! {
     async fn keyring(&self, op: KeyringOp, own_only: bool) -> Result<Vec<PoolKeys>, NodeError>;
     async fn holder(&self) -> Result<Option<SharedResolvedToken>, NodeError>;
+    async fn holder_in_datacenter(&self) -> Result<Option<SharedResolvedToken>, NodeError>;
     async fn holder_of_report(&self) -> Result<Option<SharedResolvedToken>, NodeError>;
     async fn datacenters(&self) -> Result<Vec<Datacenter>, NodeError>;
     async fn join_wan(&self, address: &str) -> Result<usize, JoinError>, in membership;

@@ -214,6 +214,7 @@ impl Node {
                 reply.map(read_answer)
             }
             Request::Peers => node.peers().await,
+            Request::TokenRules(_) => node.route().token_rules().await,
             Request::RaftConfiguration(led) => {
                 let found = node.route().raft_configuration(!led).await;
                 found.map(|(servers, index)| Answer::RaftConfiguration(servers, index))

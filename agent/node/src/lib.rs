@@ -271,6 +271,14 @@ impl Node {
         self.inner.resolver.holder(self.route())
     }
 
+    /// As [`Node::holder`], with the rules that the token has in this handle's datacenter, and this agent's default policy.
+    ///
+    /// # Errors
+    /// As [`Node::holder`], and if that datacenter is unreachable.
+    pub async fn holder_in_datacenter(&self) -> Result<Option<SharedResolvedToken>, Error> {
+        self.inner.resolver.holder_in_datacenter(self.route()).await
+    }
+
     /// As [`Node::holder`], but if the servers are slow, a client uses the token that it has cached. Their response then
     /// only updates the cache.
     ///

@@ -252,7 +252,7 @@ pub(super) const ROWS: &[Row] = &[
     same("GET", "/v1/discovery-chain/", "go"),
     same("POST", "/v1/discovery-chain/", "go"),
     same("GET", "/v1/exported-services", "go"),
-    differs("POST", "/v1/internal/acl/authorize", "", "the agent that is asked decides, for its own datacenter"),
+    differs("POST", "/v1/internal/acl/authorize", "", "with `?dc=`, the asked agent's default policy applies"),
     differs("GET", "/v1/imported-services", "go", "an empty list, because there is no peering"),
     same("PUT", "/v1/internal/service-virtual-ip", "go"),
     differs("GET", "/v1/internal/ui/catalog-overview", "curl", "current numbers of what the token may read (Consul: of everything, up to 10 s old); supports blocking queries"),

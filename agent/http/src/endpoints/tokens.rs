@@ -10,7 +10,7 @@ use crate::json;
 use crate::request::Request;
 use crate::response::{Response, empty};
 use crate::{Api, Server};
-use agent_acl::{Access, Resource};
+use agent_acl::{Access, Resource, SharedResolvedToken};
 use agent_node::TokenUse;
 
 /// Maximum number of authorizations in one request. Consul's value.
@@ -72,6 +72,7 @@ pub(crate) async fn authorize<A: Api>(
     if !server.settings().acl {
         return Err(unsupported::acl_disabled());
     }
+    let holder = server.api().holder_in_datacenter().await?;
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
     let (questions, unknown): (Vec<AuthorizeRequest>, _) = json::decode_with_unknown(&body, &[])?;
@@ -86,7 +87,7 @@ pub(crate) async fn authorize<A: Api>(
             segment,
             access,
         } = question;
-        let allow = allowed(server, &resource, &segment, &access)?;
+        let allow = allowed(holder.as_ref(), &resource, &segment, &access)?;
         Ok(AuthorizeResponse {
             resource,
             segment,
@@ -99,8 +100,8 @@ pub(crate) async fn authorize<A: Api>(
     Ok(server.with_warning("/v1/internal/acl/authorize", unknown, response))
 }
 
-fn allowed<A: Api>(
-    server: &Server<A>,
+fn allowed(
+    holder: Option<&SharedResolvedToken>,
     resource: &str,
     segment: &str,
     access: &str,
@@ -114,6 +115,5 @@ fn allowed<A: Api>(
         "write" => Access::Write,
         other => return Err(wrong(&format!("access {other:?}"))),
     };
-    let may = |holder: &agent_acl::SharedResolvedToken| holder.may(resource, segment, access);
-    Ok(server.holder().is_none_or(may))
+    Ok(holder.is_none_or(|holder| holder.may(resource, segment, access)))
 }

@@ -98,8 +98,8 @@ pub(crate) fn required_permission(route: Route, method: &str) -> Permission {
         Route::Event(Event::Fire | Event::List) => CheckedByHandler,
         Route::Acl(route) => acl_permission(route, is_read),
         Route::Tokens(Tokens::SetAgentToken) => Agent(Resource::Agent, Write),
-        // Anybody may ask what their own token allows.
-        Route::Tokens(Tokens::Authorize) => CheckedByHandler,
+        // Anybody may ask what their own token allows. The handler has it resolved in the request's datacenter.
+        Route::Tokens(Tokens::Authorize) => CheckedByServer,
         Route::Unsupported(
             Unsupported::Peering | Unsupported::Peerings | Unsupported::PeeredServices,
         ) if is_read => Agent(Resource::Peering, Read),

@@ -1,6 +1,6 @@
 //! `?dc=`: forwards requests to other datacenters.
 
-use super::route::{Catalog, Connect, Coordinate, Event, Operator, Route};
+use super::route::{Catalog, Connect, Coordinate, Event, Operator, Route, Tokens};
 use super::{ResponseFuture, Server};
 use crate::error::Error;
 use crate::request::{Params, Request};
@@ -37,7 +37,7 @@ fn is_about_agent(route: Route) -> bool {
         route,
         Route::Agent(_)
             | Route::Local(_)
-            | Route::Tokens(_)
+            | Route::Tokens(Tokens::SetAgentToken)
             | Route::Event(Event::List)
             | Route::Catalog(Catalog::Datacenters)
             | Route::Coordinate(Coordinate::Datacenters)

@@ -47,6 +47,10 @@ impl Api for Arc<FakeNode> {
         self.holder.lock().unwrap().clone()
     }
 
+    async fn holder_in_datacenter(&self) -> Result<Option<SharedResolvedToken>, NodeError> {
+        self.holder().await
+    }
+
     async fn holder_of_report(&self) -> Result<Option<SharedResolvedToken>, NodeError> {
         self.holder().await
     }

@@ -321,6 +321,14 @@ fn a_request_to_another_datacenter_is_authorized_only_there() {
         let (http, secret) = (both.primary(), text(&token, "SecretID"));
         let forwarded = put(&both.secondary(), "/v1/acl/token", &secret, &json!({}));
         assert_eq!(forwarded.status, if scope == "dc1" { 200 } else { 403 });
+        for asked in [&http, &both.secondary()] {
+            for datacenter in ["dc1", "dc2"] {
+                assert_eq!(
+                    may_read_acls(asked, datacenter, &secret),
+                    datacenter == scope
+                );
+            }
+        }
         for path in [
             "acl/tokens",
             "snapshot",
@@ -344,6 +352,22 @@ fn a_request_to_another_datacenter_is_authorized_only_there() {
             assert_eq!(reply.status, status, "{scope} {path}");
         }
     }
+    let local = json!({"Local": true, "Policies": [{"Name": "global-management"}]});
+    let local = put(&both.secondary(), "/v1/acl/token", MANAGEMENT_TOKEN, &local);
+    let secret = text(&json_of(&local), "SecretID");
+    assert!(may_read_acls(&both.primary(), "dc2", &secret));
+    assert!(!may_read_acls(&both.secondary(), "dc1", &secret));
+}
+
+/// What the web interface is told about a token in a datacenter.
+fn may_read_acls(http: &Http, datacenter: &str, secret: &str) -> bool {
+    let path = with(
+        &format!("/v1/internal/acl/authorize?dc={datacenter}"),
+        secret,
+    );
+    let body = br#"[{"Resource": "acl", "Access": "read"}]"#;
+    let reply = http.request_within(tests::DEADLINE, "POST", &path, body);
+    json_of(&reply.expect("an answer"))[0]["Allow"] == true
 }
 
 #[test]

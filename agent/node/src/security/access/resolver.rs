@@ -83,6 +83,28 @@ impl TokenResolver {
         }
     }
 
+    /// As [`Self::holder`], with the rules that the token has in the route's datacenter.
+    pub(crate) async fn holder_in_datacenter(
+        self: &Arc<Self>,
+        route: Route<'_>,
+    ) -> Result<Option<SharedResolvedToken>, Error> {
+        let Some(datacenter) = &route.scope.remote_datacenter else {
+            return self.holder(route).await;
+        };
+        route.check_rate_limit(|| Operation::GRANT)?;
+        match route.token_rules().await {
+            Ok(Answer::TokenRules(granted)) => {
+                let resolver = new_resolver(&self.config.acl, datacenter);
+                Ok(Some(Arc::new(resolver.compile(&granted)?)))
+            }
+            Ok(_) => Err(Error::Unknown),
+            Err(Error::AclDisabled) => Ok(None),
+            // Servers of 0.4.0 do not tell another datacenter.
+            Err(Error::Refused(_)) => self.holder(route).await,
+            Err(error) => Err(error),
+        }
+    }
+
     /// Resolves the token of a TTL report without waiting for absent servers, or the TTL would expire meanwhile.
     pub(crate) async fn holder_of_report(
         self: &Arc<Self>,
