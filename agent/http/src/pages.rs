@@ -3,7 +3,6 @@
 //! The endpoints that only this page uses are in `ui.rs`. ACLs do not apply to files: the page asks for a token, and sends it
 //! with its requests.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -172,7 +171,8 @@ fn render(index: &File, data: &serde_json::Value) -> Result<File, Error> {
 }
 
 /// What the template can show, with Consul's names. `DNSDomain`, `NodeName`, `Release` and `Version` are this project's own.
-fn template_data(settings: &Settings, dashboards: &BTreeMap<String, String>) -> serde_json::Value {
+fn template_data<A: Api>(server: &Server<A>) -> serde_json::Value {
+    let settings = server.settings();
     json!({
         "ACLsEnabled": settings.acl,
         "ContentPath": settings.ui.content_path,
@@ -181,10 +181,10 @@ fn template_data(settings: &Settings, dashboards: &BTreeMap<String, String>) -> 
         "LocalDatacenter": settings.datacenter,
         "NodeName": settings.node_name,
         "PeeringEnabled": false,
-        "PrimaryDatacenter": settings.primary_datacenter,
+        "PrimaryDatacenter": server.primary_datacenter(),
         "Release": agent_types::version::AGENT_VERSION,
         "UIConfig": {
-            "dashboard_url_templates": dashboards,
+            "dashboard_url_templates": server.process().dashboards(),
             "hcp_enabled": false,
             "metrics_provider": "",
             "metrics_proxy_enabled": false,
@@ -227,7 +227,7 @@ pub(super) fn respond<'a, A: Api>(
     };
     let name = name.to_owned();
     let known = request.params.get(ENTITY_TAG).map(str::to_owned);
-    let data = template_data(settings, &server.process().dashboards());
+    let data = template_data(server);
     Box::pin(async move {
         let file = match settings.ui.dir.clone() {
             None => find(None, &name, &data),

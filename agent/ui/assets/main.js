@@ -117,11 +117,12 @@ async function open() {
   place = next;
   const dc = place.dc || config.LocalDatacenter;
   leader.follow(dc);
+  access.follow(dc);
   if (place.segments.join("") === "") {
     page = loading;
     place = { ...place, dc };
     update();
-    const start = await startPage();
+    const start = await startPage(dc);
     if (!signal.aborted) {
       go(address(dc, start), true);
     }
@@ -138,9 +139,12 @@ async function open() {
   }
 }
 
-/** The overview if the token may read it, otherwise the services. */
-async function startPage() {
-  return (await may("operator", "read")) ? "overview" : "services";
+/**
+ * The overview if the token may read it, otherwise the services.
+ * @param {string} dc
+ */
+async function startPage(dc) {
+  return (await may(dc, "operator", "read")) ? "overview" : "services";
 }
 
 /**

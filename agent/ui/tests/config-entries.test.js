@@ -320,3 +320,13 @@ variant("names are only ever names", async (context) => {
     await page.getByRole("heading", { level: 1, name: "Config entries" }).waitFor();
   }
 });
+
+variant("a secondary datacenter links to the primary instead of offering changes", async (context) => {
+  const name = "ui-config-replica";
+  await api("PUT", "/v1/config", { Kind: "service-defaults", Name: name });
+  context.after(() => api("DELETE", `/v1/config/service-defaults/${name}`));
+  const page = await open(context, `dc1/config/service-defaults/${name}`, { config: { PrimaryDatacenter: "dc0" } });
+  const link = page.getByRole("link", { name: "dc0" });
+  assert.equal(await link.getAttribute("href"), `/ui/dc0/config/service-defaults/${name}`);
+  assert.equal(await page.getByRole("button", { name: /^(Save|Delete)$/ }).count(), 0);
+});

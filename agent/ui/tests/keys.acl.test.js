@@ -25,6 +25,24 @@ async function token(context, name, Rules) {
   return made.SecretID;
 }
 
+variant("a page of another datacenter offers what the token may do there", async (context) => {
+  await api("PUT", kv("there"), "value", management);
+  const page = await open(context, "dc1/services", management);
+  // dc2 has the data of dc1, and allows only reads.
+  await page.route(/[?&]dc=dc2/, async (route) => {
+    const request = route.request();
+    if (!request.url().includes("/acl/authorize")) {
+      return route.continue({ url: request.url().replace("dc=dc2", "dc=dc1") });
+    }
+    /** @type {{Access: string}[]} */
+    const asked = request.postDataJSON();
+    return route.fulfill({ json: asked.map(({ Access }) => ({ Allow: Access === "read" })) });
+  });
+  await page.goto(new URL(`/ui/dc2/kv/${ROOT}`, page.url()).href);
+  await page.getByRole("link", { name: "there" }).click();
+  await page.getByText("Read-only: your token lacks key:write for this key.").waitFor();
+});
+
 test("a token that may read is offered no change", async (context) => {
   await api("PUT", kv("read/name"), "value", management);
   const secret = await token(context, "read", `key_prefix "${ROOT}read/" { policy = "read" }`);

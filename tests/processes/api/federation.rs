@@ -403,6 +403,18 @@ fn config_entries_are_written_in_the_primary_datacenter_and_replicated() {
 }
 
 #[test]
+fn the_web_interface_of_a_client_learns_the_primary_from_its_servers() {
+    let mut cluster = Cluster::new();
+    let first = cluster.address("A");
+    cluster["A"].start(&[&["-server", "-bootstrap"][..], &flags("dc2", &first)].concat());
+    cluster["A"].wait_until_up();
+    cluster[CLIENT].start(&["-datacenter=dc2", "-ui", "-retry-join", &first]);
+    cluster[CLIENT].wait_for_leader();
+    let page = cluster[CLIENT].get("/ui/").text();
+    assert!(page.contains(r#""PrimaryDatacenter":"dc1""#), "{page}");
+}
+
+#[test]
 fn an_unreachable_datacenter_has_its_own_error_and_can_return() {
     let mut both = Federation::joined();
     both.dc2["A"].put("/v1/kv/kept", "before");

@@ -18,6 +18,8 @@ const WARNING_MS = 5 * 60_000;
 export class Access {
   /** Whether the token may see the pages about ACLs. */
   canReadAcls = false;
+  /** The datacenter of the open page. @private */
+  dc = config.LocalDatacenter;
   /** Ends the check of the token. */
   checking = new AbortController();
   /** @type {Live<{Name?: string, Description: string, ExpirationTime?: string}> | undefined} */
@@ -39,15 +41,29 @@ export class Access {
     }
   }
 
+  /** @param {string} dc The datacenter of the open page. */
+  follow(dc) {
+    if (config.ACLsEnabled && dc !== this.dc) {
+      this.dc = dc;
+      this.checkAcls();
+    }
+  }
+
   /** @private */
-  async start() {
+  start() {
     this.checking.abort();
     this.checking = new AbortController();
     const { signal } = this.checking;
     const options = { signal, changed: this.update, every: CHECK_MS };
     this.own = token() ? new Live("/v1/acl/token/self", options) : undefined;
-    const canReadAcls = await may("acl", "read");
-    if (!signal.aborted) {
+    this.checkAcls();
+  }
+
+  /** @private */
+  async checkAcls() {
+    const { dc, checking } = this;
+    const canReadAcls = await may(dc, "acl", "read");
+    if (!checking.signal.aborted && dc === this.dc) {
       this.canReadAcls = canReadAcls;
       this.update();
     }

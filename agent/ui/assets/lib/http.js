@@ -48,6 +48,7 @@ export class ApiError extends Error {
  * @property {AbortSignal} [signal]
  * @property {(text: string) => any} [decode] Reads an answer that `JSON.parse` would change.
  * @property {boolean} [reads] Whether it changes nothing, although it is no GET.
+ * @property {boolean} [keepsToken] Whether the token stays in use if it is unknown, as it may be in another datacenter.
  * @property {string} [secret] Another token than that of this page; an empty text for none.
  */
 
@@ -102,7 +103,7 @@ export async function find(path, options) {
  * @param {Options} [options]
  * @returns {Promise<Answer>}
  */
-export async function request(method, path, { query = {}, body, signal, decode, reads, secret } = {}) {
+export async function request(method, path, { query = {}, body, signal, decode, reads, keepsToken, secret } = {}) {
   const used = secret ?? token()?.secret ?? "";
   const response = await answer(path + search({ ...query, stale: isStale && method === "GET" }), {
     method,
@@ -114,7 +115,7 @@ export async function request(method, path, { query = {}, body, signal, decode, 
   const text = await response.text();
   if (!response.ok) {
     const error = new ApiError(response.status, text.trim() || `The agent answered ${response.status}.`);
-    if (error.isUnknownToken) {
+    if (error.isUnknownToken && !keepsToken) {
       endToken(used, method !== "GET" && !reads);
     }
     throw error;

@@ -61,7 +61,7 @@ export class Context {
   right(resource, access, segment) {
     const right = { allowed: false, isKnown: false };
     const ask = async () => {
-      right.allowed = await may(resource, access, segment);
+      right.allowed = await may(this.dc, resource, access, segment);
       right.isKnown = true;
       this.update();
     };
@@ -80,7 +80,7 @@ export class Context {
   rightToAny(resource, access, names) {
     const right = { allowed: false };
     names
-      .then((known) => mayAny(resource, access, known))
+      .then((known) => mayAny(this.dc, resource, access, known))
       .then((allowed) => {
         right.allowed = allowed;
         this.update();

@@ -15,71 +15,83 @@ import { onTokenChange } from "./token.js";
 const ASKED_MAX = 64;
 /** Pause before asking again while the agent or the servers are down. */
 const RETRY_MS = 2_000;
+/** Resources that the pages write as config entries. The primary datacenter authorizes those writes. */
+const OF_CONFIG_ENTRIES = ["intention", "mesh", "operator", "service"];
 
 /** Answers by question. @type {Map<string, Promise<boolean>>} */
 const known = new Map();
 /** @typedef {{right: Right, answer: (allowed: boolean) => void}} Question */
 
-/** Questions that are not sent yet. @type {Question[]} */
-let open = [];
+/** Questions that are not sent yet, by datacenter. @type {Map<string, Question[]>} */
+const open = new Map();
 
 onTokenChange(() => known.clear());
 
 /**
- * Asks once for each right and token, and many at a time.
+ * Asks once for each right, datacenter and token, and many at a time.
+ * @param {string} shown The datacenter of the page.
  * @param {Right["Resource"]} resource
  * @param {Right["Access"]} access
  * @param {string} [segment]
  * @returns {Promise<boolean>}
  */
-export function may(resource, access, segment = "") {
+export function may(shown, resource, access, segment = "") {
   if (!config.ACLsEnabled) {
     return Promise.resolve(true);
   }
-  const question = JSON.stringify([resource, access, segment]);
+  const dc = access === "write" && OF_CONFIG_ENTRIES.includes(resource) ? config.PrimaryDatacenter : shown;
+  const question = JSON.stringify([dc, resource, access, segment]);
   let answer = known.get(question);
   if (!answer) {
-    answer = new Promise((resolve) => {
-      open.push({ right: { Resource: resource, Access: access, Segment: segment }, answer: resolve });
-    });
-    known.set(question, answer);
-    if (open.length === 1) {
+    if (open.size === 0) {
       queueMicrotask(send);
     }
+    const questions = open.get(dc) ?? [];
+    open.set(dc, questions);
+    answer = new Promise((resolve) => {
+      questions.push({ right: { Resource: resource, Access: access, Segment: segment }, answer: resolve });
+    });
+    known.set(question, answer);
   }
   return answer;
 }
 
 /**
  * Whether the token may do something to any name, or to one of these: a token for some services may create things for them.
+ * @param {string} dc
  * @param {Right["Resource"]} resource
  * @param {Right["Access"]} access
  * @param {readonly string[]} names Only the first ones are asked for.
  */
-export async function mayAny(resource, access, names) {
+export async function mayAny(dc, resource, access, names) {
   const asked = ["", ...names.slice(0, ASKED_MAX - 1)];
-  const answers = await Promise.all(asked.map((name) => may(resource, access, name)));
+  const answers = await Promise.all(asked.map((name) => may(dc, resource, access, name)));
   return answers.includes(true);
 }
 
 function send() {
-  const asked = open;
-  open = [];
-  for (let at = 0; at < asked.length; at += ASKED_MAX) {
-    ask(asked.slice(at, at + ASKED_MAX));
+  for (const [dc, asked] of open) {
+    for (let at = 0; at < asked.length; at += ASKED_MAX) {
+      ask(dc, asked.slice(at, at + ASKED_MAX));
+    }
   }
+  open.clear();
 }
 
-/** @param {Question[]} asked */
-async function ask(asked) {
+/**
+ * @param {string} dc
+ * @param {Question[]} asked
+ */
+async function ask(dc, asked) {
   /** @type {{Allow: boolean}[]} */
   let rights = [];
   try {
     const body = asked.map((one) => one.right);
-    rights = (await request("POST", "/v1/internal/acl/authorize", { body, reads: true })).data;
+    const options = { query: { dc }, body, reads: true, keepsToken: dc !== config.LocalDatacenter };
+    rights = (await request("POST", "/v1/internal/acl/authorize", options)).data;
   } catch (error) {
     if (error instanceof ApiError && (error.status === 0 || error.status >= 500)) {
-      setTimeout(ask, RETRY_MS, asked);
+      setTimeout(ask, RETRY_MS, dc, asked);
       return;
     }
     // The page offers nothing that it cannot know to be allowed, and asks again next time.

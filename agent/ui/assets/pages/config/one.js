@@ -6,10 +6,12 @@ import { history } from "../../components/history.js";
 import { button, heading, loaded, notice } from "../../components/parts.js";
 import { Question } from "../../components/question.js";
 import { ServiceNames } from "../../components/service-names.js";
+import { config } from "../../lib/config.js";
 import { managedBy } from "../../lib/external-source.js";
 import { get, path } from "../../lib/http.js";
 import { showJson } from "../../lib/json.js";
 import { h } from "../../lib/render.js";
+import { address } from "../../lib/routes.js";
 import { FORMS } from "./forms.js";
 import { KINDS, nameOf } from "./kinds.js";
 import { editable, remedy, remove, save } from "./requests.js";
@@ -31,6 +33,8 @@ export function oneEntry(context, kind, name) {
   const versions = history(context, question, "config", `${kind}/${name}`, () => !managedBy(entry.data?.Meta));
   const services = new ServiceNames(context);
   const mayWrite = context.right(known?.right ?? "operator", "write", name);
+  // Writes go to the primary datacenter, whose check-and-set knows nothing of a replica's indexes.
+  const isReplica = context.dc !== config.PrimaryDatacenter;
   /** @type {import("../../lib/live.js").Live<Entry>} */
   const entry = followed(context, draft, url, {}, editable);
 
@@ -64,11 +68,12 @@ export function oneEntry(context, kind, name) {
 
   const view = (/** @type {Entry} */ data) => {
     const manager = managedBy(data.Meta);
-    if (manager || !mayWrite.allowed) {
+    if (manager || isReplica || !mayWrite.allowed) {
       return [
         manager
           ? notice("info", `${manager} manages this entry. Edit it there: changes made here would be overwritten.`)
           : null,
+        isReplica && !manager ? inPrimary(kind, name) : null,
         h("pre", { tabindex: "0" }, showJson(editable(data))),
       ];
     }
@@ -84,7 +89,7 @@ export function oneEntry(context, kind, name) {
     title: () => `${kind} ${name}`,
     view: () => {
       const data = draft.form ? entry.data : undefined;
-      const mayDelete = data && mayWrite.allowed && !managedBy(data.Meta);
+      const mayDelete = data && !isReplica && mayWrite.allowed && !managedBy(data.Meta);
       return [
         heading(name, {
           above: [h("a", { href: context.link("config") }, "Config entries"), ` / ${kind}`],
@@ -105,16 +110,21 @@ export function oneEntry(context, kind, name) {
 }
 
 /**
+ * @param {string} kind
+ * @param {string} name
+ */
+function inPrimary(kind, name) {
+  const link = h("a", { href: address(config.PrimaryDatacenter, "config", kind, name) }, config.PrimaryDatacenter);
+  return notice("info", "Config entries are changed in the primary datacenter, ", link, ".");
+}
+
+/**
  * @param {Context} context
  * @param {string} kind
  * @param {string} name
  * @param {boolean} mayCreate
  */
 function missing(context, kind, name, mayCreate) {
-  const address = `${context.link("config", "create")}?${new URLSearchParams({ kind, name })}`;
-  return notice(
-    "info",
-    `There is no ${kind} entry with this name. `,
-    mayCreate ? h("a", { href: address }, "Create it") : null,
-  );
+  const href = `${context.link("config", "create")}?${new URLSearchParams({ kind, name })}`;
+  return notice("info", `There is no ${kind} entry with this name. `, mayCreate ? h("a", { href }, "Create it") : null);
 }

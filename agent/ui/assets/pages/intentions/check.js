@@ -66,8 +66,8 @@ export class IntentionCheck {
    */
   async decide(source, destination, found, signal) {
     try {
-      const visible = await Promise.all([destination, "*"].map((name) => may("intention", "read", name)));
       const query = { dc: this.context.dc, source, destination };
+      const visible = await Promise.all([destination, "*"].map((name) => may(query.dc, "intention", "read", name)));
       const { data } = await get("/v1/connect/intentions/check", { query, signal });
       const intention = deciding(found.data?.[destination] ?? [], source, destination);
       this.answer = { source, destination, allowed: data.Allowed, intention, isComplete: !visible.includes(false) };

@@ -29,7 +29,7 @@ export function create(context, folder) {
 
   const checkName = async () => {
     const checked = name;
-    const found = await findProblem(folder, checked);
+    const found = await findProblem(context.dc, folder, checked);
     if (checked === name) {
       problem = found;
       update();
@@ -100,10 +100,11 @@ export function create(context, folder) {
 
 /**
  * Why there cannot be a key of this name; empty if there can.
+ * @param {string} dc
  * @param {string} folder
  * @param {string} name
  */
-async function findProblem(folder, name) {
+async function findProblem(dc, folder, name) {
   if (name === "") {
     return "Enter a name.";
   }
@@ -112,5 +113,5 @@ async function findProblem(folder, name) {
   } catch (error) {
     return error instanceof Error ? error.message : String(error);
   }
-  return (await may("key", "write", folder + name)) ? "" : "Your token lacks key:write for this name.";
+  return (await may(dc, "key", "write", folder + name)) ? "" : "Your token lacks key:write for this name.";
 }

@@ -191,7 +191,7 @@ function askToDelete(context, question, folder) {
     action: "Delete folder",
     prepare: async () => {
       keys = await keysBelow(context, folder);
-      forbidden = await findForbidden(keys);
+      forbidden = await findForbidden(context.dc, keys);
     },
     isReady: () => keys !== undefined && !forbidden && (typed === folder || `${typed}/` === folder),
     text: () => [
@@ -229,10 +229,11 @@ function askToDelete(context, question, folder) {
 
 /**
  * The first key that the token may not delete. Of many keys only some are looked at: the agent refuses the rest.
+ * @param {string} dc
  * @param {string[]} keys
  */
-async function findForbidden(keys) {
+async function findForbidden(dc, keys) {
   const some = keys.slice(0, CHECKED_MAX);
-  const allowed = await Promise.all(some.map((key) => may("key", "write", key)));
+  const allowed = await Promise.all(some.map((key) => may(dc, "key", "write", key)));
   return some.find((_, at) => !allowed[at]);
 }
