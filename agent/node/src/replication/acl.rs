@@ -146,7 +146,7 @@ fn tokens(reply: Reply) -> Result<(Vec<Arc<AclToken>>, u64), Error> {
 }
 
 impl Server {
-    fn resolves_in_primary(&self) -> bool {
+    pub(super) fn resolves_in_primary(&self) -> bool {
         let authorizer = self.authorizer.as_ref();
         authorizer.is_some_and(|one| one.resolves_in_primary(self.shared.load().acl()))
     }

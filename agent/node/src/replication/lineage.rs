@@ -1,6 +1,7 @@
 //! Decides whether the primary datacenter still has the data that this one has replicated. Replication from a primary that
 //! was rebuilt empty would delete the last copy of the ACLs and config entries.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tokio::time::Instant;
@@ -13,7 +14,10 @@ use agent_config::AclReplication;
 use agent_gossip::affiliation::{cluster_of, restored_from};
 use agent_gossip::{Member, Status};
 use agent_rpc::ReplicationProblem;
-use agent_state::{Answer, Command, Feature, PrimaryLineage, Query, Store};
+use agent_state::{
+    ANONYMOUS_ACCESSOR, AclAnswer, AclQuery, Answer, Command, Feature, GLOBAL_MANAGEMENT,
+    GLOBAL_READ_ONLY, PrimaryLineage, Query, Store, TokenFilter,
+};
 
 /// Most clusters in a lineage. Each rebuild of the primary adds one.
 const CLUSTERS_MAX: usize = 16;
@@ -28,6 +32,7 @@ impl VerifiedPrimary {
         let deadline = Instant::now() + WAIT_MAX;
         server.up_to_date(deadline).await?;
         let store = Store::clone(&server.shared.load());
+        let verified = Self(found.clusters[0]);
         let is_new = match store.primary() {
             // A promotion: the configuration names another primary.
             Some(known) if known.datacenter != found.datacenter => false,
@@ -36,12 +41,17 @@ impl VerifiedPrimary {
                 false
             }
             Some(_) => true,
-            None => has_other_trust_domain(route, &store).await?,
+            // Data of 0.4.0 and restored snapshots have no record.
+            None if has_other_ca(route, &store).await? => true,
+            None => match has_other_acls(route, server, &store).await {
+                // Not recorded, so that the ACLs are compared as soon as the token can read them.
+                Err(Error::Denied(_)) => return Ok(verified),
+                is_other => is_other?,
+            },
         };
         if is_new && has_replicated_data(route, &store) {
             return Err(ReplicationProblem::NewPrimary(member.addr));
         }
-        let verified = Self(found.clusters[0]);
         let is_supported = server.features.supports(Feature::Primary);
         if store
             .primary()
@@ -147,9 +157,8 @@ fn add_clusters(lineage: &mut PrimaryLineage, older: impl Iterator<Item = Uuid>)
     }
 }
 
-/// Whether the own intermediate certificate is from another CA than the primary's. Data of 0.4.0 and restored snapshots
-/// have no other trace of their primary.
-async fn has_other_trust_domain(route: Route<'_>, store: &Store) -> Result<bool, Error> {
+/// Whether the own intermediate certificate is from another CA than the primary's.
+async fn has_other_ca(route: Route<'_>, store: &Store) -> Result<bool, Error> {
     let active = store.ca_roots().iter().find(|root| root.active);
     if !route.router.config.connect.enabled
         || active
@@ -161,7 +170,52 @@ async fn has_other_trust_domain(route: Route<'_>, store: &Store) -> Result<bool,
     let Answer::CaRoots(roots) = route.read_in_primary(Query::CaRoots).await? else {
         return Err(Error::Unknown);
     };
-    Ok(roots.cluster_id != store.ca_config().map(|own| own.cluster_id))
+    // The trust domain alone proves nothing, because the configuration can set it.
+    let mut own_roots = store.ca_roots().iter();
+    Ok(
+        roots.cluster_id != store.ca_config().map(|own| own.cluster_id)
+            || !own_roots.any(|own| roots.roots.iter().any(|root| root.id == own.id)),
+    )
+}
+
+/// Whether this datacenter has replicated ACL objects, and the primary has none of them.
+async fn has_other_acls(route: Route<'_>, server: &Server, store: &Store) -> Result<bool, Error> {
+    // ACLs that were bootstrapped here are no copy.
+    if store.acl().bootstrapped() != 0
+        || !(server.config.copies_tokens() || server.resolves_in_primary())
+    {
+        return Ok(false);
+    }
+    let mut has_objects = false;
+    let tokens = AclQuery::Tokens(TokenFilter::default());
+    for query in [AclQuery::Policies, AclQuery::Roles(None), tokens].map(Query::Acl) {
+        let own = replicated_ids(store.query(&query));
+        if own.is_empty() {
+            continue;
+        }
+        let found = route.read(query, ReadOptions::default()).await?;
+        if !own.is_disjoint(&replicated_ids(found.answer)) {
+            return Ok(false);
+        }
+        has_objects = true;
+    }
+    Ok(has_objects)
+}
+
+/// The IDs of the policies, roles or global tokens in an answer, without those that every cluster has.
+fn replicated_ids(answer: Answer) -> BTreeSet<Uuid> {
+    let mut ids: BTreeSet<Uuid> = match answer {
+        Answer::Acl(AclAnswer::Policies(rows)) => rows.iter().map(|row| row.id).collect(),
+        Answer::Acl(AclAnswer::Roles(rows, _)) => rows.iter().map(|row| row.id).collect(),
+        Answer::Acl(other) => {
+            let (rows, _) = other.into_tokens().unwrap_or_default();
+            let global = rows.iter().filter(|row| !row.local);
+            global.map(|row| row.accessor).collect()
+        }
+        _ => BTreeSet::new(),
+    };
+    ids.retain(|id| ![GLOBAL_MANAGEMENT, GLOBAL_READ_ONLY, ANONYMOUS_ACCESSOR].contains(id));
+    ids
 }
 
 fn has_replicated_data(route: Route<'_>, store: &Store) -> bool {

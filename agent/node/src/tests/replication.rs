@@ -7,8 +7,18 @@ use agent_state::{ConfigEntry, ConfigEntryCommand, RestoreCommand, Store};
 const KIND: &str = "service-defaults";
 
 async fn leader(fixture: &Fixture, n: u8, datacenter: &str, primary: &str) -> Node {
+    leader_with(fixture, n, datacenter, primary, "").await
+}
+
+async fn leader_with(
+    fixture: &Fixture,
+    n: u8,
+    datacenter: &str,
+    primary: &str,
+    more: &str,
+) -> Node {
     let more = format!(
-        r#", "bootstrap": true, "datacenter": "{datacenter}", "primary_datacenter": "{primary}""#
+        r#", "bootstrap": true, "datacenter": "{datacenter}", "primary_datacenter": "{primary}" {more}"#
     );
     let node = fixture.start(n, &more).await;
     until("it has a cluster", async || {
@@ -133,6 +143,58 @@ async fn a_restored_secondary_keeps_its_data_until_a_new_primary_is_accepted() {
     replicates(&rebuilt, &secondary, "new").await;
     assert!(state(&secondary).entry(KIND, "old").is_none());
     tokio::join!(rebuilt.shutdown(), secondary.shutdown());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_secondary_recognizes_its_primary_by_its_acls_or_its_roots() {
+    const SECRET: &str = "5c0b8a3c-5f0f-4a0e-9d7f-6d1b1f0c6e11";
+    let without_mesh = format!(
+        r#", "connect": {{"enabled": false}}, "acl": {{"enabled": true, "enable_token_replication": true,
+            "tokens": {{"initial_management": "{SECRET}", "replication": "{SECRET}"}}}}"#
+    );
+    let fixed_domain = format!(r#", "connect": {{"ca_config": {{"cluster_id": "{SECRET}"}}}}"#);
+    for more in [without_mesh, fixed_domain] {
+        let fixture = Fixture::new();
+        let pair = async |first: u8, saved: Option<&Store>| {
+            let (primary, secondary) = tokio::join!(
+                leader_with(&fixture, first, "dc1", "dc1", &more),
+                leader_with(&fixture, first + 1, "dc2", "dc1", &more)
+            );
+            if let Some(saved) = saved {
+                restore(&secondary, saved).await;
+            }
+            until("the primary is set up", async || {
+                state(&primary).acl().is_in_use() || state(&primary).ca_config().is_some()
+            })
+            .await;
+            let address = fixture.address(first + 1);
+            primary.membership().join_wan(&address).await.unwrap();
+            (primary, secondary)
+        };
+        let (primary, secondary) = pair(1, None).await;
+        replicates(&primary, &secondary, "old").await;
+        until("the ACLs or the CA follow", async || {
+            state(&secondary).acl().is_in_use() || state(&secondary).ca_config().is_some()
+        })
+        .await;
+        let (saved, own) = (state(&primary), state(&secondary));
+        tokio::join!(primary.shutdown(), secondary.shutdown());
+
+        let (rebuilt, secondary) = pair(3, Some(&own)).await;
+        until("the new primary is reported", async || {
+            assert!(state(&secondary).entry(KIND, "old").is_some(), "{more}");
+            let problems = secondary.observe_cluster().await.unwrap().replication;
+            matches!(
+                problems.get(&Replicated::ConfigEntries),
+                Some(ReplicationProblem::NewPrimary(_))
+            )
+        })
+        .await;
+        restore(&rebuilt, &saved).await;
+        replicates(&rebuilt, &secondary, "new").await;
+        assert!(state(&secondary).entry(KIND, "old").is_some());
+        tokio::join!(rebuilt.shutdown(), secondary.shutdown());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
