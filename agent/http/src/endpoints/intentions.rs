@@ -26,9 +26,7 @@ use agent_state::entries::intentions::{self, Decision, End, Intention, Intention
 use agent_state::entries::{self};
 use agent_state::filter::schema::Schema;
 use agent_state::name::is_same_name;
-use agent_state::{
-    Answer, ConfigEntry, ConfigEntryCommand, Feature, GraphAnswer, GraphQuery, Query,
-};
+use agent_state::{Answer, ConfigEntry, ConfigEntryCommand, GraphAnswer, GraphQuery, Query};
 
 /// Maximum number of attempts when the config entry is modified concurrently.
 const TRIES: u32 = 24;
@@ -221,14 +219,8 @@ async fn matching<A: Api>(server: &Server<A>, request: &Request) -> Result<Respo
         .map(service_of)
         .map(str::to_owned)
         .collect();
-    let (found, headers) = match server.api().servers_support(Feature::History.tag()) {
-        true => {
-            let query = Query::Graph(GraphQuery::Matching { end, services });
-            read_intentions(server, params, query).await?
-        }
-        // Servers of release 0.1.0 do not know this query. During an upgrade, only what the token may see is shown.
-        false => list(server, params).await?,
-    };
+    let query = Query::Graph(GraphQuery::Matching { end, services });
+    let (found, headers) = read_intentions(server, params, query).await?;
     let mut shown: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     for name in params.all("name") {
         let of = match end {
@@ -274,13 +266,6 @@ async fn decide<A: Api>(
     source: &str,
     destination: &str,
 ) -> Result<(Option<Decision>, Headers), Error> {
-    // Servers of release 0.1.0 know neither the history nor this query.
-    if !server.api().servers_support(Feature::History.tag()) {
-        // During an upgrade, only intentions that the token may see count.
-        let (found, headers) = list(server, params).await?;
-        let found = intentions::deciding(&found, source, destination);
-        return Ok((found.map(Intention::decision), headers));
-    }
     let query = Query::Graph(GraphQuery::Connection {
         source: source.to_owned(),
         destination: destination.to_owned(),
@@ -298,9 +283,7 @@ pub(crate) async fn decide_at_agent<A: Api>(
     source: &str,
     destination: &str,
 ) -> Result<(Option<Decision>, Headers), Error> {
-    if !server.can_read(Resource::Intention, destination)
-        || !server.api().servers_support(Feature::History.tag())
-    {
+    if !server.can_read(Resource::Intention, destination) {
         return decide(server, params, source, destination).await;
     }
     let query = Query::Graph(GraphQuery::Matching {
