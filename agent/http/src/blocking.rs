@@ -219,14 +219,22 @@ pub(super) async fn read_or_last_known<A: Api>(
     }
     cached.cache = Some(CacheControl::default());
     cached.options.consistency = Consistency::Stale;
-    let found = cached.find(server, &query).await?;
+    let asks_leader = if cached.blocks() {
+        false
+    } else if has_own_state(server) {
+        server.api().leader_address().await?.is_some()
+    } else {
+        // Keeps the entry in the cache for an outage. Only the first lookup asks the servers.
+        cached.find(server, &query).await?.known_leader
+    };
     // The cache may lack a write that the caller has just made.
-    if found.known_leader && !cached.blocks() {
+    if asks_leader {
         match read(server, params, query.clone()).await {
             Err(error) if error.status.is_server_error() => {}
             result => return result,
         }
     }
+    let found = cached.find(server, &query).await?;
     let headers = cached.headers(server, &found, found.index(&query));
     let reply = found.reply(&query).await;
     Ok((reply.answer, headers.filtered(server, reply.filtered)))

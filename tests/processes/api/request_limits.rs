@@ -353,3 +353,24 @@ fn connections_from_one_address_are_limited_and_closed_ones_free_their_slots() {
         (count != "0").then_some(()).ok_or(count)
     });
 }
+
+#[test]
+fn an_authorization_counts_as_one_read() {
+    let mut cluster = Cluster::new();
+    let file = limit(&cluster, "A", &json!({}));
+    cluster["A"].start(&["-server", "-bootstrap", "-config-file", &file]);
+    cluster["A"].wait_for_leader();
+    // Allows a burst of one read.
+    let limits = json!({"request_limits": {"mode": "enforcing", "read_rate": 0.1}});
+    reload(&cluster, "A", &limits);
+    let body =
+        r#"{"Target": "db", "ClientCertURI": "spiffe://a.consul/ns/default/dc/dc1/svc/web"}"#;
+    eventually("an authorization is admitted", || {
+        let reply =
+            cluster["A"]
+                .http()
+                .request("POST", "/v1/agent/connect/authorize", body.as_bytes());
+        let reply = reply.expect("an answer");
+        (reply.status == 200).then_some(()).ok_or(reply.text())
+    });
+}
