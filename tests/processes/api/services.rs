@@ -6,6 +6,7 @@ use std::net::TcpListener;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tests::{Agent, Cluster, Process, Signal, eventually};
@@ -405,4 +406,22 @@ fn https_checks_accept_the_servers_that_go_accepts() {
             output.contains(wanted).then_some(()).ok_or(output)
         });
     }
+}
+
+/// One fast response is enough, so that a slow machine passes. A request that waits for the servers takes two seconds.
+#[test]
+fn a_client_without_servers_lists_its_proxies_at_once() {
+    let mut cluster = Cluster::new();
+    cluster["D"].start(&[]);
+    cluster["D"].wait_until_up();
+    let web = r#"{"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}"#;
+    put_ok(&cluster["D"], "/v1/agent/service/register", web);
+    eventually("the list does not wait for servers", || {
+        let started = Instant::now();
+        let services = cluster["D"].json("/v1/agent/services");
+        assert_eq!(services["web-sidecar-proxy"]["Kind"], "connect-proxy");
+        let took = started.elapsed();
+        let is_fast = took < Duration::from_secs(1);
+        is_fast.then_some(()).ok_or(format!("it took {took:?}"))
+    });
 }

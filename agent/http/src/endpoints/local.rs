@@ -25,6 +25,7 @@ use agent_local::{self as local, NODE_MAINTENANCE, Row, SERVICE_MAINTENANCE};
 use agent_state::filter::schema;
 use agent_state::{Check, CheckStatus};
 use agent_types::go_bool;
+use central_config::CentralConfig;
 use hash::content_hash;
 use views::{AgentService, HealthOfService};
 
@@ -57,12 +58,20 @@ pub(crate) async fn services<A: Api>(
     let (readable, hidden): (Vec<_>, Vec<_>) = services
         .iter()
         .partition(|(_, own)| server.can_read(Resource::Service, &own.row.service));
-    let rows: Vec<_> = readable.iter().map(|(_, own)| own.row.clone()).collect();
-    let central = central_config::CentralConfig::of(server, &rows).await;
-    let rows: Vec<_> = rows.iter().map(|row| central.merged(row)).collect();
-    let shown: BTreeMap<&String, AgentService<'_>> = rows
-        .iter()
-        .map(|row| (&row.id, AgentService::of(row, server.settings())))
+    let central = if readable.iter().any(|(_, own)| !own.row.kind.is_empty()) {
+        CentralConfig::of_all(server).await
+    } else {
+        CentralConfig::default()
+    };
+    let shown: BTreeMap<&String, AgentService<'_>> = readable
+        .into_iter()
+        .map(|(id, own)| {
+            let mut service = AgentService::of(&own.row, server.settings());
+            if let Some(proxy) = &mut service.proxy {
+                central.merge(&own.row, proxy);
+            }
+            (id, service)
+        })
         .filter(|(_, service)| filter.matches(service))
         .collect();
     let response = server.json(params, &shown);
@@ -94,8 +103,7 @@ pub(crate) async fn service<A: Api>(
         let own = local.service(&id);
         let own = own.ok_or_else(|| Error::not_found(format!("unknown service ID: {id}")))?;
         server.authorize(Resource::Service, &own.row.service, Access::Read)?;
-        let central =
-            central_config::CentralConfig::of(server, std::slice::from_ref(&own.row)).await;
+        let central = CentralConfig::of(server, &own.row).await;
         let row = central.merged(&own.row);
         let hash = content_hash(&row);
         if known != Some(&hash) || end.is_elapsed() || wait.is_zero() {
@@ -190,12 +198,18 @@ pub(crate) async fn register_check<A: Api>(
         unknown.into_iter().collect(),
     );
     let check = raw.to_check().map_err(local::Error::from)?;
-    match server.api().local().service(&check.service_id) {
-        Some(own) => server.authorize_service_write(&own.row.service)?,
-        None => server.authorize_service_write("")?,
+    let local = server.api().local();
+    if check.service_id.is_empty() {
+        server.authorize_service_write("")?;
+    } else {
+        let id = &check.service_id;
+        local.wait_if_unknown(&Row::Service(id.clone())).await;
+        let own = local.service(id);
+        let own = own.ok_or_else(|| local::Error::NoService(id.clone()))?;
+        server.authorize_service_write(&own.row.service)?;
     }
     server.authorize_check_write(&check.id)?;
-    server.api().local().register_check(&raw).await?;
+    local.register_check(&raw).await?;
     Ok(server.with_warning("/v1/agent/check/register", unknown, empty(StatusCode::OK)))
 }
 

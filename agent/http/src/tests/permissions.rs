@@ -52,6 +52,15 @@ async fn a_registration_needs_write_access_to_the_services_that_it_names() {
     }
 }
 
+#[tokio::test]
+async fn the_owner_of_a_service_learns_that_it_is_not_registered() {
+    let bench = TestServer::with_acls();
+    bench.grant("service \"web\" { policy = \"write\" }");
+    let check = r#"{"Name":"c","ServiceID":"web1","TTL":"1h"}"#;
+    let reply = bench.put("/v1/agent/check/register", check).await;
+    reply.is(404, "ServiceID \"web1\" does not exist");
+}
+
 /// On a clock that only goes on while every request waits.
 #[tokio::test(start_paused = true)]
 async fn requests_that_wait_end_when_their_token_is_deleted() {

@@ -1,17 +1,19 @@
 //! Merges `proxy-defaults` and `service-defaults` into the proxies and gateways that this agent shows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{select_all, try_join_all};
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use crate::{Api, Server};
-use agent_node::{CacheControl, Error, ReadOptions};
+use agent_node::{CacheControl, Error, Found, ReadOptions};
 use agent_state::entries::chain::EntryLookup;
 use agent_state::entries::{self, central_config};
+use agent_state::name::fold;
 use agent_state::{Answer, ConfigEntry, Query, Service};
 
 /// Longest wait for the servers. Without them, the registration is shown as it is.
@@ -21,50 +23,90 @@ const READ_TIME_MAX: Duration = Duration::from_secs(2);
 const WAIT_MAX: Duration = Duration::from_secs(300);
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// The config entries that apply to a proxy.
+const SERVICE_DEFAULTS: &str = "service-defaults";
+
+/// The config entries that apply to proxies.
 #[derive(Default)]
 pub(super) struct CentralConfig {
-    entries: Vec<Arc<ConfigEntry>>,
+    /// By kind and folded name.
+    entries: BTreeMap<(String, String), Arc<ConfigEntry>>,
     /// The queries that were asked, with their indexes.
     asked: Vec<(Query, u64)>,
     has_failed: bool,
 }
 
 impl CentralConfig {
-    /// Reads the entries of the proxies and gateways among these services.
-    pub(super) async fn of<A: Api>(server: &Server<A>, services: &[Arc<Service>]) -> Self {
-        let names: BTreeSet<String> = services
-            .iter()
-            .flat_map(|one| named_services(one))
-            .collect();
-        if names.is_empty() || !server.settings().central_config {
+    /// Reads the entries of one proxy or gateway. They are read by name, because the cache has a copy for each token.
+    pub(super) async fn of<A: Api>(server: &Server<A>, service: &Service) -> Self {
+        let Some(proxy) = proxy_of(service) else {
             return Self::default();
-        }
-        let wanted = names.iter().map(|name| ("service-defaults", name.as_str()));
-        let reads = wanted
-            .chain([("proxy-defaults", "global")])
-            .map(|(kind, name)| {
-                let (kind, name) = (kind.to_owned(), name.to_owned());
-                read(server, Query::Entry { kind, name }, 0)
-            });
-        let reads: Vec<_> = reads.collect();
+        };
+        let upstreams = proxy["Upstreams"].as_array().into_iter().flatten();
+        let mut names: BTreeSet<&str> = upstreams
+            .filter_map(|upstream| upstream["DestinationName"].as_str())
+            .collect();
+        names.insert(destination(service, &proxy));
+        let queries = names.into_iter().map(|name| entry(SERVICE_DEFAULTS, name));
+        let queries = queries.collect();
+        Self::read(server, queries, pending()).await
+    }
+
+    /// Reads the entries of all proxies and gateways. Without a leader, it takes only what the agent has already.
+    pub(super) async fn of_all<A: Api>(server: &Server<A>) -> Self {
+        let kind = SERVICE_DEFAULTS.to_owned();
+        let no_leader = async {
+            if !matches!(server.api().leader_address().await, Ok(None)) {
+                pending::<()>().await;
+            }
+        };
+        Self::read(server, vec![Query::Entries { kind }], no_leader).await
+    }
+
+    /// Runs the queries and that for `proxy-defaults`. `give_up` is polled only if the agent must ask a server.
+    async fn read<A: Api>(
+        server: &Server<A>,
+        mut queries: Vec<Query>,
+        give_up: impl Future<Output = ()>,
+    ) -> Self {
         let mut central = Self::default();
-        match timeout(READ_TIME_MAX, try_join_all(reads)).await {
-            Ok(Ok(results)) => results.into_iter().flatten().for_each(|(asked, entries)| {
-                central.asked.push(asked);
-                central.entries.extend(entries);
-            }),
-            Ok(Err(_)) | Err(_) => central.has_failed = true,
+        if !server.settings().central_config {
+            return central;
+        }
+        queries.push(entry("proxy-defaults", "global"));
+        let finds: Vec<_> = queries.iter().map(|query| find(server, query, 0)).collect();
+        let found = tokio::select! {
+            biased;
+            found = try_join_all(finds) => found.ok(),
+            () = give_up => None,
+            () = sleep(READ_TIME_MAX) => None,
+        };
+        central.has_failed = found.is_none();
+        for (query, found) in queries.into_iter().zip(found.unwrap_or_default()) {
+            let Some(found) = found else { continue };
+            let reply = found.reply(&query).await;
+            if let Answer::Entries(entries) = reply.answer {
+                for entry in entries {
+                    central.entries.insert(key(&entry.kind, &entry.name), entry);
+                }
+            }
+            central.asked.push((query, reply.index));
         }
         central
     }
 
+    /// Merges these entries into the `Proxy` object of a proxy or gateway.
+    pub(super) fn merge(&self, service: &Service, proxy: &mut Value) {
+        if !service.kind.is_empty() && !self.entries.is_empty() {
+            *proxy = central_config::merged(destination(service, proxy), proxy, self);
+        }
+    }
+
     /// The service with these entries merged into its proxy.
     pub(super) fn merged(&self, service: &Arc<Service>) -> Arc<Service> {
-        let Some(proxy) = proxy_of(service).filter(|_| !self.entries.is_empty()) else {
+        let Some(mut proxy) = proxy_of(service).filter(|_| !self.entries.is_empty()) else {
             return service.clone();
         };
-        let proxy = central_config::merged(destination(service, &proxy), &proxy, self);
+        self.merge(service, &mut proxy);
         let mut service = Service::clone(service);
         service.mesh.get_or_insert_default().proxy = proxy.to_string();
         Arc::new(service)
@@ -73,30 +115,38 @@ impl CentralConfig {
     /// Waits until an entry may have changed.
     pub(super) async fn changed<A: Api>(&self, server: &Server<A>) {
         if self.has_failed {
-            return tokio::time::sleep(RETRY_PAUSE).await;
+            return sleep(RETRY_PAUSE).await;
         }
         if self.asked.is_empty() {
-            return std::future::pending().await;
+            return pending().await;
         }
-        let wait = |(query, index): &(Query, u64)| Box::pin(read(server, query.clone(), *index));
-        let waits: Vec<_> = self.asked.iter().map(wait).collect();
+        let waits: Vec<_> = (self.asked.iter())
+            .map(|(query, index)| Box::pin(find(server, query, *index)))
+            .collect();
         if !matches!(select_all(waits).await.0, Ok(Some(_))) {
-            tokio::time::sleep(RETRY_PAUSE).await;
+            sleep(RETRY_PAUSE).await;
         }
     }
 }
 
 impl EntryLookup for CentralConfig {
     fn find(&self, kind: &str, name: &str) -> Option<Value> {
-        let mut found = self.entries.iter().filter(|entry| entry.kind == kind);
-        let found = found.find(|entry| entry.name.eq_ignore_ascii_case(name))?;
-        Some(entries::show(found))
+        Some(entries::show(self.entries.get(&key(kind, name))?))
     }
 
     fn of_kind(&self, kind: &str) -> Vec<Value> {
-        let found = self.entries.iter().filter(|entry| entry.kind == kind);
+        let found = self.entries.values().filter(|entry| entry.kind == kind);
         found.map(|entry| entries::show(entry)).collect()
     }
+}
+
+fn key(kind: &str, name: &str) -> (String, String) {
+    (kind.to_owned(), fold(name).into_owned())
+}
+
+fn entry(kind: &str, name: &str) -> Query {
+    let (kind, name) = (kind.to_owned(), name.to_owned());
+    Query::Entry { kind, name }
 }
 
 /// The `Proxy` object of a proxy or gateway.
@@ -107,19 +157,6 @@ fn proxy_of(service: &Service) -> Option<Value> {
     })
 }
 
-/// The services whose `service-defaults` apply to a proxy or gateway.
-fn named_services(service: &Service) -> Vec<String> {
-    let Some(proxy) = proxy_of(service) else {
-        return Vec::new();
-    };
-    let upstreams = proxy["Upstreams"].as_array().into_iter().flatten();
-    let names = upstreams.filter_map(|upstream| upstream["DestinationName"].as_str());
-    names
-        .chain([destination(service, &proxy)])
-        .map(str::to_owned)
-        .collect()
-}
-
 /// The service that a proxy is for, or the name of a gateway.
 fn destination<'a>(service: &'a Service, proxy: &'a Value) -> &'a str {
     let named = proxy["DestinationServiceName"].as_str();
@@ -128,24 +165,16 @@ fn destination<'a>(service: &'a Service, proxy: &'a Value) -> &'a str {
         .unwrap_or(&service.service)
 }
 
-/// A query with its index, and the entries that it found.
-type Entries = ((Query, u64), Vec<Arc<ConfigEntry>>);
-
 /// Reads entries through the agent cache; `None` if the token may not read them.
-async fn read<A: Api>(
+async fn find<A: Api>(
     server: &Server<A>,
-    query: Query,
+    query: &Query,
     min_index: u64,
-) -> Result<Option<Entries>, Error> {
+) -> Result<Option<Found>, Error> {
     let options = ReadOptions::stale_after(min_index, WAIT_MAX);
     let cache = Some(CacheControl::default());
-    let reply = match server.api().find(&query, &options, cache).await {
-        Ok(found) => found.reply(&query).await,
-        Err(Error::Denied(_)) => return Ok(None),
-        Err(error) => return Err(error),
-    };
-    match reply.answer {
-        Answer::Entries(entries) => Ok(Some(((query, reply.index), entries))),
-        _ => Err(Error::Unknown),
+    match server.api().find(query, &options, cache).await {
+        Err(Error::Denied(_)) => Ok(None),
+        found => found.map(Some),
     }
 }

@@ -33,7 +33,7 @@ pub(super) struct AgentService<'a> {
     #[serde(skip_serializing_if = "String::is_empty")]
     content_hash: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    proxy: Option<Value>,
+    pub(super) proxy: Option<Value>,
     #[serde(skip_serializing_if = "Map::is_empty")]
     connect: Map<String, Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
