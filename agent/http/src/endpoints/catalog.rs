@@ -19,12 +19,14 @@ use crate::response::Response;
 use crate::result_filter::ResultFilter;
 use crate::server::ResponseFuture;
 use crate::{Api, Server};
+use agent_node::ReadOptions;
 use agent_state::filter::schema;
+use agent_state::name::is_same_name;
 use agent_state::views::{CatalogService, NodeService, NodeWithServiceMap, NodeWithServices};
 use agent_state::{
     Answer, Command, Deregister, Node, Query, ServiceHealth, ServiceNode, ServicesOfNode,
 };
-use bodies::{Deregistration, Registration};
+use bodies::{Deregistration, Registration, Selectors};
 pub(crate) use service_names::services;
 
 /// `GET /v1/catalog/datacenters`: known datacenters, nearest first.
@@ -252,8 +254,8 @@ pub(crate) async fn deregister<A: Api>(
     mut request: Request,
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
-    let body = request.json_body(server.settings()).await?;
-    let (body, unknown) = json::decode_with_unknown(&body, bodies::IGNORED_IN_DEREGISTRATION)?;
+    let sent = request.json_body(server.settings()).await?;
+    let (body, unknown) = json::decode_with_unknown(&sent, bodies::IGNORED_IN_DEREGISTRATION)?;
     let Deregistration {
         datacenter,
         node,
@@ -278,6 +280,8 @@ pub(crate) async fn deregister<A: Api>(
             name.starts_with("service") || name.starts_with("check")
         };
         unknown.refuse(is_selector).map_err(json::undecodable)?;
+        let (selectors, _) = json::decode_with_unknown(&sent, &[])?;
+        require_whole_node(server, &node, selectors).await?;
         Deregister::Node { node }
     };
     let command = Command::Deregister(what);
@@ -285,6 +289,40 @@ pub(crate) async fn deregister<A: Api>(
     server.apply(command).await?;
     let response = server.json(&request.params, &true);
     Ok(server.with_warning("/v1/catalog/deregister", unknown, response))
+}
+
+/// Refuses to remove a node for a body that names something else. Programs may send back a node that they have read.
+async fn require_whole_node<A: Api>(
+    server: &Server<A>,
+    node: &str,
+    Selectors { id, name, peername }: Selectors,
+) -> Result<(), Error> {
+    let refuse = |field: &str| {
+        Err(Error::bad_request(format!(
+            "{field} does not match the node {node:?}: set ServiceID or CheckID, or omit {field} to remove the whole node"
+        )))
+    };
+    let is_other = |value: &str| !value.is_empty() && !is_same_name(value, node);
+    if !peername.is_empty() {
+        return refuse("PeerName");
+    }
+    if is_other(&name) {
+        return refuse("Name");
+    }
+    if is_other(&id) {
+        let query = Query::Node {
+            node: node.to_owned(),
+        };
+        let reply = server.api().read(query, ReadOptions::default()).await?;
+        if let Answer::Node(Some(known)) = reply.answer
+            && known
+                .id
+                .is_none_or(|own| uuid::Uuid::parse_str(&id) != Ok(own))
+        {
+            return refuse("ID");
+        }
+    }
+    Ok(())
 }
 
 /// The API of the datacenter that a body names. `?dc=` takes precedence.

@@ -525,3 +525,24 @@ async fn null_is_an_empty_tag_or_value_and_arguments_keep_their_case() {
     assert_eq!(shown["Meta"]["a"], "");
     assert_eq!(shown["Proxy"]["EnvoyExtensions"], proxy["EnvoyExtensions"]);
 }
+
+#[tokio::test]
+async fn a_node_is_deregistered_only_if_the_other_fields_name_it_too() {
+    let bench = TestServer::new();
+    for (field, value, status, nodes_left) in [
+        ("Name", "web", 400, 1),
+        ("ID", "web1", 400, 1),
+        ("ID", "00000000-0000-0000-0000-000000000008", 400, 1),
+        ("PeerName", "other", 400, 1),
+        ("Name", "N", 200, 0),
+        ("ID", "00000000-0000-0000-0000-000000000007", 200, 0),
+        ("PeerName", "", 200, 0),
+    ] {
+        bench.put("/v1/catalog/register", WEB).await.is(200, "true");
+        let body = json!({"Node": "n", field: value}).to_string();
+        let reply = bench.put("/v1/catalog/deregister", body).await;
+        let nodes = bench.get("/v1/catalog/nodes").await.json();
+        let found = (reply.status, nodes.as_array().unwrap().len());
+        assert_eq!(found, (status, nodes_left), "{field} {value}");
+    }
+}

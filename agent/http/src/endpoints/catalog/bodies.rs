@@ -39,6 +39,15 @@ pub(crate) struct Deregistration {
     pub(super) checkid: String,
 }
 
+/// Fields that a deregistration does not have, and with which people try to select what it removes.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+pub(super) struct Selectors {
+    pub(super) id: String,
+    pub(super) name: String,
+    pub(super) peername: String,
+}
+
 #[derive(Deserialize, Default)]
 #[serde(default)]
 pub(crate) struct Registration {
