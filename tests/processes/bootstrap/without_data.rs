@@ -57,15 +57,11 @@ fn a_first_server_without_data_and_join_addresses_is_taken_back_by_the_others() 
     cluster.wait_for_voters(&SERVERS);
     cluster["A"].put("/v1/kv/before", "kept");
     cluster["A"].kill();
-    // Afterwards only the Raft configuration of the others names A.
-    for name in ["B", "C"] {
-        cluster[name].kill();
-        fs::remove_dir_all(cluster[name].data.join("serf")).expect("it has stopped");
-    }
-    let b = cluster.address("B");
-    cluster["B"].start(&flags);
-    cluster["C"].start(&[&flags[..], &["-retry-join", &b, "-retry-interval=1s"]].concat());
-    cluster.wait_for_members("C", &[("B", "alive"), ("C", "alive")]);
+    // As after `reconnect_timeout`, the others have no failed member left to wait for.
+    let others = [("B", "alive"), ("C", "alive")];
+    cluster.wait_for_members("B", &[("A", "failed"), others[0], others[1]]);
+    cluster["B"].cli(&["force-leave", "-prune", "A"]).success();
+    cluster.wait_for_members("C", &others);
     fs::remove_dir_all(&cluster["A"].data).expect("A has stopped");
     cluster["A"].start(&flags);
     cluster["A"].wait_for_leader();
