@@ -1,17 +1,23 @@
 //! Checks that connect: TCP, TLS, UDP.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tokio::time::Instant;
+use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::{self, ClientConfig};
 
 use super::{Outcome, critical, other, passing};
+use crate::lock;
 use agent_client::outgoing::Target;
 use agent_client::tls::{self, ClientTls};
 use agent_config::service_definition::Tls;
 use agent_env::{BoxStream, Env};
 use agent_tls::CheckTls;
+
+/// How long the system's CA certificates are used before they are read again.
+const SYSTEM_TRUST_LIFETIME: Duration = Duration::from_secs(10);
 
 /// The TLS settings of a check.
 #[derive(Clone, Copy)]
@@ -28,7 +34,7 @@ impl<'a> TlsSettings<'a> {
         let mut config = Arc::unwrap_or_clone(match self.agent {
             _ if self.check.skip_verify => tls::unverified()?,
             Some(agent) => Arc::clone(&agent.config),
-            None => ClientTls::default().load()?,
+            None => system_trust()?,
         });
         if let Some(agent) = self.agent {
             config.client_auth_cert_resolver = Arc::clone(&agent.config.client_auth_cert_resolver);
@@ -44,6 +50,24 @@ impl<'a> TlsSettings<'a> {
             name => Some(name),
         }
     }
+}
+
+/// The configuration that trusts the system's CAs. All checks share it: reading hundreds of files for each run would starve
+/// gossip, which runs on the same thread.
+fn system_trust() -> Result<Arc<ClientConfig>, tls::Error> {
+    static LOADED: Mutex<Option<(Instant, Arc<ClientConfig>)>> = Mutex::new(None);
+    let mut loaded = lock(&LOADED);
+    if let Some((at, config)) = &*loaded
+        && at.elapsed() < SYSTEM_TRUST_LIFETIME
+    {
+        return Ok(Arc::clone(config));
+    }
+    let mut config = Arc::unwrap_or_clone(ClientTls::default().load()?);
+    // Each run must see the service's current certificate.
+    config.resumption = Resumption::disabled();
+    let config = Arc::new(config);
+    *loaded = Some((Instant::now(), Arc::clone(&config)));
+    Ok(config)
 }
 
 /// Makes an attempt with a check's settings. If those of the agent refuse the service's certificate, it may be a public
@@ -144,4 +168,23 @@ pub(super) fn split(address: &str) -> io::Result<(&str, u16)> {
         .strip_prefix('[')
         .map_or(host, |host| host.trim_end_matches(']'));
     Ok((if host.is_empty() { "localhost" } else { host }, port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn runs_share_the_system_cas_until_these_are_read_again() {
+        let settings = TlsSettings {
+            check: &Tls::default(),
+            agent: None,
+        };
+        // Each read of the files makes a new provider.
+        let load = || Arc::clone(settings.load(&[]).unwrap().crypto_provider());
+        let first = load();
+        assert!(Arc::ptr_eq(&first, &load()));
+        tokio::time::advance(SYSTEM_TRUST_LIFETIME).await;
+        assert!(!Arc::ptr_eq(&first, &load()));
+    }
 }
