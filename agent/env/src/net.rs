@@ -3,7 +3,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::future::{BoxFuture, FutureExt as _, select_all};
 use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -54,19 +54,33 @@ pub trait Net: Send + Sync {
     }
 }
 
-/// Connects to the first address of a host that accepts. Has no timeout; callers must set one.
+/// How long an attempt to connect runs before the next address of the host is tried, too. Source: Go.
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(300);
+
+/// Connects to the first address of a host that accepts. A silent address does not hold up the others. Has no timeout;
+/// callers must set one.
 ///
 /// # Errors
-/// That of the first address, because a resolver lists unusable ones last; or that the name cannot be resolved.
+/// The first one, because a resolver lists unusable addresses last; or that the name cannot be resolved.
 pub async fn connect_to_host(net: &dyn Net, host: &str, port: u16) -> io::Result<BoxStream> {
-    let mut first = None;
-    for address in net.resolve(host, port).await? {
-        match net.connect(address).await {
+    let mut addresses = net.resolve(host, port).await?.into_iter();
+    let (mut attempts, mut first) = (Vec::new(), None);
+    loop {
+        attempts.extend(addresses.next().map(|address| net.connect(address)));
+        if attempts.is_empty() {
+            return Err(first.unwrap_or_else(|| io::Error::other("the name has no address")));
+        }
+        let (result, position) = tokio::select! {
+            biased;
+            (result, position, _) = select_all(&mut attempts) => (result, position),
+            () = tokio::time::sleep(NEXT_ADDRESS_DELAY), if !addresses.as_slice().is_empty() => continue,
+        };
+        drop(attempts.remove(position));
+        match result {
             Ok(stream) => return Ok(stream),
             Err(error) => first = first.or(Some(error)),
         }
     }
-    Err(first.unwrap_or_else(|| io::Error::other("the name has no address")))
 }
 
 /// A listening TCP socket.
@@ -127,6 +141,13 @@ fn set_options(stream: &TcpStream) -> io::Result<()> {
 }
 
 fn outgoing(stream: TcpStream) -> io::Result<BoxStream> {
+    // If nothing listens on a port of this machine, the kernel may choose that port as the source, and connect the socket
+    // to itself.
+    if stream.peer_addr().ok() == Some(stream.local_addr()?) {
+        // A reset, because TIME_WAIT would keep the port's service from starting.
+        sockopt::set_socket_linger(&stream, Some(Duration::ZERO))?;
+        return Err(rustix::io::Errno::CONNREFUSED.into());
+    }
     set_options(&stream)?;
     // Not on accepted connections: a client may pause for long before it reads on.
     sockopt::set_tcp_user_timeout(&stream, UNACKNOWLEDGED_MS_MAX)?;
@@ -202,7 +223,8 @@ impl Listener for TcpListener {
 mod tests {
     use super::*;
 
-    /// A container with `::1 localhost` in its hosts file, and no IPv6.
+    /// A container with `::1 localhost` in its hosts file, and no IPv6. The host `partly-silent` has an address that never
+    /// responds, and one that accepts.
     struct WithoutIpv6;
 
     impl Net for WithoutIpv6 {
@@ -212,6 +234,10 @@ mod tests {
 
         fn connect(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<BoxStream>> {
             let kind = match addr {
+                _ if addr.port() == 2 => return std::future::pending().boxed(),
+                _ if addr.port() == 3 => {
+                    return async { Ok(Box::new(tokio::io::empty()) as BoxStream) }.boxed();
+                }
                 SocketAddr::V4(_) => io::ErrorKind::ConnectionRefused,
                 SocketAddr::V6(_) => io::ErrorKind::AddrNotAvailable,
             };
@@ -222,8 +248,16 @@ mod tests {
             RealNet.bind_udp(addr)
         }
 
-        fn resolve<'a>(&'a self, _: &'a str, _: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
-            let addresses = ["127.0.0.1:1", "[::1]:1"].map(|text| text.parse().unwrap());
+        fn resolve<'a>(
+            &'a self,
+            host: &'a str,
+            _: u16,
+        ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+            let addresses = match host {
+                "partly-silent" => ["127.0.0.1:2", "127.0.0.1:3"],
+                _ => ["127.0.0.1:1", "[::1]:1"],
+            };
+            let addresses = addresses.map(|text| text.parse().unwrap());
             async move { Ok(addresses.to_vec()) }.boxed()
         }
     }
@@ -232,6 +266,23 @@ mod tests {
     async fn an_unusable_second_address_does_not_hide_the_error_of_the_first() {
         let error = connect_to_host(&WithoutIpv6, "localhost", 1).await.err();
         assert_eq!(error.unwrap().kind(), io::ErrorKind::ConnectionRefused);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_address_does_not_hold_up_the_next() {
+        let connected = connect_to_host(&WithoutIpv6, "partly-silent", 1);
+        let connected = tokio::time::timeout(Duration::from_secs(1), connected).await;
+        assert!(matches!(connected, Ok(Ok(_))));
+    }
+
+    #[tokio::test]
+    async fn a_connection_to_itself_is_refused_and_frees_its_port() {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap();
+        let error = outgoing(socket.connect(address).await.unwrap()).err();
+        assert_eq!(error.unwrap().kind(), io::ErrorKind::ConnectionRefused);
+        TcpListener::bind(address).await.unwrap();
     }
 
     #[tokio::test]
