@@ -524,7 +524,7 @@ impl Duties {
             command,
         };
         self.features
-            .propose(&self.consensus, &self.shared, stamped.encode())
+            .propose(&self.consensus, &self.shared, stamped.encode())?
             .await
     }
 }

@@ -47,21 +47,21 @@ impl FeatureGate {
         !self.0.load().contains(&feature)
     }
 
-    /// As [`Consensus::propose`], which nothing else may call.
+    /// Returns the future of [`Consensus::propose`], which nothing else may call. Not `async`, to keep that future small.
     ///
     /// # Errors
-    /// Also [`Error::Refused`], if a server may lack the command's feature.
-    pub async fn propose(
+    /// [`Error::Refused`] if a server may lack the command's feature.
+    pub fn propose<'a>(
         &self,
-        consensus: &Consensus,
+        consensus: &'a Consensus,
         shared: &SharedStore,
         command: Bytes,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<impl Future<Output = Result<Outcome, Error>> + use<'a>, Error> {
         // Mostly nothing is missing, and the command need not be decoded.
         if !self.0.load().is_empty() {
             self.check(&shared.load(), &command)?;
         }
-        consensus.propose(command).await
+        Ok(consensus.propose(command))
     }
 
     fn check(&self, store: &Store, command: &Bytes) -> Result<(), Error> {

@@ -134,7 +134,9 @@ impl Server {
             })
             .await?
         } else {
-            self.submit(caller, command, deadline)?.await
+            // Two statements, or the future would keep room for the proposal twice.
+            let proposal = self.submit(caller, command, deadline)?;
+            proposal.await
         };
         match proposed {
             Ok(Ok(Outcome::Done)) if is_bootstrap => {
@@ -200,7 +202,7 @@ impl Server {
         let command = Stamped::attribute(command, writer, self.env.clock.unix_ms());
         let proposed = self
             .features
-            .propose(&self.consensus, &self.shared, command);
+            .propose(&self.consensus, &self.shared, command)?;
         Ok(tokio::time::timeout_at(deadline, proposed))
     }
 
