@@ -48,8 +48,8 @@ const MONITOR_PAUSE: Duration = Duration::from_secs(1);
 /// Longest time for the release. The session, which holds the lock, expires by itself then.
 const RELEASE_TIME_MAX: Duration = SESSION_TTL;
 
-/// Runs a command while holding the lock PREFIX/.lock. If the lock is lost, and on SIGINT and SIGTERM, the command and all
-/// processes that it started are terminated before the lock is released.
+/// Runs a command while holding the lock PREFIX/.lock. If the lock is lost, and on SIGINT, SIGTERM, SIGHUP and SIGQUIT,
+/// the command and all processes that it started are terminated before the lock is released.
 #[derive(Parser)]
 struct Flags {
     #[command(flatten)]
@@ -179,7 +179,8 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let session = create_session(&client, &name, behavior).await;
     let session = session.map_err(Failure::because("Lock setup failed"))?;
     let renewal = Renewal::start(client.clone(), &session, created);
-    let signals = StopSignals::listen().map_err(Failure::because("Cannot handle signals"))?;
+    let signals =
+        StopSignals::listen_as_parent().map_err(Failure::because("Cannot handle signals"))?;
     if verbose {
         match flags.n {
             1 => writeln!(io.out, "Setting up lock at path: {key}")?,

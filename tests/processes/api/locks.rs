@@ -1,6 +1,8 @@
-//! `agent lock` with a short timeout, and beside a semaphore.
+//! `agent lock` with a short timeout, beside a semaphore, and with signals.
 
-use tests::{Cluster, binary, eventually};
+use std::process::Command;
+
+use tests::{Cluster, Process, Signal, binary, eventually};
 
 #[test]
 fn a_free_lock_is_taken_with_any_timeout_but_not_the_key_of_a_semaphore() {
@@ -23,4 +25,38 @@ fn a_free_lock_is_taken_with_any_timeout_but_not_the_key_of_a_semaphore() {
         output.stderr.contains("belongs to a semaphore"),
         "{output:?}"
     );
+}
+
+#[test]
+fn no_signal_leaves_the_command_running_without_its_lock() {
+    let cluster = Cluster::bootstrapped();
+    let a = &cluster["A"];
+    let script = "trap 'echo got-HUP; exit' HUP; trap 'echo got-QUIT; exit' QUIT; trap 'echo got-TERM; exit' TERM; \
+                  echo ready; for _ in $(seq 6000); do sleep 0.01; done";
+    for (disposition, signals, received) in [
+        ("--default-signal", &[Signal::HUP][..], "got-HUP"),
+        ("--default-signal", &[Signal::QUIT], "got-QUIT"),
+        (
+            "--default-signal",
+            &[Signal::USR1, Signal::TERM],
+            "got-TERM",
+        ),
+        (
+            "--ignore-signal=HUP",
+            &[Signal::HUP, Signal::TERM],
+            "got-TERM",
+        ),
+    ] {
+        let mut command = Command::new("env");
+        command.arg(disposition).arg(binary("agent"));
+        command.current_dir(cluster.folder());
+        let address = format!("-http-addr={}", a.http().address);
+        command.args(["lock", &address, "job", script]);
+        let mut lock = Process::start("lock", command);
+        lock.wait_for_line("ready");
+        signals.iter().for_each(|signal| lock.signal(*signal));
+        lock.wait_for_line(received);
+        assert_eq!(lock.wait().code(), Some(1), "{signals:?}");
+        assert_eq!(a.get("/v1/kv/job/.lock").status, 404);
+    }
 }

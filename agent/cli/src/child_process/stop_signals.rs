@@ -2,32 +2,58 @@
 
 use std::io;
 
+use futures::future::select_all;
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
-/// SIGINT and SIGTERM, which no longer end this program by themselves. Consul's commands pass on the same two.
-pub(crate) struct StopSignals {
-    interrupt: unix::Signal,
-    terminate: unix::Signal,
-}
+/// Signals that no longer end this program by themselves.
+pub(crate) struct StopSignals(Vec<(Signal, unix::Signal)>);
 
 impl StopSignals {
-    /// Starts to listen.
+    /// Starts to listen for SIGINT and SIGTERM. Consul's commands pass on the same two.
     ///
     /// # Errors
     /// When the system refuses.
     pub(crate) fn listen() -> io::Result<Self> {
-        Ok(Self {
-            interrupt: unix::signal(SignalKind::interrupt())?,
-            terminate: unix::signal(SignalKind::terminate())?,
-        })
+        Ok(Self(vec![catch(Signal::INT)?, catch(Signal::TERM)?]))
+    }
+
+    /// For a program that must not end before its child: also listens for SIGHUP and SIGQUIT, and discards SIGUSR1 and
+    /// SIGUSR2. A signal that is ignored, as under `nohup`, stays ignored.
+    ///
+    /// # Errors
+    /// When the system refuses.
+    pub(crate) fn listen_as_parent() -> io::Result<Self> {
+        let mut signals = Self::listen()?;
+        let ignored = ignored_signals().unwrap_or(u64::MAX);
+        let is_fatal = |signal: &Signal| ignored & (1 << (signal.as_raw() - 1)) == 0;
+        for signal in [Signal::HUP, Signal::QUIT].into_iter().filter(is_fatal) {
+            signals.0.push(catch(signal)?);
+        }
+        for signal in [Signal::USR1, Signal::USR2].into_iter().filter(is_fatal) {
+            // The handler outlives its stream.
+            drop(catch(signal)?);
+        }
+        Ok(signals)
     }
 
     /// Waits for the next signal. Cancel safe.
     pub(crate) async fn next(&mut self) -> Signal {
-        tokio::select! {
-            _ = self.interrupt.recv() => Signal::INT,
-            _ = self.terminate.recv() => Signal::TERM,
-        }
+        let streams = self.0.iter_mut().map(|(_, stream)| Box::pin(stream.recv()));
+        let (_, position, _) = select_all(streams.collect::<Vec<_>>()).await;
+        self.0[position].0
     }
+}
+
+fn catch(signal: Signal) -> io::Result<(Signal, unix::Signal)> {
+    Ok((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?))
+}
+
+/// The mask of the signals that this process ignores; the lowest bit is signal 1.
+fn ignored_signals() -> Option<u64> {
+    let status = agent_env::bounded_file::read_to_string("/proc/self/status").ok()?;
+    let mask = status
+        .lines()
+        .find_map(|line| line.strip_prefix("SigIgn:"))?;
+    u64::from_str_radix(mask.trim(), 16).ok()
 }
