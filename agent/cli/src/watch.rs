@@ -78,13 +78,14 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             found = look_until_found(&client, &flags, &watched, &mut seen, io) => found,
             _ = signals.next() => return Ok(0),
         };
+        let index = next.index;
         // An index that goes backwards belongs to a different state, such as a restored snapshot: start over.
         seen = match watched.has_restarted(&seen, &next) {
             true => Seen::default(),
             false => next,
         };
         if last.as_ref() != Some(&value) {
-            let mut running = start(&flags, &value, seen.index)?;
+            let mut running = start(&flags, &value, index)?;
             tokio::select! {
                 status = running.wait() => {
                     let status = status.map_err(Failure::because(HANDLER_FAILED))?;
