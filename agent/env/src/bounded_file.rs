@@ -3,13 +3,20 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
+use std::sync::OnceLock;
 
 /// Limit for all files but snapshots and data for the KV store. The largest is the member list of a huge gossip pool.
 pub const SIZE_MAX_BYTES: u64 = 64 << 20;
 
 /// Limit for a snapshot, which is checked in memory: a quarter of that, and at least 1 GiB. The automatic quota of the state
-/// is lower.
+/// is lower. For commands, which look up the memory once.
 pub fn snapshot_bytes_max() -> usize {
+    static LIMIT: OnceLock<usize> = OnceLock::new();
+    *LIMIT.get_or_init(current_snapshot_bytes_max)
+}
+
+/// As [`snapshot_bytes_max`], for an agent, whose memory may have been resized since its start.
+pub fn current_snapshot_bytes_max() -> usize {
     let share = crate::memory_limit().and_then(|bytes| usize::try_from(bytes / 4).ok());
     share.unwrap_or(0).max(1 << 30)
 }

@@ -17,7 +17,7 @@ use crate::{Api, Server};
 use agent_client::archive;
 use agent_consul_snapshot::{unwrap_own, wrap};
 use agent_data_dir::consul_snapshot::{self, RestoreReport};
-use agent_env::bounded_file::snapshot_bytes_max;
+use agent_env::bounded_file::current_snapshot_bytes_max;
 use agent_node::Reply;
 use agent_raft::run_blocking;
 use agent_rpc::formats::used_features;
@@ -35,7 +35,7 @@ const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time since a contact that never was: the longest duration that Go clients can hold.
 const NEVER: Duration = Duration::from_nanos(i64::MAX as u64);
 
-/// What to do about a snapshot above [`snapshot_bytes_max`], which no setting changes.
+/// What to do about a snapshot above [`current_snapshot_bytes_max`], which no setting changes.
 const TOO_LARGE_REMEDY: &str = "Use an agent with four times as much memory as the snapshot, copy the data from the running cluster with 'agent migrate', or delete keys there and save a smaller snapshot.";
 
 /// A snapshot that can be restored.
@@ -144,7 +144,8 @@ async fn raise_indexes<A: Api>(server: &Server<A>, request: &Request) -> Result<
 async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Response, Error> {
     // An unknown datacenter is reported before a large archive has arrived, and whatever the archive is.
     let index = state_index(server, &request).await?;
-    let body = request.body_within(snapshot_bytes_max(), None, ARRIVAL_TIME_MAX);
+    let bytes_max = current_snapshot_bytes_max();
+    let body = request.body_within(bytes_max, None, ARRIVAL_TIME_MAX);
     let body = body.await.map_err(|error| match error.status {
         StatusCode::PAYLOAD_TOO_LARGE => Error {
             text: format!("{} {TOO_LARGE_REMEDY}", error.text).into(),
@@ -155,7 +156,7 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
     let (token, acl) = (request.token.0.clone(), server.settings().acl);
     let initial_token = server.api().initial_token();
     let checked = run_blocking(server.wants_threads(), move || {
-        check(&body, &token, acl, initial_token)
+        check(&body, bytes_max, &token, acl, initial_token)
     });
     let checked = checked
         .await
@@ -223,6 +224,7 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
 /// Decodes an archive, and converts one of Consul.
 fn check(
     archive: &Bytes,
+    bytes_max: usize,
     token: &str,
     acl: bool,
     initial_token: Option<AclToken>,
@@ -231,7 +233,7 @@ fn check(
         let used = used_features(store).map(Feature::tag);
         used.collect::<Vec<_>>()
     };
-    let archive = &unwrap_own(archive, snapshot_bytes_max()).map_err(|error| error.to_string())?;
+    let archive = &unwrap_own(archive, bytes_max).map_err(|error| error.to_string())?;
     if consul_snapshot::is_archive(archive) {
         let mut snapshot = consul_snapshot::read(archive).map_err(|error| error.to_string())?;
         let report = snapshot.report(token, acl);
