@@ -6,7 +6,7 @@ use serde_json::{Map, Value as Json};
 
 use super::catalog::{named, unexpected};
 use super::intentions::{bare, decide_at_agent};
-use crate::blocking::{check_scope, read, read_or_last_known, wait};
+use crate::blocking::{Headers, check_scope, read, read_or_last_known, wait};
 use crate::error::Error;
 use crate::request::{Params, Request};
 use crate::response::{Body, Response, Value, empty};
@@ -95,13 +95,29 @@ pub(crate) fn time(unix_ms: u64) -> String {
     time.unwrap_or(jiff::Timestamp::MAX).to_string()
 }
 
-/// The trusted CA roots; with `?pem=true` only their certificates.
+/// `GET /v1/connect/ca/roots`: the trusted CA roots; with `?pem=true` only their certificates.
 pub(crate) async fn roots<A: Api>(
     server: &Server<A>,
     request: &Request,
-    is_of_agent: bool,
 ) -> Result<Response, Error> {
-    let params = &request.params;
+    let show = roots_format(server, &request.params)?;
+    show(read(server, &request.params, Query::CaRoots).await?)
+}
+
+/// `GET /v1/agent/connect/ca/roots`: as [`roots`], but also without a leader.
+pub(crate) async fn agent_roots<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+) -> Result<Response, Error> {
+    let show = roots_format(server, &request.params)?;
+    show(read_or_last_known(server, &request.params, Query::CaRoots).await?)
+}
+
+/// Checks a request for the roots. Returns the function that makes its response from the read.
+fn roots_format<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+) -> Result<impl FnOnce((Answer, Headers)) -> Result<Response, Error>, Error> {
     let pem = match params.non_empty("pem").map(go_bool::parse) {
         None => false,
         Some(Some(pem)) => pem,
@@ -112,18 +128,15 @@ pub(crate) async fn roots<A: Api>(
     };
     check_scope(server.settings(), params)?;
     check_enabled(server)?;
-    let (answer, headers) = if is_of_agent {
-        read_or_last_known(server, params, Query::CaRoots).await?
-    } else {
-        read(server, params, Query::CaRoots).await?
-    };
-    let Answer::CaRoots(found) = answer else {
-        return Err(unexpected());
-    };
-    Ok(headers.add_to(match pem {
-        true => chain(&found),
-        false => shown(server, params, &found),
-    }))
+    Ok(move |(answer, headers): (Answer, Headers)| {
+        let Answer::CaRoots(found) = answer else {
+            return Err(unexpected());
+        };
+        Ok(headers.add_to(match pem {
+            true => chain(&found),
+            false => shown(server, params, &found),
+        }))
+    })
 }
 
 fn shown<A: Api>(server: &Server<A>, params: &Params, found: &CaRoots) -> Response {

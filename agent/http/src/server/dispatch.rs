@@ -237,10 +237,8 @@ impl<A: Api> Server<A> {
         match route {
             Connect::Intentions => boxed!(intentions::all(self, request).await),
             Connect::Intention => boxed!(intentions::one(self, request, rest).await),
-            Connect::CaRoots | Connect::AgentCaRoots => {
-                let is_of_agent = matches!(route, Connect::AgentCaRoots);
-                boxed!(connect::roots(self, &request, is_of_agent).await)
-            }
+            Connect::CaRoots => boxed!(connect::roots(self, &request).await),
+            Connect::AgentCaRoots => boxed!(connect::agent_roots(self, &request).await),
             Connect::CaConfiguration => boxed!(connect::configuration(self, request).await),
             Connect::AgentCaLeaf => boxed!(connect::leaf(self, &request, rest).await),
             Connect::Authorize => boxed!(connect::authorize(self, request).await),

@@ -3,9 +3,12 @@
 //! The state machine reserves the name of such a node for its ID, and old log entries must keep that meaning. So a
 //! transaction removes the ID before it registers.
 
+use std::collections::BTreeSet;
+
 use crate::error::Error;
 use crate::{Api, Server};
 use agent_node::ReadOptions;
+use agent_state::name::fold;
 use agent_state::{
     Answer, CatalogVerb, Check, Command, Node, Outcome, Query, Refusal, Register, SERF_HEALTH,
     TxnOp, TxnResult,
@@ -52,14 +55,14 @@ pub(crate) async fn transact<A: Api>(
         outcome => return Ok(outcome),
     };
     // For each operation its position in the request, and the nodes whose ID is removed.
-    let (mut repeated, mut positions, mut freed) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut repeated, mut positions, mut freed) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (position, mut op) in ops.into_iter().enumerate() {
         if let TxnOp::Node { verb, node } = &mut op
             && errors.iter().any(|error| error.op_index == position)
             && let Some(removal) = Box::pin(id_removal(server, *verb, node)).await?
         {
             repeated.push(removal);
-            freed.push(node.node.to_lowercase());
+            freed.insert(fold(&node.node).into_owned());
             *verb = CatalogVerb::Set;
         }
         repeated.push(op);
@@ -71,8 +74,7 @@ pub(crate) async fn transact<A: Api>(
     let mut outcome = server.propose(Command::Txn(repeated)).await?;
     match &mut outcome {
         Outcome::Txn(results) => {
-            let is_removal =
-                |node: &Node| node.id.is_none() && freed.contains(&node.node.to_lowercase());
+            let is_removal = |node: &Node| node.id.is_none() && freed.contains(&*fold(&node.node));
             results.retain(|result| !matches!(result, TxnResult::Node(node) if is_removal(node)));
         }
         Outcome::TxnFailed(errors) => {
