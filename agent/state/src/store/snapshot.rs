@@ -130,10 +130,11 @@ pub(super) fn table_name(tag: u8) -> &'static str {
         PREPARED | PREPARED_INDEX => "prepared-queries",
         COORDINATES | COORDINATES_INDEX => "coordinates",
         ENTRIES | ENTRIES_INDEX | GATEWAYS_INDEX => "config-entries",
-        VIRTUAL_IPS | VIRTUAL_COUNTERS | VIRTUAL_FREE => "virtual-ips",
+        VIRTUAL_IPS | VIRTUAL_COUNTERS | VIRTUAL_FREE | VIRTUAL_RETAINED => "virtual-ips",
         CA_CONFIG | CA_ROOTS | CA_ROOTS_INDEX => "ca",
         ACL_TOKENS..=ACL_TOKEN_NAMES => super::ACL_TABLE,
         HISTORY => "history",
+        PRIMARY => "primary-datacenter",
         REVISION_STATE | REVISIONS => "revisions",
         _ => "indexes",
     }

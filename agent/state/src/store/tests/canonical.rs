@@ -236,3 +236,30 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_primary_and_retained_virtual_ips_are_not_called_indexes() {
+    let mut store = Store::default();
+    let before = canonical(&store);
+    let primary = crate::PrimaryLineage {
+        datacenter: "dc1".to_owned(),
+        clusters: vec![Uuid::from_u128(1)],
+    };
+    let commands = [
+        Command::SetPrimary(Box::new(primary)),
+        Command::Virtual(crate::VirtualIpCommand::Retain),
+    ];
+    for (index, command) in (1..).zip(commands) {
+        store.apply(
+            index,
+            &crate::Stamped {
+                unix_ms: 0,
+                command,
+            },
+        );
+    }
+    let after = canonical(&store);
+    for table in ["primary-datacenter", "virtual-ips"] {
+        assert_ne!(before.get(table), after.get(table), "{table}");
+    }
+}
