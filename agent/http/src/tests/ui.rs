@@ -383,3 +383,31 @@ async fn peered_services_are_empty() {
         bench.get(path).await.is(200, "[]");
     }
 }
+
+#[tokio::test]
+async fn proxies_without_a_mode_have_that_of_the_config_entries() {
+    let bench = TestServer::new();
+    for (name, mode) in [("api", "direct"), ("db", ""), ("web", "")] {
+        let proxy = json!({
+            "Kind": "connect-proxy",
+            "Service": format!("{name}-proxy"),
+            "Port": 1,
+            "Proxy": {"DestinationServiceName": name, "Mode": mode},
+        });
+        bench.add("one", proxy, "passing").await;
+    }
+    for entry in [
+        json!({"Kind": "proxy-defaults", "Name": "global", "Mode": "transparent"}),
+        json!({"Kind": "service-defaults", "Name": "DB", "Mode": "direct"}),
+    ] {
+        bench
+            .put("/v1/config", entry.to_string())
+            .await
+            .is(200, "true");
+    }
+    let services = bench.get("/v1/internal/ui/services").await.json();
+    let services = services.as_array().unwrap().iter();
+    let transparent = services.filter(|one| one["TransparentProxy"] == true);
+    let names: Vec<_> = transparent.map(|one| &one["Name"]).collect();
+    assert_eq!(names, ["web"]);
+}

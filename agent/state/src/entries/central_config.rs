@@ -79,14 +79,45 @@ pub fn merged(service: &str, proxy: &Value, found: &dyn EntryLookup) -> Value {
 
 /// Whether a sidecar of `service` is transparent after the merge. Cheaper than [`merged`].
 pub(crate) fn is_transparent(service: &str, proxy: &Value, found: &dyn EntryLookup) -> bool {
-    let of = |fields: &Value| match text(fields, "Mode") {
+    mode(proxy)
+        .or_else(|| mode(&found.find("service-defaults", service)?))
+        .or_else(|| mode(&found.find("proxy-defaults", "global")?))
+        .unwrap_or(false)
+}
+
+/// Whether `Mode` is transparent; `None` if it is not set.
+fn mode(fields: &Value) -> Option<bool> {
+    match text(fields, "Mode") {
         "" => None,
         mode => Some(mode == "transparent"),
-    };
-    of(proxy)
-        .or_else(|| of(&found.find("service-defaults", service)?))
-        .or_else(|| of(&found.find("proxy-defaults", "global")?))
-        .unwrap_or(false)
+    }
+}
+
+/// The `Mode` of `proxy-defaults` and of `service-defaults`, for lookups of many services.
+#[derive(Default)]
+pub struct Modes {
+    global: Option<bool>,
+    /// By folded name.
+    services: BTreeMap<String, bool>,
+}
+
+impl Modes {
+    /// Adds an entry of either kind.
+    pub fn add(&mut self, entry: &super::ConfigEntry) {
+        let mode = mode(&super::body(entry));
+        if entry.kind == "proxy-defaults" {
+            self.global = mode;
+        } else if let Some(mode) = mode {
+            self.services
+                .insert(crate::name::fold(&entry.name).into_owned(), mode);
+        }
+    }
+
+    /// Whether a sidecar of `service` without its own `Mode` is transparent.
+    pub fn is_transparent(&self, service: &str) -> bool {
+        let own = self.services.get(&*crate::name::fold(service));
+        own.copied().or(self.global).unwrap_or(false)
+    }
 }
 
 /// Stores a protocol such as `Config.Protocol` of `proxy-defaults` as `protocol`, too. Discovery chains read only that key,

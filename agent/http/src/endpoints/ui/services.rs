@@ -21,8 +21,10 @@ use crate::response::{Body, Response};
 use crate::result_filter::ResultFilter;
 use crate::server::ResponseFuture;
 use crate::{Api, Server};
+use agent_state::entries::central_config::Modes;
 use agent_state::entries::gateways::{API, INGRESS, TERMINATING};
 use agent_state::filter::schema;
+use agent_state::name::fold;
 use agent_state::views::HealthView;
 use agent_state::{Answer, NodeInfo, Query, ServiceHealth, Store};
 
@@ -90,7 +92,7 @@ impl SummaryCache {
 fn summaries_of(store: &Store, name: &str) -> Vec<SharedSummary> {
     let instances = store.instances_and_proxies(name);
     let own = summaries(instances.iter()).into_values();
-    let own = own.filter(|summary| summary.name.to_lowercase() == name);
+    let own = own.filter(|summary| fold(&summary.name) == name);
     own.map(|summary| Arc::new(summary.into_owned())).collect()
 }
 
@@ -110,7 +112,7 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> Response
         }
         let mut headers = read.headers(server, &found, found.index(&query));
         let mut memory = None;
-        let services = match found.whole_catalog() {
+        let mut services = match found.whole_catalog() {
             Some(store) if filter.matches_all() => server.summaries().of(store),
             _ => {
                 memory = Some(server.memory().reserve(found.bytes(&query)).await);
@@ -123,6 +125,7 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> Response
                 }
             }
         };
+        apply_central_modes(server, &params, &mut services).await?;
         let response = with_gateways(server, &params, services).await?;
         if let (Body::List(list), Some(memory)) = (&response.body, memory) {
             list.hold(memory, None);
@@ -152,6 +155,32 @@ fn whole_summaries(nodes: &[NodeInfo], filter: &ResultFilter) -> Vec<SharedSumma
     }
     let all = all.into_values();
     all.map(|summary| Arc::new(summary.into_owned())).collect()
+}
+
+/// Applies the `Mode` of config entries to the services whose proxies have none.
+async fn apply_central_modes<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    services: &mut [SharedSummary],
+) -> Result<(), Error> {
+    if !services.iter().any(|summary| summary.inherits_mode()) {
+        return Ok(());
+    }
+    let mut modes = Modes::default();
+    for kind in ["proxy-defaults", "service-defaults"] {
+        let kind = kind.to_owned();
+        let Answer::Entries(entries) = read_now(server, params, Query::Entries { kind }).await?
+        else {
+            return Err(unexpected());
+        };
+        entries.iter().for_each(|entry| modes.add(entry));
+    }
+    for summary in services {
+        if summary.inherits_mode() && modes.is_transparent(&summary.name) {
+            Arc::make_mut(summary).transparent_proxy = true;
+        }
+    }
+    Ok(())
 }
 
 /// The response, with what the config entries of gateways add to the summaries.

@@ -29,11 +29,14 @@ pub(super) struct Summary<'a> {
     checks_warning: usize,
     checks_critical: usize,
     pub(super) gateway_config: GatewayConfig,
-    transparent_proxy: bool,
+    pub(super) transparent_proxy: bool,
     connect_native: bool,
     /// Whether the service has a proxy.
     #[serde(skip)]
     pub(super) has_proxy: bool,
+    /// Whether a proxy's own `Mode` is not transparent, which config entries cannot change.
+    #[serde(skip)]
+    has_direct_proxy: bool,
     /// The checks that are already counted, by node and id.
     #[serde(skip)]
     checks: BTreeSet<(&'a str, &'a str)>,
@@ -92,10 +95,16 @@ impl<'a> Summary<'a> {
             transparent_proxy: self.transparent_proxy,
             connect_native: self.connect_native,
             has_proxy: self.has_proxy,
+            has_direct_proxy: self.has_direct_proxy,
             checks: BTreeSet::new(),
             counter: InstanceCounter::default(),
             instances: self.counter.counts(),
         }
+    }
+
+    /// Whether the `Mode` of config entries decides `TransparentProxy`.
+    pub(super) fn inherits_mode(&self) -> bool {
+        self.has_proxy && !self.transparent_proxy && !self.has_direct_proxy
     }
 
     fn add_checks(&mut self, of: &'a ServiceHealth) {
@@ -134,6 +143,8 @@ impl<'a> Summary<'a> {
         let transparent = topology::is_transparent(&proxy);
         self.transparent_proxy = transparent && (self.transparent_proxy || !self.has_proxy);
         self.has_proxy = true;
+        let has_mode = proxy["Mode"].as_str().is_some_and(|mode| !mode.is_empty());
+        self.has_direct_proxy |= has_mode && !transparent;
         self.add_checks(instance);
     }
 }
