@@ -13,6 +13,9 @@ use crate::fields::extend;
 use crate::model::{Sds, Tls};
 use agent_types::spiffe;
 
+/// Longest server name (SNI) that Envoy accepts.
+const SERVER_NAME_BYTES_MAX: usize = 255;
+
 /// The secret with the proxy's own certificate. It has one name in all proxies, so that their clusters are equal.
 pub(crate) const OWN_CERTIFICATE: &str = "connect_leaf";
 const ROOTS: &str = "connect_roots";
@@ -95,6 +98,14 @@ impl Builder<'_> {
             },
             "validation_context_sds_secret_config": secret(ROOTS),
         });
+        // Envoy rejects the cluster with a longer one. Only gateways need the server name.
+        let excess = sni.len().saturating_sub(SERVER_NAME_BYTES_MAX);
+        if excess > 0 {
+            self.view.warn(format!(
+                "the service {service:?} cannot be reached through gateways, because its server name is too long for TLS: shorten the name of the service or subset by {excess} bytes"
+            ));
+            return upstream(json!({"common_tls_context": common}));
+        }
         upstream(json!({"common_tls_context": common, "sni": sni}))
     }
 }

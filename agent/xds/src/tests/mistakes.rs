@@ -329,3 +329,16 @@ fn a_nameless_upstream_and_second_limits_of_a_service_are_warned_about() {
     let entry = json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": listeners});
     assert_eq!(warnings(&entry).len(), 1);
 }
+
+#[test]
+fn a_server_name_that_is_too_long_for_tls_is_left_out() {
+    let name = "x".repeat(300);
+    let upstreams = json!([{"DestinationName": name, "LocalBindPort": 9000}]);
+    let served = World::default().serve(&sidecar("web", json!({"Upstreams": upstreams})));
+    let context = &served.get(Kind::Cluster, &name)["transport_socket"]["typed_config"];
+    assert!(
+        context["common_tls_context"].is_object() && context["sni"].is_null(),
+        "{context}"
+    );
+    served.assert_warns("shorten the name");
+}
