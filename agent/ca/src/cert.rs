@@ -179,13 +179,38 @@ fn validate_root(pem: &str, key: &KeyPair, stamp: Stamp) -> Result<(), Error> {
     Ok(())
 }
 
+/// Checks every certificate of a root's text: proxies get all of it, in one file with the other roots.
+fn check_text(pem: &str) -> Result<(), Error> {
+    let all = agent_types::pem::certificates(pem);
+    let all = all.map_err(|why| Error::Settings(format!("RootCert: {why}")))?;
+    all.iter().try_for_each(|der| parse(der).map(drop))
+}
+
+/// Why proxies cannot use a stored root. Releases before 0.5.0 accepted such roots.
+pub fn defect(root: &CaRoot) -> Option<Error> {
+    let checked = match root.external_trust_domain.parse() {
+        Ok(id) if root.active => {
+            check_usable_by_proxies(&root.root_cert, &spiffe::trust_domain(id))
+        }
+        _ => check_text(&root.root_cert),
+    };
+    checked.err()
+}
+
+/// Reduces a damaged text to the root's own certificate, which is the first one.
+pub(super) fn remove_damage(root: &mut CaRoot) {
+    const END: &str = "-----END CERTIFICATE-----";
+    if check_text(&root.root_cert).is_err()
+        && let Some((own, _)) = root.root_cert.split_once(END)
+    {
+        root.root_cert = format!("{own}{END}\n");
+    }
+}
+
 /// Refuses a new root that would make proxies reject all roots, or the certificates that it signs.
 fn check_usable_by_proxies(pem: &str, trust_domain: &str) -> Result<(), Error> {
     let invalid = |why: &str| Error::Settings(format!("RootCert: {why}"));
-    // Proxies get the whole text, in one file with the other roots.
-    for der in agent_types::pem::certificates(pem).map_err(|why| invalid(&why))? {
-        parse(&der)?;
-    }
+    check_text(pem)?;
     let der = read_cert(pem)?;
     let cert = parse(&der)?;
     if matches!(cert.key_usage(), Ok(Some(usage)) if !usage.value.key_cert_sign()) {

@@ -233,6 +233,7 @@ fn rotate(
 ) -> Result<Vec<CaRoot>, Error> {
     let mut new = cert::create_root(settings, cluster_id, root_stamp)?;
     let mut old = rows(store);
+    old.iter_mut().for_each(cert::remove_damage);
     if let Some(known) = old.iter().find(|root| root.id == new.id && root.active) {
         // The user provides the certificate that is already active.
         new.intermediate_certs.clone_from(&known.intermediate_certs);

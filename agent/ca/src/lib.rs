@@ -15,7 +15,7 @@ mod sign;
 pub use agent_types::spiffe;
 
 pub use adopt::adopt;
-pub use cert::{intermediate_validity, user_provided_validity, validate_user_provided};
+pub use cert::{defect, intermediate_validity, user_provided_validity, validate_user_provided};
 pub use change::{Update, change, change_secondary, current, expire_roots, initialize, sign_with};
 pub use leaf_cache::Slot;
 pub use leaf_cache::{Leaf, LeafCache, SharedLeaf, needs_renewal, renewal_time};

@@ -472,3 +472,22 @@ fn the_uri_of_a_request_may_follow_its_dns_names() {
         .unwrap();
     assert_eq!(subject_of(csr.der()), Some(Subject::Service("web".into())));
 }
+
+#[test]
+fn a_rotation_repairs_a_stored_root_with_a_damaged_text() {
+    let mut ca = TestCa::new(json!({}));
+    let mut root = ca.root();
+    assert_eq!(defect(&root), None);
+    let intact = root.root_cert.clone();
+    root.root_cert
+        .push_str("-----BEGIN CERTIFICATE-----\nMIIB\n");
+    assert!(defect(&root).is_some());
+    let stored = ca.apply(CaCommand::Set {
+        config: Box::new(agent_state::CaConfig::clone(ca.store.ca_config().unwrap())),
+        roots: vec![root],
+        cas: ca.store.ca_index(),
+    });
+    assert_eq!(stored, Outcome::Bool(true));
+    assert_eq!(ca.set(json!({"PrivateKeyBits": 384}), NOW), Ok(true));
+    assert_eq!(ca.store.ca_roots()[1].root_cert, intact);
+}

@@ -57,6 +57,7 @@ pub fn problems(
             found.extend(members::failed(observed, servers));
             found.extend(takeover::missing_agents(observed));
             found.extend(unusable_first_root(observed, unix_ms));
+            found.extend(damaged_root(observed));
             found.extend(expiring_root(observed, unix_ms));
             let usage = observed.state_usage.as_ref();
             found.extend(usage.and_then(|usage| quota::problem(usage, observed.owner.is_some())));
@@ -164,6 +165,25 @@ fn unusable_first_root(observed: &ClusterObservations, unix_ms: u64) -> Option<P
     );
     let remedy = "Replace or remove root_cert and private_key in connect.ca_config of the servers, and restart them one at a time.";
     let steps = vec![Step::manual(remedy)];
+    Some(Problem::new(Kind::MeshRootExpiry, Critical, what, steps))
+}
+
+fn damaged_root(observed: &ClusterObservations) -> Option<Problem> {
+    let why = observed
+        .roots
+        .iter()
+        .find_map(|root| agent_ca::defect(root))?;
+    let what = format!("Proxies cannot use a root certificate of the service mesh: {why}.");
+    let steps = vec![match &observed.primary {
+        None => Step::agent(
+            "Set another RootCert with `agent connect ca set-config`, or create a self-signed root:",
+            "connect ca rotate",
+            &["-force"],
+        ),
+        Some(primary) => Step::manual(format!(
+            "Run `agent status` with an agent of the primary datacenter {primary}, and follow its remedy."
+        )),
+    }];
     Some(Problem::new(Kind::MeshRootExpiry, Critical, what, steps))
 }
 

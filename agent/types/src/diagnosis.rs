@@ -61,7 +61,7 @@ pub enum Kind {
     MixedReleases,
     /// A TLS certificate of this agent expires soon, or has expired.
     CertificateExpiry,
-    /// The same for the root certificate of the service mesh.
+    /// The same for the root certificate of the service mesh, or it is unusable.
     MeshRootExpiry,
     /// No server of another datacenter is alive in the WAN pool.
     DatacenterUnreachable,

@@ -315,7 +315,10 @@ fn certificate(ends: i64) -> Vec<CertificateFile> {
 }
 
 fn roots(ends: i64) -> Vec<Arc<CaRoot>> {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let cert = rcgen::CertificateParams::default().self_signed(&key);
     vec![Arc::new(CaRoot {
+        root_cert: cert.unwrap().pem(),
         not_after_ms: ends as u64 * 1000,
         active: true,
         ..CaRoot::default()
@@ -392,4 +395,15 @@ fn a_first_root_outside_its_validity_is_a_problem() {
         cluster.observed.pending_root = Some(Validity { begins, ends });
         assert_eq!(cluster.problems().len(), count, "{begins}");
     }
+}
+
+#[test]
+fn a_stored_root_with_a_damaged_text_is_a_problem() {
+    let mut cluster = Cluster::of(3);
+    cluster.observed.roots = roots(NOW + 365 * DAY);
+    let root = Arc::make_mut(&mut cluster.observed.roots[0]);
+    root.root_cert
+        .push_str("-----BEGIN CERTIFICATE-----\nMIIB\n");
+    let found = cluster.problems();
+    assert!(found[0].what.starts_with("Proxies cannot use"), "{found:?}");
 }
