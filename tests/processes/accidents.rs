@@ -343,3 +343,14 @@ fn a_server_of_the_last_release_keeps_the_history_and_reports_its_requests() {
     cluster["C"].kill();
     assert!(misses_c(&cluster));
 }
+
+#[test]
+fn an_unlimited_request_that_a_server_forwards_counts_once() {
+    let cluster = Cluster::formed();
+    for name in SERVERS {
+        cluster[name].json("/v1/internal/ui/cluster");
+    }
+    let routes = cluster["A"].json("/v1/operator/top")["Routes"].to_string();
+    assert!(routes.contains("GET /v1/internal/ui/cluster"), "{routes}");
+    assert!(!routes.contains("RPC Operator.StateUsage"), "{routes}");
+}

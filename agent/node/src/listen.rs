@@ -127,12 +127,12 @@ impl Handler for Calls {
             match mark {
                 None => is_admitted = self.node.limiter().admits_call(&request, self.from.ip()),
                 Some(Mark::Counted) => {}
-                Some(Mark::Unlimited) => {
+                Some(Mark::Unlimited | Mark::CountedUnlimited) => {
                     let node = self.node.clone().unlimited();
                     unlimited = Some(Box::new(Self { node, ..*self }));
                 }
             }
-            if mark != Some(Mark::Counted) {
+            if matches!(mark, None | Some(Mark::Unlimited)) {
                 sample = self.node.limiter().sample_call(&request, self.from.ip());
             }
             request

@@ -512,12 +512,12 @@ impl<'a> Route<'a> {
         }
         let signed = self.with_caller_token(request);
         let sent = signed.as_ref().unwrap_or(request);
-        let mark = if self.scope.limited_by == LimitedBy::Nobody {
-            Some(Mark::Unlimited)
-        } else {
-            let is_counted =
-                self.router.config.server && !matches!(request, Request::InDatacenter { .. });
-            is_counted.then_some(Mark::Counted)
+        let is_counted =
+            self.router.config.server && !matches!(request, Request::InDatacenter { .. });
+        let mark = match (self.scope.limited_by, is_counted) {
+            (LimitedBy::Nobody, true) => Some(Mark::CountedUnlimited),
+            (LimitedBy::Nobody, false) => Some(Mark::Unlimited),
+            (LimitedBy::Servers | LimitedBy::All, _) => is_counted.then_some(Mark::Counted),
         };
         match sent
             .send_as(&self.router.rpc_pool, server, timeout, mark)

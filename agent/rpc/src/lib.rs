@@ -57,6 +57,8 @@ pub enum Mark {
     Counted = 1,
     /// The request is the sending agent's own, and no rate limit applies. Since 0.5.0.
     Unlimited = 2,
+    /// Both. Since 0.5.0.
+    CountedUnlimited = 3,
 }
 
 /// A request to a server. Append only: the variant's number is its wire form.
@@ -394,7 +396,7 @@ impl Request {
     pub fn decode_marked(bytes: &[u8]) -> Result<(Self, Option<Mark>), transport::Error> {
         let decode = |bytes: &[u8]| {
             let (request, rest) = postcard::take_from_bytes(bytes.get(1..)?).ok()?;
-            let mut marks = [Mark::Counted, Mark::Unlimited].into_iter();
+            let mut marks = [Mark::Counted, Mark::Unlimited, Mark::CountedUnlimited].into_iter();
             Some((request, marks.find(|mark| rest == [*mark as u8])))
         };
         match bytes.first() {

@@ -2,21 +2,29 @@
 
 use std::sync::Arc;
 
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::Server;
 use super::call::{Call, Response};
 use super::services::{self, acl, ca, dataplane, dns, servers};
+use agent_rpc::traffic::{Sample, Subject};
 use agent_xds::discovery;
 
 /// The variant of xDS that sends all resources at each change.
 const STATE_OF_THE_WORLD: &str =
     "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
 
+const DNS_QUERY: &str = "/hashicorp.consul.dns.DNSService/Query";
+
+/// Longest name of a method in `agent top`. The client chooses it.
+const METHOD_CHARS_MAX: usize = 64;
+
 /// Handles one call.
 pub(super) async fn respond(server: Arc<Server>, call: Call) -> Response {
     server.usage.requests.count();
     let token = call.token();
+    let _sample = sample(&server, &token, &call);
     match call.method() {
         discovery::METHOD => {
             // Under a rate limit, other requests could keep new intentions and certificates from a proxy.
@@ -27,7 +35,7 @@ pub(super) async fn respond(server: Arc<Server>, call: Call) -> Response {
             "only incremental xDS is served: set api_type to DELTA_GRPC in ads_config of Envoy's bootstrap",
         )
         .into_http(),
-        "/hashicorp.consul.dns.DNSService/Query" => {
+        DNS_QUERY => {
             let from = call.client().ip();
             call.unary(|request| dns::query(&server.dns, &token, from, request)).await
         }
@@ -37,6 +45,26 @@ pub(super) async fn respond(server: Arc<Server>, call: Call) -> Response {
         ))
         .into_http(),
     }
+}
+
+/// Counts a call for `agent top`, and a stream only at its start. The DNS server counts its own queries.
+fn sample(server: &Server, token: &str, call: &Call) -> Option<Box<Sample>> {
+    if call.method() == DNS_QUERY {
+        return None;
+    }
+    let secret = services::caller(&server.node, token).secret();
+    let mut sample = server
+        .node
+        .limiter()
+        .sample_request(&secret, Instant::now())?;
+    let method = call.method().rsplit('.').next()?;
+    let method: String = method.chars().take(METHOD_CHARS_MAX).collect();
+    sample.describe(
+        Some(call.client().ip()),
+        format!("gRPC {method}"),
+        Subject::Nothing,
+    );
+    Some(sample)
 }
 
 async fn respond_as_server(server: &Server, token: &str, call: Call) -> Response {

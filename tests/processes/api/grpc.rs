@@ -163,6 +163,11 @@ fn features_and_watches_need_any_token_for_as_long_as_they_last() {
         .map(|one| (one.number(1), one.number(2)))
         .collect();
     assert_eq!(features, [(1, 1), (2, 1), (3, 1), (4, 0)]);
+    let top = agent.json("/v1/operator/top").to_string();
+    assert!(
+        top.contains("gRPC DataplaneService/GetSupported") && top.contains(&accessor),
+        "{top}"
+    );
 
     let mut roots = client.open(WATCH_ROOTS, &secret, EMPTY);
     assert_eq!(roots.next().expect("roots").all(3).len(), 1);
