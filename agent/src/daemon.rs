@@ -132,7 +132,7 @@ pub(crate) fn run(
     let runtime = startup::retry(agent_env::main_runtime)?;
     // Before the PID file invites signals.
     let hangups = signals::catch_nonfatal(runtime.handle())?;
-    let _pid_file = PidFile::write(&config)?;
+    let mut pid_file = PidFile::write(&config)?;
     let node_id = text_file::read(config.data_dir.join("node-id")).ok();
     let banner = banner::print(&config, node_id.as_deref().map(str::trim));
     out.write_all(banner.as_bytes())?;
@@ -168,7 +168,7 @@ pub(crate) fn run(
     };
     let service_manager = ServiceManager::at(std::env::var_os(service_manager::SOCKET));
     let reloader = Reloader::new(flags, machine, log.clone(), service_manager, config);
-    main.block_on(serve(
+    let code = main.block_on(serve(
         env,
         reloader,
         raft.as_ref().map(RuntimeThread::event_loop),
@@ -176,7 +176,9 @@ pub(crate) fn run(
         &former_members,
         signals::shutdown_delay(variable)?,
         hangups,
-    ))
+    ))?;
+    pid_file.forget_previous();
+    Ok(code)
 }
 
 /// Writes the last lines of the log before the process ends.

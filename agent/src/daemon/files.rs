@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::{Error, failed};
 use crate::config::Config;
-use agent_env::startup;
+use agent_env::{bounded_file, startup};
 
 /// The temporary data folder of an agent in development mode, deleted on drop.
 pub(super) struct TemporaryDataDir(Option<PathBuf>);
@@ -34,11 +34,18 @@ impl Drop for TemporaryDataDir {
 }
 
 /// The file with the process ID, deleted on drop.
-pub(super) struct PidFile(Option<PathBuf>);
+pub(super) struct PidFile {
+    path: Option<PathBuf>,
+    /// What the file contained before, which a failed start puts back: it may name a running agent that has the ports.
+    previous: Option<Vec<u8>>,
+}
 
 impl PidFile {
     pub(super) fn write(config: &Config) -> Result<Self, Error> {
-        if let Some(path) = &config.pid_file {
+        let path = config.pid_file.clone();
+        let existing = path.as_ref().filter(|path| path.is_file());
+        let previous = existing.and_then(|path| bounded_file::read(path).ok());
+        if let Some(path) = &path {
             startup::retry(|| fs::write(path, format!("{}\n", std::process::id()))).map_err(
                 |source| Error::PidFile {
                     path: path.clone(),
@@ -46,14 +53,22 @@ impl PidFile {
                 },
             )?;
         }
-        Ok(Self(config.pid_file.clone()))
+        Ok(Self { path, previous })
+    }
+
+    /// The start did not fail, so the file is this agent's.
+    pub(super) fn forget_previous(&mut self) {
+        self.previous = None;
     }
 }
 
 impl Drop for PidFile {
     fn drop(&mut self) {
-        if let Some(path) = &self.0 {
-            let _ = fs::remove_file(path);
+        if let Some(path) = &self.path {
+            let _ = match &self.previous {
+                Some(previous) => fs::write(path, previous),
+                None => fs::remove_file(path),
+            };
         }
     }
 }

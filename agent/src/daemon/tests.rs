@@ -334,3 +334,15 @@ fn a_data_dir_has_one_agent_at_a_time() {
     drop(first);
     agent_data_dir::lock(dir.path(), "stop it").unwrap();
 }
+
+#[test]
+fn a_failed_start_leaves_the_pid_file_of_another_agent() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let path = dir.path().join("pid");
+    let config = config(&format!("-dev -pid-file={}", path.display()));
+    std::fs::write(&path, "7\n").expect("a file");
+    drop(PidFile::write(&config).expect("written"));
+    assert_eq!(std::fs::read(&path).expect("the file"), b"7\n");
+    PidFile::write(&config).expect("written").forget_previous();
+    assert!(!path.exists());
+}
