@@ -7,6 +7,7 @@ mod cloud_join;
 mod connect;
 mod cut_off_server;
 mod dns;
+mod exec;
 mod federation;
 pub(crate) mod grpc;
 mod huge_files;

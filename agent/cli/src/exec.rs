@@ -296,8 +296,8 @@ impl Job<'_> {
         let pair = self.client.kv_get(key, &[]).await;
         let pair = pair.map_err(Failure::because("Failed to read results"))?;
         let value = pair.map(|pair| pair.value).unwrap_or_default();
-        let text = String::from_utf8_lossy(&value);
         if what == EXIT {
+            let text = String::from_utf8_lossy(&value);
             writeln!(
                 io.out,
                 "==> {node}: finished with exit code {}",
@@ -311,8 +311,10 @@ impl Job<'_> {
             }
             return Ok(Event::Other);
         }
-        for line in text.split('\n') {
-            writeln!(io.out, "{}", format!("    {node}: {line}").trim_end())?;
+        for line in value.split(|byte| *byte == b'\n') {
+            let line = [format!("    {node}: ").as_bytes(), line].concat();
+            io.out.write_all(line.trim_ascii_end())?;
+            writeln!(io.out)?;
         }
         Ok(Event::Other)
     }

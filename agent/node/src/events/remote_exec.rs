@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Deserialize;
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
-use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 
 use crate::{Error, ReadOptions, Route, Router, Scope};
@@ -23,6 +23,10 @@ use agent_types::remote_exec::{ACK, EXIT, JOB, OUTPUT, Spec};
 const OUTPUT_ENTRY_BYTES: usize = 4 << 10;
 /// Time for which output is buffered before it is written. Consul's value.
 const OUTPUT_INTERVAL: Duration = Duration::from_millis(500);
+/// Time for which a failed write is repeated, and the pause in between. A session that is not renewed lasts as long.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
 /// Most concurrent jobs. More are refused, so that a flood of events does not start a flood of processes.
 pub(crate) const JOBS_MAX: usize = 8;
 /// Exit code of a command that could not be started or was killed by a signal. Consul's value.
@@ -131,28 +135,34 @@ struct JobRun<'a> {
 }
 
 impl JobRun<'_> {
+    /// Writes a key of this node. Errors are retried, because a failure kills the command, and an election must not.
     async fn write(&self, name: &str, value: Bytes) -> Result<(), JobError> {
         let key = format!("{}/{name}", self.folder);
-        let op = KvOp::Lock {
-            write: KvWrite { value, flags: 0 },
-            session: self.session,
-        };
-        let key_shown = key.clone();
-        match self
-            .route
-            .propose(StateCommand::Kv(KvCommand { key, op }))
-            .await?
-        {
-            Outcome::Bool(true) => Ok(()),
-            _ => Err(JobError::NoSession(key_shown)),
+        let command = StateCommand::Kv(KvCommand {
+            key: key.clone(),
+            op: KvOp::Lock {
+                write: KvWrite { value, flags: 0 },
+                session: self.session,
+            },
+        });
+        let deadline = Instant::now() + RETRY_TIME_MAX;
+        loop {
+            match self.route.propose(command.clone()).await {
+                Ok(Outcome::Bool(true)) => return Ok(()),
+                Ok(_) => return Err(JobError::NoSession(key)),
+                Err(error) if matches!(error, Error::Denied(_)) || Instant::now() >= deadline => {
+                    return Err(error.into());
+                }
+                Err(_) => sleep(RETRY_PAUSE).await,
+            }
         }
     }
 
     /// Runs the command, writes its output, and returns its exit code.
     async fn run(&self, spec: &Spec, script: Option<&Script>) -> Result<i32, JobError> {
         let mut number = 0;
-        let mut child = match start(spec, script) {
-            Ok(child) => child,
+        let (mut child, mut output) = match start(spec, script) {
+            Ok(started) => started,
             Err(error) => {
                 let text = format!("failed to start the command: {error}");
                 self.write_output(&mut number, text.into_bytes()).await?;
@@ -161,24 +171,23 @@ impl JobRun<'_> {
         };
         // If the session ends first, nobody reads the output any more, and everything is killed.
         let group = ProcessGroup::led_by(child.id());
-        let (send, mut chunks) = mpsc::channel(16);
-        tokio::spawn(read(child.stdout.take(), send.clone()));
-        tokio::spawn(read(child.stderr.take(), send));
         // Half of the caller's timeout, so that one lost write does not look like the end of the job.
         let heartbeat = (spec.wait / 2).max(OUTPUT_INTERVAL);
         let mut buffered = Vec::new();
         let mut due = Instant::now() + heartbeat;
-        loop {
+        let mut is_output_open = true;
+        let status = loop {
+            let was_empty = buffered.is_empty();
+            buffered.reserve(OUTPUT_ENTRY_BYTES);
             tokio::select! {
-                chunk = chunks.recv() => match chunk {
-                    None => break,
-                    Some(chunk) => {
-                        if buffered.is_empty() {
-                            due = Instant::now() + OUTPUT_INTERVAL;
-                        }
-                        buffered.extend(chunk);
+                read = output.read_buf(&mut buffered), if is_output_open => {
+                    is_output_open = matches!(read, Ok(1..));
+                    if was_empty && is_output_open {
+                        due = Instant::now() + OUTPUT_INTERVAL;
                     }
-                },
+                }
+                // A command that has redirected its output needs heartbeats, too.
+                status = child.wait(), if !is_output_open => break status,
                 () = sleep_until(due) => {
                     // An empty entry shows the caller that the command is still running.
                     self.write_output(&mut number, std::mem::take(&mut buffered)).await?;
@@ -191,12 +200,11 @@ impl JobRun<'_> {
                     .await?;
                 due = Instant::now() + heartbeat;
             }
-        }
+        };
+        group.release();
         if !buffered.is_empty() {
             self.write_output(&mut number, buffered).await?;
         }
-        let status = child.wait().await;
-        group.release();
         Ok(status
             .ok()
             .and_then(|status| status.code())
@@ -210,9 +218,15 @@ impl JobRun<'_> {
     }
 }
 
-fn start(spec: &Spec, script: Option<&Script>) -> std::io::Result<Child> {
+/// Starts the command. Its standard output and standard error share one pipe, which keeps their order.
+fn start(spec: &Spec, script: Option<&Script>) -> std::io::Result<(Child, pipe::Receiver)> {
     let mut command = match (script, &spec.args[..]) {
-        (Some(Script(path)), _) => Command::new(path),
+        (Some(Script(path)), _) => {
+            // The shell itself runs a script that names no interpreter.
+            let mut command = Command::new("/bin/sh");
+            command.args(["-c", r#""$0""#]).arg(path);
+            command
+        }
         (None, [program, args @ ..]) => {
             let mut command = Command::new(program);
             command.args(args);
@@ -224,23 +238,15 @@ fn start(spec: &Spec, script: Option<&Script>) -> std::io::Result<Child> {
             command
         }
     };
-    separate(&mut command)
+    let (reader, writer) = std::io::pipe()?;
+    let output = pipe::Receiver::from_owned_fd(reader.into())?;
+    let child = separate(&mut command)
         .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
+        .stdout(writer.try_clone()?)
+        .stderr(writer)
         .kill_on_drop(true)
-        .spawn()
-}
-
-/// Sends output to the channel until the stream or the receiver is closed.
-async fn read(from: Option<impl AsyncRead + Unpin>, to: mpsc::Sender<Vec<u8>>) {
-    let Some(mut from) = from else { return };
-    let mut buffer = vec![0; OUTPUT_ENTRY_BYTES];
-    while let Ok(length) = from.read(&mut buffer).await {
-        if length == 0 || to.send(buffer[..length].to_vec()).await.is_err() {
-            return;
-        }
-    }
+        .spawn()?;
+    Ok((child, output))
 }
 
 #[cfg(test)]
@@ -270,27 +276,25 @@ mod tests {
         );
     }
 
+    /// The exit code and the output.
+    async fn finish(spec: &Spec, script: Option<&Script>) -> (Option<i32>, String) {
+        let (mut child, mut output) = start(spec, script).unwrap();
+        let mut text = String::new();
+        output.read_to_string(&mut text).await.unwrap();
+        (child.wait().await.unwrap().code(), text)
+    }
+
     #[tokio::test]
     async fn commands_and_scripts_return_output_and_exit_code() {
         let spec = Spec {
             command: "echo out; echo err >&2; exit 3".into(),
             ..Spec::default()
         };
-        let output = start(&spec, None)
-            .unwrap()
-            .wait_with_output()
-            .await
-            .unwrap();
-        assert_eq!(output.status.code(), Some(3));
-        assert_eq!(
-            (&output.stdout[..], &output.stderr[..]),
-            (&b"out\n"[..], &b"err\n"[..])
-        );
+        assert_eq!(finish(&spec, None).await, (Some(3), "out\nerr\n".into()));
         let script = write_script(b"#!/bin/sh\necho script\n").unwrap();
         let path = script.0.clone();
-        let output = start(&Spec::default(), Some(&script)).unwrap();
-        let output = output.wait_with_output().await.unwrap();
-        assert_eq!(&output.stdout[..], b"script\n");
+        let (_, output) = finish(&Spec::default(), Some(&script)).await;
+        assert_eq!(output, "script\n");
         drop(script);
         assert!(!path.exists());
     }
@@ -301,8 +305,7 @@ mod tests {
             command: "sleep 1000 & echo; wait".into(),
             ..Spec::default()
         };
-        let mut child = start(&spec, None).unwrap();
-        let mut output = child.stdout.take().unwrap();
+        let (child, mut output) = start(&spec, None).unwrap();
         output.read_u8().await.unwrap();
         drop(ProcessGroup::led_by(child.id()));
         // The output ends when the last process that has it open has ended.
