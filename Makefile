@@ -31,7 +31,7 @@ PROFILED = RUSTFLAGS="$$RUSTFLAGS $$(cat target/profile/rustflags 2>/dev/null)" 
 RELEASE_PROGRAMS := -p agent -p operator --bin agent --bin operator
 
 # Notes the time of steps and of test programs.
-TIMED := $(CURDIR)/tests/timed
+TIMED := tests/timed
 
 # All targets share one build. Incremental compilation and line tables would delay the first cluster and the first test.
 export CARGO_INCREMENTAL ?= 0
