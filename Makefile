@@ -38,6 +38,8 @@ export CARGO_INCREMENTAL ?= 0
 export CARGO_PROFILE_DEV_DEBUG ?= false
 # Otherwise each test program would ask cargo for the binaries (tests/harness/binary.rs).
 export BINARIES_ARE_BUILT := 1
+# Recipes and scripts take the binaries from target/, also if the user has configured another directory for cargo.
+export CARGO_TARGET_DIR := $(CURDIR)/target
 
 # The steps share the target directory and the cores.
 .NOTPARALLEL:
