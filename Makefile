@@ -40,6 +40,8 @@ export CARGO_PROFILE_DEV_DEBUG ?= false
 export BINARIES_ARE_BUILT := 1
 # Recipes and scripts take the binaries from target/, also if the user has configured another directory for cargo.
 export CARGO_TARGET_DIR := $(CURDIR)/target
+# The address, token and certificates of the user's own Consul must not reach the commands that tests run.
+unexport $(filter-out CONSUL_BASE CONSUL_NOTE,$(filter CONSUL_%,$(.VARIABLES)))
 
 # The steps share the target directory and the cores.
 .NOTPARALLEL:
