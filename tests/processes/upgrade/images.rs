@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -36,7 +37,9 @@ fn is_allowed(file: &str, program: &str) -> bool {
 
 /// Creates the build context of an image, and returns its files.
 fn context(program: &str, folder: &Path, more: &[&str]) -> BTreeSet<String> {
-    let output = Command::new(format!("{DEPLOY}/image-context"))
+    let output = Command::new("sh")
+        .args(["-c", r#"umask 077 && exec "$@""#, "sh"])
+        .arg(format!("{DEPLOY}/image-context"))
         .arg(binary(program))
         .arg(folder)
         .args(more)
@@ -44,6 +47,8 @@ fn context(program: &str, folder: &Path, more: &[&str]) -> BTreeSet<String> {
         .expect("bash, strip and ldd are there");
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{stderr}");
+    let mode = fs::metadata(folder.join("usr/bin")).expect("exists").mode();
+    assert_eq!(mode & 0o777, 0o755, "whatever the umask is");
     let mut found = BTreeSet::new();
     files(folder, folder, &mut found);
     found
