@@ -136,16 +136,6 @@ mod tests {
 
     const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
-    /// The loopback addresses of this machine, which may lack IPv6.
-    fn loopback() -> Vec<IpAddr> {
-        let all = [
-            IpAddr::from(Ipv4Addr::LOCALHOST),
-            IpAddr::from(Ipv6Addr::LOCALHOST),
-        ];
-        let exists = |ip: &IpAddr| std::net::UdpSocket::bind((*ip, 0)).is_ok();
-        all.into_iter().filter(exists).collect()
-    }
-
     #[test]
     fn only_ipv4_addresses_on_sockets_of_ipv6_are_mapped() {
         for (plain, in_kernel) in [
@@ -163,31 +153,35 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn one_listener_accepts_both_families() {
+    async fn assert_served_on_any_address(ip: IpAddr) {
         let mut listener = RealNet.listen(ANY).await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        for ip in loopback() {
-            let stream = TcpStream::connect((ip, port)).await.unwrap();
-            let (_, from) = listener.accept().await.unwrap();
-            assert_eq!(from, stream.local_addr().unwrap());
-        }
-    }
+        let stream = TcpStream::connect((ip, port)).await.unwrap();
+        let (_, from) = listener.accept().await.unwrap();
+        assert_eq!(from, stream.local_addr().unwrap());
 
-    #[tokio::test]
-    async fn one_datagram_socket_serves_both_families() {
         let own = KernelDatagrams::bind(ANY).await.unwrap();
         let port = own.socket.local_addr().unwrap().port();
         let mut buffer = [0; 9];
-        for ip in loopback() {
-            let other = UdpSocket::bind((ip, 0)).await.unwrap();
-            let address = other.local_addr().unwrap();
-            other.send_to(b"question", (ip, port)).await.unwrap();
-            let received = own.recv_from(&mut buffer).await.unwrap();
-            assert_eq!(received, (8, address));
-            own.send_to(b"answer", address).await.unwrap();
-            let received = other.recv_from(&mut buffer).await.unwrap();
-            assert_eq!(received, (6, SocketAddr::new(ip, port)));
-        }
+        let other = UdpSocket::bind((ip, 0)).await.unwrap();
+        let address = other.local_addr().unwrap();
+        other.send_to(b"question", (ip, port)).await.unwrap();
+        let received = own.recv_from(&mut buffer).await.unwrap();
+        assert_eq!(received, (8, address));
+        own.send_to(b"answer", address).await.unwrap();
+        let received = other.recv_from(&mut buffer).await.unwrap();
+        assert_eq!(received, (6, SocketAddr::new(ip, port)));
+    }
+
+    #[tokio::test]
+    async fn sockets_on_any_address_serve_ipv4() {
+        assert_served_on_any_address(Ipv4Addr::LOCALHOST.into()).await;
+    }
+
+    /// Needs IPv6, which many containers lack.
+    #[tokio::test]
+    #[ignore = "make test-all"]
+    async fn sockets_on_any_address_serve_ipv6() {
+        assert_served_on_any_address(Ipv6Addr::LOCALHOST.into()).await;
     }
 }

@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
+use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
 use tests::{Cluster, Random, SERVERS, run, seed};
 
 /// Starts an agent that must refuse to run, and returns its reason: exit code 1, and one sentence on stderr.
@@ -107,10 +108,10 @@ fn an_unwritable_data_dir_prevents_the_start() {
     let data = cluster["B"].data.clone();
     fs::create_dir(&data).expect("writable");
     fs::set_permissions(&data, fs::Permissions::from_mode(0o500)).expect("own");
-    if fs::write(data.join("probe"), "").is_err() {
-        let error = start_error(&mut cluster, "B", &["-server", "-bootstrap"]);
-        assert!(error.contains(&data.display().to_string()), "{error}");
-    }
+    // Makes the processes of this thread obey permissions as root, too. Other users get an error, and obey them anyway.
+    let _ = remove_capability_from_bounding_set(CapabilitySet::DAC_OVERRIDE);
+    let error = start_error(&mut cluster, "B", &["-server", "-bootstrap"]);
+    assert!(error.contains(&data.display().to_string()), "{error}");
     let error = start_error(&mut cluster, "C", &["-server", "-data-dir="]);
     assert!(error.contains("data_dir cannot be empty"), "{error}");
 }
