@@ -7,7 +7,7 @@ observed:
   servers:
     demo-server-0:
       process:
-        running: {}
+        running: {uptimeSeconds: 60}
       answers: &follower
         cluster: *cluster
         notReady: no leader
