@@ -39,8 +39,21 @@ pub(super) fn decode_strict<T: DeserializeOwned>(
     body: &[u8],
     ignored: &[&str],
 ) -> Result<T, Error> {
-    let (decoded, unknown) = decode_with_unknown(body, ignored)?;
-    unknown.refuse(|_| true).map_err(undecodable)?;
+    decode_refusing(body, ignored, |_| true)
+}
+
+/// As [`decode_strict`], but refuses only the unknown fields whose name, in lower case, `is_unsafe` selects.
+///
+/// # Errors
+/// 400 `Request decode failed: ...`.
+pub(super) fn decode_refusing<T: DeserializeOwned>(
+    body: &[u8],
+    ignored: &[&str],
+    is_unsafe: impl Fn(&str) -> bool,
+) -> Result<T, Error> {
+    let parsed = parse_with(body, |key| !ignored.contains(&key) && is_unsafe(key));
+    let (decoded, unknown) = parsed.map_err(undecodable)?;
+    unknown.refuse().map_err(undecodable)?;
     Ok(decoded)
 }
 
@@ -54,12 +67,19 @@ pub(super) fn parse_with_unknown<T: DeserializeOwned>(
     body: &[u8],
     ignored: &[&str],
 ) -> Result<(T, UnknownFields), String> {
+    parse_with(body, |key| !ignored.contains(&key))
+}
+
+fn parse_with<T: DeserializeOwned>(
+    body: &[u8],
+    is_reported: impl Fn(&str) -> bool,
+) -> Result<(T, UnknownFields), String> {
     let value = folded(body)?;
     let mut unknown = Vec::new();
     let decoded = serde_ignored::deserialize(&value, |path| {
         if let Path::Map { key, .. } = &path
             && !INDEXES.contains(&key.as_str())
-            && !ignored.contains(&key.as_str())
+            && is_reported(key)
             && find(&value, &path).is_some_and(|value| has_effect(key, value))
         {
             unknown.push(key.clone());

@@ -47,12 +47,12 @@ impl UnknownFields {
         Self(self.0.iter().map(|name| spell(name)).collect())
     }
 
-    /// Refuses the first field that `is_unsafe` selects, for requests that would do harm without it.
+    /// Refuses the first field, for requests that would do harm without it.
     ///
     /// # Errors
     /// The reason, with Go's text.
-    pub(super) fn refuse(&self, is_unsafe: impl Fn(&str) -> bool) -> Result<(), String> {
-        match self.0.iter().find(|name| is_unsafe(name)) {
+    pub(super) fn refuse(&self) -> Result<(), String> {
+        match self.0.first() {
             Some(name) => Err(format!("json: unknown field {name:?}")),
             None => Ok(()),
         }

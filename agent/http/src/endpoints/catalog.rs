@@ -275,11 +275,9 @@ pub(crate) async fn deregister<A: Api>(
         Deregister::Check { node, id }
     } else {
         // Whoever misspells the id of a service or check does not mean the whole node.
-        let is_selector = |name: &str| {
-            let name = name.to_ascii_lowercase();
-            name.starts_with("service") || name.starts_with("check")
-        };
-        unknown.refuse(is_selector).map_err(json::undecodable)?;
+        let is_selector = |name: &str| name.starts_with("service") || name.starts_with("check");
+        let ignored = bodies::IGNORED_IN_DEREGISTRATION;
+        json::decode_refusing::<Deregistration>(&sent, ignored, is_selector)?;
         let (selectors, _) = json::decode_with_unknown(&sent, &[])?;
         require_whole_node(server, &node, selectors).await?;
         Deregister::Node { node }

@@ -214,9 +214,9 @@ pub(crate) async fn configuration<A: Api>(
     let body = request.json_body(server.settings()).await?;
     let (sent, unknown) = json::decode_with_unknown::<ConfigurationBody>(&body, &[])?;
     // Whoever misspells `Config` does not mean to replace the CA by one with the defaults.
-    unknown
-        .refuse(|_| sent.config.is_empty())
-        .map_err(json::undecodable)?;
+    if sent.config.is_empty() {
+        unknown.refuse().map_err(json::undecodable)?;
+    }
     check_enabled(server)?;
     // Programs send back what they have read.
     if !sent.state.is_empty() && known_state(server).await? != Some(sent.state) {

@@ -36,9 +36,9 @@ pub(crate) async fn set_agent_token<A: Api>(
     let body = request.json_body(server.settings()).await?;
     let (Body { token }, unknown) = json::decode_with_unknown(&body, &[])?;
     // Whoever misspells `Token` does not mean to remove the token.
-    unknown
-        .refuse(|_| token.is_empty())
-        .map_err(json::undecodable)?;
+    if token.is_empty() {
+        unknown.refuse().map_err(json::undecodable)?;
+    }
     let api = server.api().as_agent();
     server
         .wait_for_disk(move || api.set_token(of, &token))

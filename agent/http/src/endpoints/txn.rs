@@ -73,7 +73,9 @@ fn decode(body: &[u8]) -> Result<(Vec<OpBody>, UnknownFields), String> {
     // Whoever misspells the key of a tree does not mean all keys.
     let mut of_keys = bodies.iter().filter_map(|body| body.kv.as_ref());
     let deletes_all = of_keys.any(|kv| kv.verb == "delete-tree" && kv.key.is_empty());
-    unknown.refuse(|_| deletes_all)?;
+    if deletes_all {
+        unknown.refuse()?;
+    }
     let unknown = unknown.and(bodies.iter().flat_map(OpBody::ignored_fields));
     Ok((bodies, unknown))
 }

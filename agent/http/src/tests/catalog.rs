@@ -546,3 +546,15 @@ async fn a_node_is_deregistered_only_if_the_other_fields_name_it_too() {
         assert_eq!(found, (status, nodes_left), "{field} {value}");
     }
 }
+
+#[tokio::test]
+async fn a_misspelt_service_id_is_refused_after_many_unknown_fields() {
+    let bench = TestServer::new();
+    bench.put("/v1/catalog/register", WEB).await.is(200, "true");
+    let unknown: String = (0..20).map(|n| format!(r#""a{n}": 1, "#)).collect();
+    let body = format!(r#"{{"Node": "n", {unknown}"Service_Name": "web"}}"#);
+    let reply = bench.put("/v1/catalog/deregister", body).await;
+    assert_eq!(reply.status, 400);
+    let nodes = bench.get("/v1/catalog/nodes").await.json();
+    assert_eq!(nodes.as_array().unwrap().len(), 1);
+}
