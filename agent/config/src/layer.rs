@@ -477,7 +477,7 @@ fn name(definition: &Value) -> String {
     name.map_or_else(String::new, |name| format!("{name:?}: "))
 }
 
-/// An integer from the configuration. [`super::build`], which knows the setting, checks its range.
+/// An integer from the configuration. Its range is checked where the setting is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Number(pub i64);
 

@@ -52,7 +52,7 @@ pub enum Error {
     /// The server is shutting down, or stopped after a storage error.
     #[error("agent is shutting down")]
     ShuttingDown,
-    /// The leader's log cannot grow, with a [`Shortage::reason`]. Nothing was proposed.
+    /// The leader's log cannot grow, with the text of a [`ShortageError`]. Nothing was proposed.
     #[error("{}", no_room(.0))]
     NoRoom(String),
     /// This node or the leader has reached its limit of concurrent requests. Nothing was done.

@@ -123,7 +123,7 @@ pub(crate) fn from_fields(proxy: Option<&Value>, connect: Option<&Value>) -> Opt
     }))
 }
 
-/// Like [`from_fields`], for fields with any spelling, from the catalog's API.
+/// Like `from_fields`, for fields with any spelling, from the catalog's API.
 ///
 /// # Errors
 /// The first value that has another form than in Consul.

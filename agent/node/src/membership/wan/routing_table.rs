@@ -35,7 +35,7 @@ pub(crate) fn wan_name(node: &str, datacenter: &str) -> String {
     format!("{node}.{datacenter}")
 }
 
-/// The inverse of [`wan_name`]. A name without that suffix is returned as it is.
+/// The inverse of `wan_name`. A name without that suffix is returned as it is.
 pub fn node_of_wan_name<'a>(name: &'a str, datacenter: &str) -> &'a str {
     name.strip_suffix(&wan_name("", datacenter)).unwrap_or(name)
 }
