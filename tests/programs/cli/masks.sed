@@ -16,6 +16,9 @@ s/rtt: [0-9.]+ ms/rtt: N ms/
 # The number of agents that have forwarded a request
 s/rpc error making call: //g
 
+# When Consul refuses a snapshot, it sometimes resets the connection before the reason has arrived.
+s/^(Error saving snapshot: .*) 500 \(failed to decode response: read tcp .*: connection reset by peer\)$/\1 403 (Permission denied)/
+
 # The width of columns
 s/ +/ /g
 s/ $//
