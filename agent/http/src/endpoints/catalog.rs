@@ -277,8 +277,7 @@ pub(crate) async fn deregister<A: Api>(
         // Whoever misspells the id of a service or check does not mean the whole node.
         let is_selector = |name: &str| name.starts_with("service") || name.starts_with("check");
         let ignored = bodies::IGNORED_IN_DEREGISTRATION;
-        json::decode_refusing::<Deregistration>(&sent, ignored, is_selector)?;
-        let (selectors, _) = json::decode_with_unknown(&sent, &[])?;
+        let selectors = json::decode_refusing(&sent, ignored, is_selector)?;
         require_whole_node(server, &node, selectors).await?;
         Deregister::Node { node }
     };
