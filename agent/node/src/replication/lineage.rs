@@ -42,9 +42,8 @@ impl VerifiedPrimary {
             }
             Some(_) => true,
             // Data of 0.4.0 and restored snapshots have no record.
-            None if has_other_ca(route, &store).await? => true,
-            None => match has_other_acls(route, server, &store).await {
-                // Not recorded, so that the ACLs are compared as soon as the token can read them.
+            None => match has_other_data(route, server, &store).await {
+                // Not recorded, so that the data is compared as soon as the token can read it.
                 Err(Error::Denied(_)) => return Ok(verified),
                 is_other => is_other?,
             },
@@ -157,34 +156,51 @@ fn add_clusters(lineage: &mut PrimaryLineage, older: impl Iterator<Item = Uuid>)
     }
 }
 
-/// Whether the own intermediate certificate is from another CA than the primary's.
-async fn has_other_ca(route: Route<'_>, store: &Store) -> Result<bool, Error> {
+/// Whether the replicated data is from another cluster than the primary's current one.
+async fn has_other_data(route: Route<'_>, server: &Server, store: &Store) -> Result<bool, Error> {
+    let by_ca = has_other_ca(route, store).await?;
+    if by_ca == Some(true) {
+        return Ok(true);
+    }
+    match has_other_acls(route, server, store).await?.or(by_ca) {
+        Some(is_other) => Ok(is_other),
+        // Config entries have names but no IDs, so they are the weakest evidence.
+        None => has_other_entries(route, store).await,
+    }
+}
+
+/// Whether the own intermediate certificate is from another CA than the primary's; `None` without one.
+async fn has_other_ca(route: Route<'_>, store: &Store) -> Result<Option<bool>, Error> {
     let active = store.ca_roots().iter().find(|root| root.active);
     if !route.router.config.connect.enabled
         || active
             .and_then(|root| intermediate_validity(root))
             .is_none()
     {
-        return Ok(false);
+        return Ok(None);
     }
     let Answer::CaRoots(roots) = route.read_in_primary(Query::CaRoots).await? else {
         return Err(Error::Unknown);
     };
     // The trust domain alone proves nothing, because the configuration can set it.
     let mut own_roots = store.ca_roots().iter();
-    Ok(
+    Ok(Some(
         roots.cluster_id != store.ca_config().map(|own| own.cluster_id)
             || !own_roots.any(|own| roots.roots.iter().any(|root| root.id == own.id)),
-    )
+    ))
 }
 
-/// Whether this datacenter has replicated ACL objects, and the primary has none of them.
-async fn has_other_acls(route: Route<'_>, server: &Server, store: &Store) -> Result<bool, Error> {
+/// Whether the primary has none of the replicated ACL objects; `None` if none were replicated.
+async fn has_other_acls(
+    route: Route<'_>,
+    server: &Server,
+    store: &Store,
+) -> Result<Option<bool>, Error> {
     // ACLs that were bootstrapped here are no copy.
     if store.acl().bootstrapped() != 0
         || !(server.config.copies_tokens() || server.resolves_in_primary())
     {
-        return Ok(false);
+        return Ok(None);
     }
     let mut has_objects = false;
     let tokens = AclQuery::Tokens(TokenFilter::default());
@@ -195,11 +211,42 @@ async fn has_other_acls(route: Route<'_>, server: &Server, store: &Store) -> Res
         }
         let found = route.read(query, ReadOptions::default()).await?;
         if !own.is_disjoint(&replicated_ids(found.answer)) {
-            return Ok(false);
+            return Ok(Some(false));
         }
         has_objects = true;
     }
-    Ok(has_objects)
+    Ok(has_objects.then_some(true))
+}
+
+/// Whether this datacenter has replicated config entries, and the primary has none of them.
+async fn has_other_entries(route: Route<'_>, store: &Store) -> Result<bool, Error> {
+    let query = Query::Entries {
+        kind: String::new(),
+    };
+    let mut own = entry_names(store.query(&query));
+    // The entries of a former primary, which has its own CA or ACLs, are no copy.
+    if own.is_empty() || !store.ca_roots().is_empty() || store.acl().bootstrapped() != 0 {
+        return Ok(false);
+    }
+    // These have the same name in every cluster, and a rebuilt primary may have them from its configuration.
+    let is_named = |(kind, _): &(String, String)| {
+        !matches!(kind.as_str(), "proxy-defaults" | "mesh" | "rate-limit")
+    };
+    if own.iter().any(is_named) {
+        own.retain(is_named);
+    }
+    let found = route.read(query, ReadOptions::default()).await?;
+    Ok(!found.filtered && own.is_disjoint(&entry_names(found.answer)))
+}
+
+/// The kinds and lower-case names of the config entries in an answer.
+fn entry_names(answer: Answer) -> BTreeSet<(String, String)> {
+    let Answer::Entries(rows) = answer else {
+        return BTreeSet::new();
+    };
+    rows.iter()
+        .map(|row| (row.kind.clone(), row.name.to_lowercase()))
+        .collect()
 }
 
 /// The IDs of the policies, roles or global tokens in an answer, without those that every cluster has.

@@ -146,37 +146,37 @@ async fn a_restored_secondary_keeps_its_data_until_a_new_primary_is_accepted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restored_secondary_recognizes_its_primary_by_its_acls_or_its_roots() {
+async fn a_restored_secondary_recognizes_its_primary_by_its_acls_its_roots_or_its_entries() {
     const SECRET: &str = "5c0b8a3c-5f0f-4a0e-9d7f-6d1b1f0c6e11";
     let without_mesh = format!(
         r#", "connect": {{"enabled": false}}, "acl": {{"enabled": true, "enable_token_replication": true,
             "tokens": {{"initial_management": "{SECRET}", "replication": "{SECRET}"}}}}"#
     );
     let fixed_domain = format!(r#", "connect": {{"ca_config": {{"cluster_id": "{SECRET}"}}}}"#);
-    for more in [without_mesh, fixed_domain] {
+    let only_entries = r#", "connect": {"enabled": false}"#;
+    for more in [&without_mesh, &fixed_domain, only_entries] {
+        let is_set_up = |node: &Node| {
+            more == only_entries
+                || state(node).acl().is_in_use()
+                || state(node).ca_config().is_some()
+        };
         let fixture = Fixture::new();
         let pair = async |first: u8, saved: Option<&Store>| {
             let (primary, secondary) = tokio::join!(
-                leader_with(&fixture, first, "dc1", "dc1", &more),
-                leader_with(&fixture, first + 1, "dc2", "dc1", &more)
+                leader_with(&fixture, first, "dc1", "dc1", more),
+                leader_with(&fixture, first + 1, "dc2", "dc1", more)
             );
             if let Some(saved) = saved {
                 restore(&secondary, saved).await;
             }
-            until("the primary is set up", async || {
-                state(&primary).acl().is_in_use() || state(&primary).ca_config().is_some()
-            })
-            .await;
+            until("the primary is set up", async || is_set_up(&primary)).await;
             let address = fixture.address(first + 1);
             primary.membership().join_wan(&address).await.unwrap();
             (primary, secondary)
         };
         let (primary, secondary) = pair(1, None).await;
         replicates(&primary, &secondary, "old").await;
-        until("the ACLs or the CA follow", async || {
-            state(&secondary).acl().is_in_use() || state(&secondary).ca_config().is_some()
-        })
-        .await;
+        until("the ACLs or the CA follow", async || is_set_up(&secondary)).await;
         let (saved, own) = (state(&primary), state(&secondary));
         tokio::join!(primary.shutdown(), secondary.shutdown());
 
