@@ -168,17 +168,15 @@ pub(crate) fn run(
     };
     let service_manager = ServiceManager::at(std::env::var_os(service_manager::SOCKET));
     let reloader = Reloader::new(flags, machine, log.clone(), service_manager, config);
-    let code = main.block_on(serve(
+    main.block_on(serve(
         env,
         reloader,
         raft.as_ref().map(RuntimeThread::event_loop),
         log,
         &former_members,
-        signals::shutdown_delay(variable)?,
+        &mut pid_file,
         hangups,
-    ))?;
-    pid_file.forget_previous();
-    Ok(code)
+    ))
 }
 
 /// Writes the last lines of the log before the process ends.
@@ -215,9 +213,11 @@ async fn serve(
     raft: Option<EventLoop>,
     log: Log,
     former_members: &[SocketAddr],
-    shutdown_delay: Duration,
+    pid_file: &mut PidFile,
     mut hangups: tokio::signal::unix::Signal,
 ) -> Result<u8, Error> {
+    let variable = |name: &str| std::env::var(name).ok();
+    let shutdown_delay = signals::shutdown_delay(&variable)?;
     // Before anything is started, so that a signal during the start cannot kill the process without cleaning up.
     let mut signals = signals::listen(shutdown_delay)?;
     // Before the node reads its certificates, so that no change is missed.
@@ -225,7 +225,6 @@ async fn serve(
     let auto_reload = is_automatic.then(|| auto_reload::prepare(reloader.clone()));
     let starting = async {
         let watchdog = startup::retry_async(async || {
-            let variable = |name: &str| std::env::var(name).ok();
             let keep_alive = reloader.service_manager().keep_alive(&variable)?;
             Watchdog::start(
                 Arc::clone(&env.disk),
@@ -247,6 +246,7 @@ async fn serve(
             return Ok(1);
         }
     };
+    pid_file.forget_previous();
     reloader.attach(node.clone());
     watchdog.supervise(watchdog::Agent {
         node: node.clone(),

@@ -201,3 +201,18 @@ fn an_agent_waits_for_threads_at_its_start_and_needs_no_new_ones_later() {
     }
     assert_eq!(agent.get("/v1/snapshot").status, 200);
 }
+
+#[test]
+fn an_interrupted_start_leaves_the_pid_file_of_another_agent() {
+    let mut cluster = Cluster::new();
+    let path = cluster.path("pid");
+    fs::write(&path, "7\n").expect("a file");
+    let agent = &mut cluster["A"];
+    // Enough descriptors for the runtimes of two threads, but not for all listeners and files.
+    agent.start_through(&["prlimit", "--nofile=28"]);
+    let threads = "-hcl=performance { request_threads = 2 }";
+    agent.start(&["-server", threads, &format!("-pid-file={}", path.display())]);
+    agent.wait_for_line("agent: waiting to start, out of file descriptors");
+    assert_eq!(agent.interrupt().0, Some(1));
+    assert_eq!(fs::read_to_string(&path).expect("the file"), "7\n");
+}
