@@ -39,7 +39,7 @@ pub(super) struct Request {
     pub(super) token: Secret,
     /// Whether its token or address is over its limit, so that the handler must refuse all but bad news.
     pub(super) is_over_limit: bool,
-    /// The connection, until the body has been read.
+    /// The connection; `None` in a copy.
     http1: Option<Http1Stream>,
 }
 
@@ -111,6 +111,13 @@ impl Request {
         }
     }
 
+    /// See [`Http1Stream::count_as_refused`].
+    pub(super) fn count_as_refused(&self) {
+        if let Some(http1) = &self.http1 {
+            http1.count_as_refused();
+        }
+    }
+
     /// A copy of a request whose body is not needed.
     pub(super) fn without_body(&self) -> Self {
         Self {
@@ -153,7 +160,7 @@ impl Request {
         setting: Option<&str>,
         time: Duration,
     ) -> Result<Bytes, Error> {
-        let Some(http1) = self.http1.take() else {
+        let Some(http1) = &self.http1 else {
             return Ok(Bytes::new());
         };
         match tokio::time::timeout(time, http1.body(limit)).await {

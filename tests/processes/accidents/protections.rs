@@ -182,6 +182,33 @@ fn bad_news_passes_the_rpc_rate_of_its_agent() {
 }
 
 #[test]
+fn top_counts_only_the_refused_reports_of_a_limited_client() {
+    let cluster = &start("");
+    register(cluster, "A", "a");
+    let id = &get(cluster, "A", "acl/token/self").json()["AccessorID"];
+    set_limits(
+        cluster,
+        &json!({"Clients": [{"AccessorID": id, "Rate": 0}]}),
+    );
+    let report = |status: &str| {
+        let body = json!({"Status": status});
+        put(cluster, "A", "agent/check/update/service:a", &body).status
+    };
+    assert_eq!(
+        ["warning", "critical", "critical"].map(report),
+        [200, 200, 429]
+    );
+    let counts = eventually("the reports are counted", || {
+        let top = get(cluster, "A", "operator/top").json();
+        let mut routes = top["Routes"].as_array().into_iter().flatten();
+        let row = routes.find(|row| row["Name"] == "PUT /v1/agent/check/update/");
+        let counts = row.map(|row| row["Counts"].clone());
+        counts.filter(|counts| counts["Requests"] == 3).ok_or(top)
+    });
+    assert_eq!(counts["Refused"], 1);
+}
+
+#[test]
 fn a_leak_stops_no_failover_no_instance_and_no_small_restore() {
     let cluster = &start_readable(r#"limits { state_quota = "2MiB" } history { enabled = true }"#);
     wait_for_history(cluster);

@@ -142,6 +142,13 @@ impl Http1Stream {
         inner.sample = Some(sample);
     }
 
+    /// Records in the sample of the current request that a limit has refused it.
+    pub(crate) fn count_as_refused(&self) {
+        if let Some(sample) = &mut self.lock().sample {
+            sample.is_refused = true;
+        }
+    }
+
     /// Notes that the response has been sent.
     pub(crate) fn end_request(&self) {
         self.lock().sample = None;

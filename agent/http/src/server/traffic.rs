@@ -47,25 +47,31 @@ impl<A: Api> Server<A> {
         if let Some(mut sample) = self.api().sample_request(secret, arrival.at) {
             let route = format!("{} {}", request.method, arrival.pattern);
             sample.describe(arrival.address, route, arrival.subject());
-            (sample.is_write, sample.is_refused) = (request.method != "GET", !is_admitted);
+            sample.is_write = request.method != "GET";
             let is_stream = matches!(
                 arrival.route,
                 Route::Agent(Agent::Monitor | Agent::MetricsStream)
             );
             request.keep_sample(sample, is_stream);
         }
-        refuse_if(!is_admitted && limit == Limit::Applies)?;
+        refuse_if(request, !is_admitted && limit == Limit::Applies)?;
         Ok(!is_admitted)
     }
 
     /// Refuses a write to the catalog by a client over its limit, unless it is bad news.
     pub(crate) fn admit_command(&self, request: &Request, command: &Command) -> Result<(), Error> {
-        refuse_if(request.is_over_limit && !self.api().is_bad_news(command))
+        refuse_if(
+            request,
+            request.is_over_limit && !self.api().is_bad_news(command),
+        )
     }
 
     /// Refuses a config entry of a client over its limit, unless it may lift that limit or deny connections.
     pub(crate) fn admit_entry(&self, request: &Request, kind: &str) -> Result<(), Error> {
-        refuse_if(request.is_over_limit && ![rate_limit::KIND, intentions::KIND].contains(&kind))
+        refuse_if(
+            request,
+            request.is_over_limit && ![rate_limit::KIND, intentions::KIND].contains(&kind),
+        )
     }
 
     /// Refuses a TTL report by a client over its limit, unless it makes the check worse.
@@ -76,14 +82,18 @@ impl<A: Api> Server<A> {
         status: CheckStatus,
     ) -> Result<(), Error> {
         let current = || self.api().local().check(id);
-        refuse_if(request.is_over_limit && current().is_none_or(|check| status <= check.row.status))
+        refuse_if(
+            request,
+            request.is_over_limit && current().is_none_or(|check| status <= check.row.status),
+        )
     }
 }
 
-fn refuse_if(is_refused: bool) -> Result<(), Error> {
+fn refuse_if(request: &Request, is_refused: bool) -> Result<(), Error> {
     if !is_refused {
         return Ok(());
     }
+    request.count_as_refused();
     Err(Error {
         status: StatusCode::TOO_MANY_REQUESTS,
         text: "rate limit exceeded for this token or address: 'agent operator limit' lists and removes such limits".into(),
