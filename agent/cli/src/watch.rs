@@ -9,7 +9,7 @@ use super::api::{ApiFlags, ServerFlags};
 use super::child_process::{self, RunningCommand, StopSignals};
 use super::{CommandResult, Failure, Io, flags, ignored};
 use agent_client::Client;
-use agent_config::watch::{RETRY, RETRY_MAX, Seen, TIME_MAX, Target, Watched};
+use agent_config::watch::{RETRY, RETRY_MAX, Seen, TIME_MAX, Target, Watched, state_warning};
 use agent_env::{Backoff, OsRandom};
 
 const HANDLER_FAILED: &str = "Error executing handler";
@@ -61,6 +61,9 @@ struct Flags {
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let flags: Flags = ignored::parse("watch", &join_passingonly(args), io)?;
     let watched = watched(&flags)?;
+    if let Some(warning) = state_warning(&flags.state) {
+        io.warn(format!("Warning: {warning}"));
+    }
     let client = flags.api.client(io)?.with_timeout(TIME_MAX);
     if flags.command.is_empty() {
         let (value, _) = watched

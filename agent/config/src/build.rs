@@ -284,7 +284,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         checks: services::checks(&layer)?,
         check_settings: services::settings(&layer)?,
         config_entries: layer.config_entries.clone(),
-        watches: super::watches::check(&layer)?,
+        watches: super::watches::check(&layer, warnings)?,
         ui_config: super::ui::check(&layer.ui_config, dev)?,
         node_meta: names::node_meta(layer)?,
     })

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use agent_client::{Client, Response, escape_path, query};
+use agent_state::CheckStatus;
 use agent_types::event;
 
 /// How long a blocking query waits.
@@ -60,6 +61,13 @@ pub struct Seen {
     pub index: u64,
     /// `X-Consul-ContentHash`.
     pub hash: String,
+}
+
+/// A warning if no check can have this `state`, so that a watch for it never sees a change.
+pub fn state_warning(state: &str) -> Option<String> {
+    let is_known = matches!(state, "" | "any") || CheckStatus::parse(state).is_some();
+    (!is_known)
+        .then(|| format!("no check has the state {state:?}: use passing, warning, critical or any"))
 }
 
 impl Target<'_> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Error;
 use super::build::invalid;
 use super::layer::{HttpHandlerLayer, Layer, WatchLayer};
-use crate::watch::{Target, Watched};
+use crate::watch::{Target, Watched, state_warning};
 use agent_types::Secret;
 use agent_types::duration::GoDuration;
 
@@ -52,9 +52,10 @@ pub struct HttpHandler {
     pub skip_verify: bool,
 }
 
-pub(super) fn check(layer: &Layer) -> Result<Vec<Watch>, Error> {
+pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Result<Vec<Watch>, Error> {
     let watches = layer.watches.iter().enumerate().map(|(i, watch)| {
         let place = format!("watches (number {}, type {:?})", i + 1, text(&watch.kind));
+        warnings.extend(state_warning(text(&watch.state)).map(|why| format!("{place}: {why}")));
         to_watch(watch).or_else(|why| invalid(format!("{place}: {why}")))
     });
     watches.collect()

@@ -132,3 +132,19 @@ fn sighup_during_the_start_reloads_and_user_signals_do_not_end_the_agent() {
     a.wait_for_line("SIGUSR1 and SIGUSR2 have no effect");
     a.wait_for_line("Configuration reloaded");
 }
+
+#[test]
+fn a_watch_for_a_state_that_no_check_can_have_gets_a_warning() {
+    let warning = r#"no check has the state "failing": use passing, warning, critical or any"#;
+    let watches = r#"-hcl=watches = [{ type = "checks", state = "failing", args = ["true"] }]"#;
+    let mut cluster = Cluster::new();
+    let a = &mut cluster["A"];
+    a.start(&["-server", "-bootstrap", watches]);
+    a.wait_for_leader();
+    let watch = |state| a.cli(&["watch", "-type=checks", "-state", state]);
+    assert_eq!(watch("critical").stderr, "");
+    let output = watch("failing");
+    assert!(output.stderr.contains(warning), "{}", output.stderr);
+    assert_eq!(output.success(), "[]\n");
+    a.wait_for_line(warning);
+}
