@@ -16,6 +16,10 @@ fn leadership_is_transferred_only_to_a_voter_that_responds() {
         refusal.contains("C does not respond, so A stays the leader"),
         "{refusal}"
     );
+    let own = format!("-id={}", cluster["A"].node_id());
+    let to_itself = ["operator", "raft", "transfer-leader", &own];
+    let refusal = cluster["A"].cli(&to_itself).failure();
+    assert!(refusal.contains("A is already the leader"), "{refusal}");
     assert_eq!(cluster["A"].count("transferring leadership"), mark);
 
     let output = cluster["A"].cli(&transfer[..3]);

@@ -492,10 +492,14 @@ impl Server {
         status: &raft::Status,
         deadline: Instant,
     ) -> Result<Answer, Error> {
-        let is_wanted = |voter: &raft::RaftId| {
-            *voter != status.id && status.peers.get(voter).map(|peer| peer.node_id) == to
-        };
+        let is_wanted = |id: &raft::RaftId| status.peers.get(id).map(|peer| peer.node_id) == to;
         let candidates = match to {
+            Some(_) if is_wanted(&status.id) => {
+                let name = status.name_of(status.id);
+                return Err(Error::Refused(format!(
+                    "cannot transfer leadership to itself: {name} is already the leader"
+                )));
+            }
             Some(_) => status.voters.iter().copied().filter(is_wanted).collect(),
             None => status.successors(),
         };
