@@ -36,6 +36,8 @@ TIMED := tests/timed
 # All targets share one build. Incremental compilation and line tables would delay the first cluster and the first test.
 export CARGO_INCREMENTAL ?= 0
 export CARGO_PROFILE_DEV_DEBUG ?= false
+# Huge pages for the compiler's allocator, jemalloc: page faults are expensive, most of all in virtual machines.
+export MALLOC_CONF ?= thp:always,metadata_thp:always
 # Otherwise each test program would ask cargo for the binaries (tests/harness/binary.rs).
 export BINARIES_ARE_BUILT := 1
 # Recipes and scripts take the binaries from target/, also if the user has configured another directory for cargo.
