@@ -19,7 +19,7 @@ use authority::follow_primary_ca;
 use lineage::VerifiedPrimary;
 
 use agent_env::with_jitter;
-use agent_state::{Answer, Command, ConfigEntry, ConfigEntryCommand, Outcome, Query};
+use agent_state::{Answer, Command, ConfigEntry, ConfigEntryCommand, Outcome, Query, name};
 
 /// Longest wait for a change in the primary datacenter. Entries are compared again after it.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -30,10 +30,14 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// Pause after the first failure, and between checks whether a new primary was restored or accepted.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
 
+/// What identifies a config entry: its kind and its folded name.
+fn key(entry: &ConfigEntry) -> (String, String) {
+    (entry.kind.clone(), name::fold(&entry.name).into_owned())
+}
+
 /// Commands that make the local config entries equal to the primary datacenter's. Deletions come first, so that two
 /// conflicting entries never exist together. Pure.
 fn steps(primary: &[Arc<ConfigEntry>], own: &[Arc<ConfigEntry>]) -> Vec<ConfigEntryCommand> {
-    let key = |entry: &ConfigEntry| (entry.kind.clone(), entry.name.to_lowercase());
     let wanted: BTreeSet<_> = primary.iter().map(|entry| key(entry)).collect();
     let known: BTreeMap<_, _> = own.iter().map(|entry| (key(entry), entry)).collect();
     let deletions = own

@@ -178,6 +178,12 @@ pub fn kind_names() -> impl Iterator<Item = &'static str> {
     KINDS.iter().map(|kind| kind.name)
 }
 
+/// Whether entries of this kind can have only one name, such as `global`.
+pub fn has_fixed_name(kind: &str) -> bool {
+    let mut kinds = KINDS.iter();
+    kinds.any(|known| known.name == kind && !known.only.is_empty())
+}
+
 /// The fields of all kinds, as paths such as `Routes.*.Match.HTTP.Methods`. `*` is each item of a list or map.
 pub fn field_paths() -> Vec<(&'static str, String)> {
     let of_kind = |kind: &'static Kind| {

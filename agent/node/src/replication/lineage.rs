@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::WAIT_MAX;
+use super::{WAIT_MAX, key};
 use crate::{Caller, Consistency, Error, ReadOptions, Route, Server};
 use agent_ca::intermediate_validity;
 use agent_config::AclReplication;
@@ -16,7 +16,7 @@ use agent_gossip::{Member, Status};
 use agent_rpc::ReplicationProblem;
 use agent_state::{
     ANONYMOUS_ACCESSOR, AclAnswer, AclQuery, Answer, Command, Feature, GLOBAL_MANAGEMENT,
-    GLOBAL_READ_ONLY, PrimaryLineage, Query, Store, TokenFilter,
+    GLOBAL_READ_ONLY, PrimaryLineage, Query, Store, TokenFilter, entries,
 };
 
 /// Most clusters in a lineage. Each rebuild of the primary adds one.
@@ -42,10 +42,10 @@ impl VerifiedPrimary {
             }
             Some(_) => true,
             // Data of 0.4.0 and restored snapshots have no record.
-            None => match has_other_data(route, server, &store).await {
+            None => match has_other_data(route, server, &store).await? {
+                Some(is_other) => is_other,
                 // Not recorded, so that the data is compared as soon as the token can read it.
-                Err(Error::Denied(_)) => return Ok(verified),
-                is_other => is_other?,
+                None => return Ok(verified),
             },
         };
         if is_new && has_replicated_data(route, &store) {
@@ -156,27 +156,38 @@ fn add_clusters(lineage: &mut PrimaryLineage, older: impl Iterator<Item = Uuid>)
     }
 }
 
-/// Whether the replicated data is from another cluster than the primary's current one.
-async fn has_other_data(route: Route<'_>, server: &Server, store: &Store) -> Result<bool, Error> {
+/// Whether the replicated data is from another cluster than the primary's current one; `None` if the token cannot read it.
+async fn has_other_data(
+    route: Route<'_>,
+    server: &Server,
+    store: &Store,
+) -> Result<Option<bool>, Error> {
     let by_ca = has_other_ca(route, store).await?;
     if by_ca == Some(true) {
-        return Ok(true);
+        return Ok(by_ca);
     }
-    match has_other_acls(route, server, store).await?.or(by_ca) {
-        Some(is_other) => Ok(is_other),
-        // Config entries have names but no IDs, so they are the weakest evidence.
-        None => has_other_entries(route, store).await,
+    let compared = async {
+        match has_other_acls(route, server, store).await?.or(by_ca) {
+            Some(is_other) => Ok(is_other),
+            // Config entries have names but no IDs, so they are the weakest evidence.
+            None => has_other_entries(route, store).await,
+        }
+    };
+    match compared.await {
+        Err(Error::Denied(_)) => Ok(None),
+        is_other => is_other.map(Some),
     }
+}
+
+/// Whether the active root has an intermediate certificate, which only a secondary gets.
+fn has_intermediate(store: &Store) -> bool {
+    let mut roots = store.ca_roots().iter();
+    roots.any(|root| root.active && intermediate_validity(root).is_some())
 }
 
 /// Whether the own intermediate certificate is from another CA than the primary's; `None` without one.
 async fn has_other_ca(route: Route<'_>, store: &Store) -> Result<Option<bool>, Error> {
-    let active = store.ca_roots().iter().find(|root| root.active);
-    if !route.router.config.connect.enabled
-        || active
-            .and_then(|root| intermediate_validity(root))
-            .is_none()
-    {
+    if !route.router.config.connect.enabled || !has_intermediate(store) {
         return Ok(None);
     }
     let Answer::CaRoots(roots) = route.read_in_primary(Query::CaRoots).await? else {
@@ -223,30 +234,27 @@ async fn has_other_entries(route: Route<'_>, store: &Store) -> Result<bool, Erro
     let query = Query::Entries {
         kind: String::new(),
     };
-    let mut own = entry_names(store.query(&query));
+    let mut own = entry_keys(store.query(&query));
     // The entries of a former primary, which has its own CA or ACLs, are no copy.
-    if own.is_empty() || !store.ca_roots().is_empty() || store.acl().bootstrapped() != 0 {
+    let has_own_ca = !store.ca_roots().is_empty() && !has_intermediate(store);
+    if own.is_empty() || has_own_ca || store.acl().bootstrapped() != 0 {
         return Ok(false);
     }
-    // These have the same name in every cluster, and a rebuilt primary may have them from its configuration.
-    let is_named = |(kind, _): &(String, String)| {
-        !matches!(kind.as_str(), "proxy-defaults" | "mesh" | "rate-limit")
-    };
+    // A fixed name is the same in every cluster, and a rebuilt primary may have such an entry from its configuration.
+    let is_named = |(kind, _): &(String, String)| !entries::has_fixed_name(kind);
     if own.iter().any(is_named) {
         own.retain(is_named);
     }
     let found = route.read(query, ReadOptions::default()).await?;
-    Ok(!found.filtered && own.is_disjoint(&entry_names(found.answer)))
+    Ok(!found.filtered && own.is_disjoint(&entry_keys(found.answer)))
 }
 
-/// The kinds and lower-case names of the config entries in an answer.
-fn entry_names(answer: Answer) -> BTreeSet<(String, String)> {
+/// The keys of the config entries in an answer.
+fn entry_keys(answer: Answer) -> BTreeSet<(String, String)> {
     let Answer::Entries(rows) = answer else {
         return BTreeSet::new();
     };
-    rows.iter()
-        .map(|row| (row.kind.clone(), row.name.to_lowercase()))
-        .collect()
+    rows.iter().map(|row| key(row)).collect()
 }
 
 /// The IDs of the policies, roles or global tokens in an answer, without those that every cluster has.

@@ -94,6 +94,19 @@ async fn former_federation(fixture: &Fixture) -> (Store, Store) {
     states
 }
 
+/// Waits until a secondary reports a new primary. It must keep the entry `old` meanwhile.
+async fn until_entries_are_paused(secondary: &Node) {
+    until("the new primary is reported", async || {
+        assert!(state(secondary).entry(KIND, "old").is_some());
+        let problems = secondary.observe_cluster().await.unwrap().replication;
+        matches!(
+            problems.get(&Replicated::ConfigEntries),
+            Some(ReplicationProblem::NewPrimary(_))
+        )
+    })
+    .await;
+}
+
 /// Starts an empty primary that joins node `n`, and waits until that has paused its replication.
 async fn rebuild(fixture: &Fixture, n: u8, secondary: &Node) -> Node {
     let (rebuilt, before) = (leader(fixture, 3, "dc1", "dc1").await, state(secondary));
@@ -181,20 +194,28 @@ async fn a_restored_secondary_recognizes_its_primary_by_its_acls_its_roots_or_it
         tokio::join!(primary.shutdown(), secondary.shutdown());
 
         let (rebuilt, secondary) = pair(3, Some(&own)).await;
-        until("the new primary is reported", async || {
-            assert!(state(&secondary).entry(KIND, "old").is_some(), "{more}");
-            let problems = secondary.observe_cluster().await.unwrap().replication;
-            matches!(
-                problems.get(&Replicated::ConfigEntries),
-                Some(ReplicationProblem::NewPrimary(_))
-            )
-        })
-        .await;
+        until_entries_are_paused(&secondary).await;
         restore(&rebuilt, &saved).await;
         replicates(&rebuilt, &secondary, "new").await;
         assert!(state(&secondary).entry(KIND, "old").is_some());
         tokio::join!(rebuilt.shutdown(), secondary.shutdown());
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_secondary_that_has_turned_the_mesh_off_keeps_its_entries() {
+    let fixture = Fixture::new();
+    let (_, saved) = former_federation(&fixture).await;
+    let without_mesh = r#", "connect": {"enabled": false}"#;
+    let (rebuilt, secondary) = tokio::join!(
+        leader_with(&fixture, 3, "dc1", "dc1", without_mesh),
+        leader_with(&fixture, 4, "dc2", "dc1", without_mesh)
+    );
+    restore(&secondary, &saved).await;
+    let address = fixture.address(4);
+    rebuilt.membership().join_wan(&address).await.unwrap();
+    until_entries_are_paused(&secondary).await;
+    tokio::join!(rebuilt.shutdown(), secondary.shutdown());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
