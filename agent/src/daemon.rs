@@ -172,10 +172,13 @@ pub(crate) fn run(
         env,
         reloader,
         raft.as_ref().map(RuntimeThread::event_loop),
-        log,
         &former_members,
-        &mut pid_file,
-        hangups,
+        Process {
+            variable,
+            log,
+            pid_file: &mut pid_file,
+            hangups,
+        },
     ))
 }
 
@@ -207,17 +210,28 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error 
     }
 }
 
+/// What belongs to the process, and is set up before the node.
+struct Process<'a> {
+    variable: &'a dyn Fn(&str) -> Option<String>,
+    log: Log,
+    pid_file: &'a mut PidFile,
+    hangups: tokio::signal::unix::Signal,
+}
+
 async fn serve(
     env: Env,
     reloader: Reloader,
     raft: Option<EventLoop>,
-    log: Log,
     former_members: &[SocketAddr],
-    pid_file: &mut PidFile,
-    mut hangups: tokio::signal::unix::Signal,
+    process: Process<'_>,
 ) -> Result<u8, Error> {
-    let variable = |name: &str| std::env::var(name).ok();
-    let shutdown_delay = signals::shutdown_delay(&variable)?;
+    let Process {
+        variable,
+        log,
+        pid_file,
+        mut hangups,
+    } = process;
+    let shutdown_delay = signals::shutdown_delay(variable)?;
     // Before anything is started, so that a signal during the start cannot kill the process without cleaning up.
     let mut signals = signals::listen(shutdown_delay)?;
     // Before the node reads its certificates, so that no change is missed.
@@ -225,7 +239,7 @@ async fn serve(
     let auto_reload = is_automatic.then(|| auto_reload::prepare(reloader.clone()));
     let starting = async {
         let watchdog = startup::retry_async(async || {
-            let keep_alive = reloader.service_manager().keep_alive(&variable)?;
+            let keep_alive = reloader.service_manager().keep_alive(variable)?;
             Watchdog::start(
                 Arc::clone(&env.disk),
                 log.clone(),
