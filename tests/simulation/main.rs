@@ -129,6 +129,7 @@ const SCENARIOS: &[(&str, Scenario)] = &[
         "intact_server_returns_during_election",
         swarm::intact_server_returns_during_election,
     ),
+    ("follower_disk_stalls", swarm::follower_disk_stalls),
     ("swarm", swarm::swarm),
     ("services", services::services),
 ];

@@ -141,6 +141,12 @@ pub(crate) fn intact_server_returns_during_election(seed: u64) -> u64 {
     run_plan(seed, &plan.parse().expect("a plan"))
 }
 
+/// Such a follower responds to heartbeats, and trails by few entries.
+pub(crate) fn follower_disk_stalls(seed: u64) -> u64 {
+    let plan = "servers=3 star; 100 stall-disk n2 27000";
+    run_plan(seed, &plan.parse().expect("a plan"))
+}
+
 fn run_plan(seed: u64, plan: &Plan) -> u64 {
     let mut swarm = Swarm::new(seed, plan.topology);
     swarm.form();

@@ -30,8 +30,9 @@ impl Stability {
             .keys()
             .map(|id| {
                 let mut server = observe(*id, status, members);
-                server.healthy =
-                    is_healthy(&server, status, config) && !status.lacking_space.contains(id);
+                server.healthy = is_healthy(&server, status, config)
+                    && !status.lacking_space.contains(id)
+                    && !status.stalled_peers.contains(id);
                 let (healthy, since) = self.since.entry(*id).or_insert((server.healthy, unix_ms));
                 if *healthy != server.healthy {
                     (*healthy, *since) = (server.healthy, unix_ms);

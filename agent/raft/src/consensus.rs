@@ -328,6 +328,7 @@ impl Consensus {
     pub fn status(&self) -> Status {
         let mut status = Status::of(&self.metrics.borrow_watched(), self.reader.last());
         status.stall = self.supervisor.stall();
+        status.stalled_peers = self.supervisor.stalled_peers();
         status.lacking_space = self.greeter.lacking_space();
         if self.check_disk_space().is_err() {
             status.lacking_space.insert(status.id);

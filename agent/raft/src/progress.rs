@@ -1,12 +1,15 @@
-//! Evidence that this server makes progress, and of how old its state is. Pure.
+//! Evidence that this server and its followers make progress, and of how old its state is. Pure.
 //!
 //! Heartbeats show neither: they go on while entries are refused, while a disk stalls, and before a new server has any
 //! state.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use tokio::time::Instant;
+
+use super::RaftId;
 
 /// A step that every write takes on a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,25 +51,52 @@ pub(super) struct Sample {
     pub(super) has_work: bool,
 }
 
-/// Since when each stage has had work without completing any.
+/// A value of [`Sample::completed`], and since when work has been waiting at it.
+type Waiting = (u64, Instant);
+
+impl Sample {
+    fn waiting(self, before: Option<Waiting>, now: Instant) -> Option<Waiting> {
+        let unchanged = before.filter(|(completed, _)| *completed == self.completed);
+        self.has_work
+            .then(|| unchanged.unwrap_or((self.completed, now)))
+    }
+}
+
+/// Since when each stage, and on the leader each other server, has had work without completing any.
 #[derive(Debug, Default)]
-pub(super) struct Progress([Option<(u64, Instant)>; 3]);
+pub(super) struct Progress {
+    stages: [Option<Waiting>; 3],
+    peers: BTreeMap<RaftId, Waiting>,
+}
 
 impl Progress {
     const STAGES: [Stage; 3] = [Stage::Sync, Stage::Commit, Stage::Apply];
 
     /// Records a sample of each stage, in the order of [`Stage`].
     pub(super) fn observe(&mut self, samples: [Sample; 3], now: Instant) {
-        for (waiting, sample) in self.0.iter_mut().zip(samples) {
-            let unchanged = waiting.filter(|(completed, _)| *completed == sample.completed);
-            let since = unchanged.unwrap_or((sample.completed, now));
-            *waiting = sample.has_work.then_some(since);
+        for (waiting, sample) in self.stages.iter_mut().zip(samples) {
+            *waiting = sample.waiting(*waiting, now);
         }
+    }
+
+    /// Records a sample of the replication to each other server.
+    pub(super) fn observe_peers(&mut self, samples: &[(RaftId, Sample)], now: Instant) {
+        let waiting = |(id, sample): &(RaftId, Sample)| {
+            Some((*id, sample.waiting(self.peers.get(id).copied(), now)?))
+        };
+        self.peers = samples.iter().filter_map(waiting).collect();
+    }
+
+    /// The other servers that have been stalled for longer than `limit`.
+    pub(super) fn stalled_peers(&self, limit: Duration, now: Instant) -> BTreeSet<RaftId> {
+        let peers = self.peers.iter();
+        let stalled = peers.filter(|(_, (_, since))| now.saturating_duration_since(*since) > limit);
+        stalled.map(|(id, _)| *id).collect()
     }
 
     /// The first stage that has been stalled for longer than `limit`.
     pub(super) fn stall(&self, limit: Duration, now: Instant) -> Option<Stall> {
-        let mut stages = Self::STAGES.into_iter().zip(self.0);
+        let mut stages = Self::STAGES.into_iter().zip(self.stages);
         stages.find_map(|(stage, waiting)| {
             let time = now.saturating_duration_since(waiting?.1);
             (time > limit).then_some(Stall { stage, time })
@@ -115,6 +145,33 @@ mod tests {
             completed: waiting.unwrap_or(0),
             has_work: waiting.is_some(),
         })
+    }
+
+    #[test]
+    fn peer_stalls_only_while_it_lacks_entries_and_stores_none() {
+        let (mut progress, start) = (Progress::default(), Instant::now());
+        let peer = |id, completed, has_work| {
+            (
+                id,
+                Sample {
+                    completed,
+                    has_work,
+                },
+            )
+        };
+        progress.observe_peers(
+            &[peer(2, 7, true), peer(3, 7, true), peer(4, 9, false)],
+            start,
+        );
+        assert!(progress.stalled_peers(LIMIT, start + LIMIT).is_empty());
+        let later = start + LIMIT * 2;
+        progress.observe_peers(
+            &[peer(2, 7, true), peer(3, 8, true), peer(4, 9, true)],
+            later,
+        );
+        assert_eq!(progress.stalled_peers(LIMIT, later), BTreeSet::from([2]));
+        progress.observe_peers(&[], later);
+        assert!(progress.stalled_peers(LIMIT, later).is_empty());
     }
 
     #[test]

@@ -96,6 +96,9 @@ pub struct Status {
     pub contacts: BTreeMap<RaftId, Duration>,
     /// The servers that are known to accept no entries, because their disk is full.
     pub lacking_space: BTreeSet<RaftId>,
+    /// On the leader: the other servers that lack committed entries, and have stopped storing any. With a stalled disk, a
+    /// server still responds to heartbeats.
+    pub stalled_peers: BTreeSet<RaftId>,
     /// Where writes are stuck on this server, if they are.
     pub stall: Option<Stall>,
 }
@@ -161,6 +164,7 @@ impl Status {
                 .filter_map(|(id, acked)| Some((*id, (*acked)?.elapsed())))
                 .collect(),
             lacking_space: BTreeSet::new(),
+            stalled_peers: BTreeSet::new(),
             stall: None,
         }
     }
@@ -191,6 +195,7 @@ impl Status {
             matched_terms: BTreeMap::new(),
             contacts: BTreeMap::new(),
             lacking_space: BTreeSet::new(),
+            stalled_peers: BTreeSet::new(),
             stall: None,
         }
     }
@@ -223,9 +228,10 @@ impl Status {
     fn responds(&self, id: RaftId) -> bool {
         let silence = self.contacts.get(&id);
         silence.is_some_and(|silence| *silence <= RESPONSE_AGE_MAX)
+            && !self.stalled_peers.contains(&id)
     }
 
-    /// On the leader: the other servers that have not responded to its last heartbeats.
+    /// On the leader: the other servers that have not responded to its last heartbeats, or to its entries.
     pub fn silent_peers(&self) -> BTreeSet<RaftId> {
         let others = self.peers.keys().copied().filter(|id| *id != self.id);
         others.filter(|id| !self.responds(*id)).collect()
@@ -303,12 +309,13 @@ mod tests {
     }
 
     #[test]
-    fn others_cannot_continue_if_one_that_they_need_is_silent_behind_or_full() {
+    fn others_cannot_continue_if_one_that_they_need_is_silent_behind_full_or_stalled() {
         assert!(leader_of_three().has_quorum_of_successors());
-        let changes: [fn(&mut Status); 3] = [
+        let changes: [fn(&mut Status); 4] = [
             |status| status.contacts.extend([(3, Duration::from_secs(1))]),
             |status| status.matched.extend([(3, 8)]),
             |status| status.lacking_space.extend([3]),
+            |status| status.stalled_peers.extend([3]),
         ];
         for change in changes {
             let mut status = leader_of_three();

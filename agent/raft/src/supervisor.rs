@@ -1,6 +1,7 @@
 //! Does for openraft what it does not do by itself: decides whether this server may stand for election, makes a leader
 //! step down that cannot lead, and records progress.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -10,7 +11,6 @@ use openraft::{Instant as _, Raft, ServerState};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::TypeConfig;
 use super::admission::Message;
 use super::consensus::SILENCE_MAX;
 use super::contacts::Quorum;
@@ -24,6 +24,7 @@ use super::progress::{Progress, Sample, Stage, Stall};
 use super::state_machine::StateMachine;
 use super::status::Status;
 use super::types::{LogId, Vote};
+use super::{RaftId, TypeConfig};
 
 /// Time between two checks: less than the shortest election timeout.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -80,6 +81,12 @@ impl Supervisor {
         progress.stall(SILENCE_MAX, Instant::now())
     }
 
+    /// See [`Status::stalled_peers`].
+    pub(super) fn stalled_peers(&self) -> BTreeSet<RaftId> {
+        let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        progress.stalled_peers(SILENCE_MAX, Instant::now())
+    }
+
     fn record_progress(&self, now: Instant) {
         let (last, synced) = (self.log.last(), self.log.sync_progress());
         let known = self.network.gate.epochs.read(Epochs::last_committed);
@@ -101,6 +108,13 @@ impl Supervisor {
                 committed.max(known.map(|id| id.index)),
             ),
         ];
+        let peers: Vec<_> = metrics
+            .replication
+            .iter()
+            .flatten()
+            .filter(|(id, _)| **id != metrics.id)
+            .map(|(id, matched)| (*id, sample(index(*matched), committed)))
+            .collect();
         let led_at = match quorum(&metrics, &self.network.contacts) {
             _ if !leads_with_own_entry(&metrics) => None,
             Quorum::OnlyVoter => Some(now),
@@ -113,6 +127,7 @@ impl Supervisor {
         }
         let mut progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
         progress.observe(samples, now);
+        progress.observe_peers(&peers, now);
     }
 
     /// The current term, and whether its leader has committed an entry that this server knows of.
