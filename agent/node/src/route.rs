@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{Either, ready};
+use futures::future::{BoxFuture, Either, ready};
 use tokio::time::Instant;
 
 use super::{Caller, Error, LimitedBy, Limiter, Membership, RaftServer, Scope, Server};
@@ -411,32 +411,34 @@ impl<'a> Route<'a> {
             .await
     }
 
-    pub(crate) async fn call_leader(self, request: Request) -> Result<Answer, Error> {
-        self.check_rate_limit(|| Operation::of_request(&request))?;
-        let request = &request;
-        let deadline = Instant::now() + PROPOSE_TIMEOUT;
-        if let Some(datacenter) = &self.scope.remote_datacenter {
-            return self
-                .ask_datacenter(datacenter, || request.clone(), deadline)
-                .await;
-        }
-        self.fetch_primary_token().await;
-        self.router
-            .retry_while_leaderless(deadline, || async move {
-                match self.server() {
-                    Some(server) if server.leads() => {
-                        server.answer_as_leader(request, self, deadline).await
+    /// Boxed, so that the leader's handlers are compiled in this crate only.
+    pub(crate) fn call_leader(self, request: Request) -> BoxFuture<'a, Result<Answer, Error>> {
+        Box::pin(async move {
+            self.check_rate_limit(|| Operation::of_request(&request))?;
+            let request = &request;
+            let deadline = Instant::now() + PROPOSE_TIMEOUT;
+            if let Some(datacenter) = &self.scope.remote_datacenter {
+                return self
+                    .ask_datacenter(datacenter, || request.clone(), deadline)
+                    .await;
+            }
+            self.fetch_primary_token().await;
+            self.router
+                .retry_while_leaderless(deadline, || async move {
+                    match self.server() {
+                        Some(server) if server.leads() => {
+                            server.answer_as_leader(request, self, deadline).await
+                        }
+                        _ => self.ask_leader(request, deadline).await,
                     }
-                    _ => self.ask_leader(request, deadline).await,
-                }
-            })
-            .await
+                })
+                .await
+        })
     }
 
     async fn ask_leader(&self, request: &Request, deadline: Instant) -> Response {
         let Some(server) = self.server() else {
-            // Boxed, to keep the future of a server's request small.
-            return Box::pin(self.ask_leader_as_client(request, deadline)).await;
+            return self.ask_leader_as_client(request, deadline).await;
         };
         match server.leader_address() {
             Some(leader) => self.ask(leader, request, deadline).await,

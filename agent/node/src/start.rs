@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use futures::TryFutureExt as _;
+use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -106,8 +107,18 @@ pub enum StartError {
 /// Raft and the server port run on `raft_runtime`, gossip, checks and the leader's tasks on the timers thread of `env`,
 /// and everything else on the caller's runtime. All may be the same one. In production they are three threads, so that
 /// requests delay nothing that has a deadline.
-pub async fn start(env: Env, config: Config, raft_runtime: Handle) -> Result<Node, StartError> {
-    start_speaking(transport::CURRENT, env, config, raft_runtime).await
+pub fn start(
+    env: Env,
+    config: Config,
+    raft_runtime: Handle,
+) -> BoxFuture<'static, Result<Node, StartError>> {
+    // An optimised build compiles an `async fn` again in each crate that awaits it: here all of Raft and gossip.
+    Box::pin(start_speaking(
+        transport::CURRENT,
+        env,
+        config,
+        raft_runtime,
+    ))
 }
 
 /// Starts a client whose LAN pool `gossip` provides, for benchmarks.

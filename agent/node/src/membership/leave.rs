@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout};
 
 use super::formation::peer_of;
@@ -42,43 +43,45 @@ impl Node {
     }
 
     /// Leaves gracefully, and returns when the leave is complete. The process then exits with code 0.
-    pub async fn leave(&self) -> Result<(), Error> {
-        let is_first = self.inner.phase.send_if_modified(|phase| {
-            let is_running = *phase == Phase::Running;
-            if is_running {
-                *phase = Phase::Leaving;
+    pub fn leave(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let is_first = self.inner.phase.send_if_modified(|phase| {
+                let is_running = *phase == Phase::Running;
+                if is_running {
+                    *phase = Phase::Leaving;
+                }
+                is_running
+            });
+            if !is_first {
+                // Another call has started the leave: wait for its end.
+                let mut phase = self.inner.phase.subscribe();
+                let end = phase
+                    .wait_for(|phase| !matches!(phase, Phase::Running | Phase::Leaving))
+                    .await;
+                return match end.as_deref() {
+                    Ok(Phase::Left) => Ok(()),
+                    _ => Err(Error::ShuttingDown),
+                };
             }
-            is_running
-        });
-        if !is_first {
-            // Another call has started the leave: wait for its end.
-            let mut phase = self.inner.phase.subscribe();
-            let end = phase
-                .wait_for(|phase| !matches!(phase, Phase::Running | Phase::Leaving))
-                .await;
-            return match end.as_deref() {
-                Ok(Phase::Left) => Ok(()),
-                _ => Err(Error::ShuttingDown),
-            };
-        }
-        // Stop anti-entropy first, or it would register this node again.
-        self.local().stop().await;
-        match &self.inner.server {
-            Some(server) => {
-                tracing::info!(target: "consul", "server starting leave");
-                // Both can run at once: while leadership is transferred, this server is still in both pools.
-                tokio::join!(self.leave_wan(), server.transfer_leadership());
-                self.membership().lan.announce_leaving().await;
-                server.wait_until_removed().await;
-                server.drain().await;
+            // Stop anti-entropy first, or it would register this node again.
+            self.local().stop().await;
+            match &self.inner.server {
+                Some(server) => {
+                    tracing::info!(target: "consul", "server starting leave");
+                    // Both can run at once: while leadership is transferred, this server is still in both pools.
+                    tokio::join!(self.leave_wan(), server.transfer_leadership());
+                    self.membership().lan.announce_leaving().await;
+                    server.wait_until_removed().await;
+                    server.drain().await;
+                }
+                None => tracing::info!(target: "consul", "client starting leave"),
             }
-            None => tracing::info!(target: "consul", "client starting leave"),
-        }
-        self.membership().lan.leave().await;
-        self.shutdown().await;
-        tracing::info!(target: "agent", "Graceful leave complete");
-        self.inner.phase.send_replace(Phase::Left);
-        Ok(())
+            self.membership().lan.leave().await;
+            self.shutdown().await;
+            tracing::info!(target: "agent", "Graceful leave complete");
+            self.inner.phase.send_replace(Phase::Left);
+            Ok(())
+        })
     }
 
     /// Stops without leaving, for a restart: the voters stay the same. A leader transfers leadership first. Otherwise

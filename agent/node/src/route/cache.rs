@@ -116,7 +116,7 @@ impl Route<'_> {
         control: CacheControl,
     ) -> Result<Found, Error> {
         let Some(entry) = self.cache_entry(query)? else {
-            return Box::pin(self.read_forwarded(query, options)).await;
+            return self.read_forwarded(query, options).await;
         };
         let mut changes = entry.state.clone();
         let refilterings = match &*changes.borrow() {

@@ -135,33 +135,35 @@ impl Route<'_> {
 
     /// Sends a read to the servers. A blocking query shares the request of an identical one, unless it is `consistent`:
     /// the reply to that request may have left the server before this read began.
-    pub(super) async fn read_forwarded(
-        &self,
-        query: &Query,
-        options: &ReadOptions,
-    ) -> Result<Found, Error> {
-        if options.min_index > 0 && options.consistency != Consistency::Consistent {
-            return self.read_shared(query, options).await.map(Found::from);
-        }
-        let mut permit = None;
-        if options.min_index == 0
-            && self.scope.remote_datacenter.is_none()
-            && is_of_whole_catalog(query)
-        {
-            let turn = self
-                .router
-                .forwarded
-                .whole_catalog_reads
-                .clone()
-                .acquire_owned();
-            permit = Box::pin(timeout(WHOLE_CATALOG_WAIT_MAX, turn))
-                .await
-                .map_err(|_| Error::Busy)?
-                .ok();
-        }
-        let mut found = Found::from(Box::pin(self.read_from_servers(query, options)).await?);
-        found.permit = permit;
-        Ok(found)
+    pub(super) fn read_forwarded<'r>(
+        &'r self,
+        query: &'r Query,
+        options: &'r ReadOptions,
+    ) -> BoxFuture<'r, Result<Found, Error>> {
+        Box::pin(async move {
+            if options.min_index > 0 && options.consistency != Consistency::Consistent {
+                return self.read_shared(query, options).await.map(Found::from);
+            }
+            let mut permit = None;
+            if options.min_index == 0
+                && self.scope.remote_datacenter.is_none()
+                && is_of_whole_catalog(query)
+            {
+                let turn = self
+                    .router
+                    .forwarded
+                    .whole_catalog_reads
+                    .clone()
+                    .acquire_owned();
+                permit = Box::pin(timeout(WHOLE_CATALOG_WAIT_MAX, turn))
+                    .await
+                    .map_err(|_| Error::Busy)?
+                    .ok();
+            }
+            let mut found = Found::from(Box::pin(self.read_from_servers(query, options)).await?);
+            found.permit = permit;
+            Ok(found)
+        })
     }
 
     async fn read_shared(&self, query: &Query, options: &ReadOptions) -> Result<Arc<Reply>, Error> {

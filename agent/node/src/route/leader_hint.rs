@@ -9,6 +9,7 @@ use std::pin::pin;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 use super::CALL_TIMEOUT;
@@ -110,39 +111,43 @@ impl LeaderHint {
 impl Route<'_> {
     /// Sends a client's request to the leader. After a leader change, a repeatable request fails with
     /// [`Error::NoLeader`]. A write keeps waiting, because it may have been committed.
-    pub(super) async fn ask_leader_as_client(
-        &self,
-        request: &Request,
+    ///
+    /// Boxed, to keep the future of a server's request small.
+    pub(super) fn ask_leader_as_client<'r>(
+        &'r self,
+        request: &'r Request,
         deadline: Instant,
-    ) -> Response {
-        let hint = &self.router.leader_hint;
-        let leader = match hint.address() {
-            Some(leader) => Some(leader),
-            None => {
-                let by = deadline.min(Instant::now() + CALL_TIMEOUT);
-                self.leader_address_by(by).await
-            }
-        };
-        let Some(leader) = leader else {
-            return Response(Err(self.router.no_server_error()));
-        };
-        hint.lock().address.get_or_insert(leader);
-        let mut asked = pin!(self.ask_or_relay(leader, request, deadline));
-        let answered = tokio::select! {
-            biased;
-            answered = &mut asked => answered,
-            () = self.until_replaced(leader), if !request.is_blocking() => {
-                if is_repeatable(request) {
-                    return Response(Err(Error::NoLeader));
+    ) -> BoxFuture<'r, Response> {
+        Box::pin(async move {
+            let hint = &self.router.leader_hint;
+            let leader = match hint.address() {
+                Some(leader) => Some(leader),
+                None => {
+                    let by = deadline.min(Instant::now() + CALL_TIMEOUT);
+                    self.leader_address_by(by).await
                 }
-                return asked.await;
+            };
+            let Some(leader) = leader else {
+                return Response(Err(self.router.no_server_error()));
+            };
+            hint.lock().address.get_or_insert(leader);
+            let mut asked = pin!(self.ask_or_relay(leader, request, deadline));
+            let answered = tokio::select! {
+                biased;
+                answered = &mut asked => answered,
+                () = self.until_replaced(leader), if !request.is_blocking() => {
+                    if is_repeatable(request) {
+                        return Response(Err(Error::NoLeader));
+                    }
+                    return asked.await;
+                }
+            };
+            match answered.0 {
+                Err(Error::NoLeader | Error::Unknown) => hint.forget(leader),
+                _ => hint.set(leader),
             }
-        };
-        match answered.0 {
-            Err(Error::NoLeader | Error::Unknown) => hint.forget(leader),
-            _ => hint.set(leader),
-        }
-        answered
+            answered
+        })
     }
 
     async fn ask_or_relay(

@@ -87,7 +87,7 @@ impl<'a> Route<'a> {
     ) -> impl Future<Output = Result<Found, Error>> + Send + 'a {
         async move {
             let Some(server) = self.own_server() else {
-                return Box::pin(self.read_forwarded(query, options)).await;
+                return self.read_forwarded(query, options).await;
             };
             self.fetch_primary_token().await;
             // The deadline applies to all attempts together.

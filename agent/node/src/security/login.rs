@@ -167,7 +167,7 @@ impl Server {
             let primary = route
                 .scope
                 .for_datacenter(&self.config.primary_datacenter, &self.config);
-            return Box::pin(route.with(&primary).call_leader(Request::Logout)).await;
+            return route.with(&primary).call_leader(Request::Logout).await;
         }
         if token.ok_or_else(none)?.auth_method.is_empty() {
             return Err(Error::Denied(
