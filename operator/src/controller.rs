@@ -116,16 +116,20 @@ pub async fn run(
     let clusters = objects_in(scope.namespace.as_deref(), &scope.client, &resource);
     let mut controller = Controller::new_with(clusters, watch_settings(), resource)
         .with_config(Config::default().concurrency(CONCURRENCY));
-    controller = watch::<Pod>(controller, &scope, &worker, false);
-    controller = watch::<StatefulSet>(controller, &scope, &worker, false);
-    controller = watch::<PersistentVolumeClaim>(controller, &scope, &worker, false);
-    controller = watch::<ConsulRestore>(controller, &scope, &worker, false);
-    controller = watch::<ConfigMap>(controller, &scope, &worker, true);
-    controller = watch::<Service>(controller, &scope, &worker, true);
-    controller = watch::<ServiceAccount>(controller, &scope, &worker, true);
-    controller = watch::<PodDisruptionBudget>(controller, &scope, &worker, true);
-    controller = watch::<NetworkPolicy>(controller, &scope, &worker, true);
-    controller = watch::<DaemonSet>(controller, &scope, &worker, true);
+    for (kind, is_support) in [
+        (ApiResource::erase::<Pod>(&()), false),
+        (ApiResource::erase::<StatefulSet>(&()), false),
+        (ApiResource::erase::<PersistentVolumeClaim>(&()), false),
+        (ApiResource::erase::<ConsulRestore>(&()), false),
+        (ApiResource::erase::<ConfigMap>(&()), true),
+        (ApiResource::erase::<Service>(&()), true),
+        (ApiResource::erase::<ServiceAccount>(&()), true),
+        (ApiResource::erase::<PodDisruptionBudget>(&()), true),
+        (ApiResource::erase::<NetworkPolicy>(&()), true),
+        (ApiResource::erase::<DaemonSet>(&()), true),
+    ] {
+        controller = watch(controller, kind, &scope, &worker, is_support);
+    }
     let known = controller.store();
     let pruned = Arc::clone(&worker);
     let prune = async move {
@@ -200,28 +204,18 @@ struct Scope {
 
 /// Reconciles a cluster when one of its objects changes. `is_support` marks kinds that are only
 /// read again after a change.
-fn watch<K>(
+fn watch(
     controller: Controller<ObjectMetadata>,
+    kind: ApiResource,
     scope: &Scope,
     worker: &Arc<Worker>,
     is_support: bool,
-) -> Controller<ObjectMetadata>
-where
-    K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
-        + Clone
-        + std::fmt::Debug
-        + Send
-        + Sync
-        + 'static,
-{
-    let api: Api<PartialObjectMeta<K>> = match &scope.namespace {
-        Some(namespace) => Api::namespaced(scope.client.clone(), namespace),
-        None => Api::all(scope.client.clone()),
-    };
+) -> Controller<ObjectMetadata> {
+    let api = objects_in(scope.namespace.as_deref(), &scope.client, &kind);
     let worker = Arc::clone(worker);
     let resource = ApiResource::erase::<ConsulCluster>(&());
     let config = watch_settings().labels(&names::any());
-    controller.watches(api, config, move |object: PartialObjectMeta<K>| {
+    controller.watches_with(api, kind, config, move |object: ObjectMetadata| {
         let cluster = object.labels().get(names::CLUSTER).cloned()?;
         let namespace = object.namespace()?;
         let key = (namespace.clone(), cluster.clone());
