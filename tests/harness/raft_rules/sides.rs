@@ -9,9 +9,14 @@ use agent_raft::{EntryDigest, Position};
 
 use super::{Log, Violation};
 
-/// For each position: the digest of each entry that was seen there, with the entry before it.
+/// Several sides may have an entry at one position, because their leaders may have the same term.
 #[derive(Default)]
-pub(super) struct Tree(HashMap<Position, Vec<(u64, EntryDigest)>>);
+pub(super) struct Tree {
+    /// For each position: the digest of each entry that was seen there, with the entry before it.
+    entries: HashMap<Position, Vec<(u64, EntryDigest)>>,
+    /// For each position: those of the entries and snapshots that were seen before it.
+    parents: HashMap<Position, BTreeSet<Position>>,
+}
 
 impl Tree {
     /// Adds new entries of a log. Returns the first that other logs have after another entry.
@@ -19,10 +24,14 @@ impl Tree {
         let mut misplaced = None;
         for entry in entries {
             let before = entry.position.index.checked_sub(1);
+            if let Some(parent) = before.and_then(|index| log.position(index)) {
+                let parents = self.parents.entry(entry.position).or_default();
+                parents.insert(parent);
+            }
             let Some(parent) = before.and_then(|index| log.entry(index)) else {
                 continue;
             };
-            let known = self.0.entry(entry.position).or_default();
+            let known = self.entries.entry(entry.position).or_default();
             if !known.contains(&(entry.digest, parent)) {
                 if known.iter().any(|(digest, _)| *digest == entry.digest) {
                     misplaced.get_or_insert(entry.position);
@@ -37,14 +46,10 @@ impl Tree {
     pub(super) fn check_branch(&self, earlier: Position, later: Position) -> Result<(), Violation> {
         let mut ancestors = BTreeSet::from([later]);
         for _ in earlier.index..later.index {
-            let known: Option<Vec<_>> = ancestors.iter().map(|at| self.0.get(at)).collect();
-            // An entry that was only ever seen right after a snapshot.
+            let known: Option<Vec<_>> = ancestors.iter().map(|at| self.parents.get(at)).collect();
+            // An entry that was only ever seen as a part of a snapshot.
             let Some(known) = known else { return Ok(()) };
-            ancestors = known
-                .into_iter()
-                .flatten()
-                .map(|(_, parent)| parent.position)
-                .collect();
+            ancestors = known.into_iter().flatten().copied().collect();
         }
         if ancestors.contains(&earlier) {
             return Ok(());

@@ -345,3 +345,17 @@ fn each_side_of_an_allowed_fork_is_checked() {
         assert_violation(forked(), 1, observation, why);
     }
 }
+
+#[test]
+fn two_recovered_servers_may_use_one_position_after_different_entries() {
+    let first = [entry(1, 1), entry(9, 2), entry(9, 3)];
+    let mut rules = rules_after([server(1).leads(9).has(&first, 3).commits(3, 3)]);
+    rules.allow_fork();
+    let leader = server(2).leads(9).gets(&[entry(9, 3)]);
+    for observation in [
+        server(2).purged(1, 2).commits(2, 2),
+        leader.purged(1, 2).commits(3, 3),
+    ] {
+        assert_eq!(rules.observe(on_first_disk(1), &observation.0), Ok(()));
+    }
+}
