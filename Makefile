@@ -140,7 +140,7 @@ profile:
 # The programs as `cargo install` builds them. BENCH=kube makes a Kubernetes of its own.
 ## Measures beside etcd, and writes the tables of docs/reference/benchmarks.md
 ## CONSUL=PATH: also beside that Consul binary; CONSUL_NOTE=TEXT: how it differs from a release
-## BENCH=cluster, core, million, dns, catalog or secure: prints one part
+## BENCH=cluster, core, watchers, million, dns, catalog or secure: prints one part
 ## BENCH=health, large, production, huge, instructions, mesh, agents, hollow, gossip or kube: writes a table of its own
 bench: prepare
 	$(RELEASE) $(RELEASE_PROGRAMS) $(if $(filter instructions,$(BENCH)),--features rustix/use-libc-auxv)

@@ -331,6 +331,11 @@ fn memory_after_load(peers: &Peers) -> Row {
     })
 }
 
+/// Only the rows of blocking queries, with more rounds: a single one varies by a third.
+pub(crate) fn measure_watchers() -> Vec<Row> {
+    waiting_rows(None, setting("BENCH_CORE_ROUNDS", 11).max(1)).into()
+}
+
 /// Many blocking queries on one key, in turns with the physical limit. Ours are at new servers, which have no memory left from
 /// other work that they could use.
 fn waiting_rows(consul: Option<&Agents>, rounds: u64) -> [Row; 2] {

@@ -1,7 +1,7 @@
 //! Instructions of one server for each request, counted by valgrind. Unlike times, they hardly depend on the machine's load.
 //!
 //! `BENCH_AGENTS=NAME=PATH,...` names other binaries of the agent to compare with. `BENCH_REQUESTS` (default 1,000) is the
-//! number of requests of each kind in a round.
+//! number of requests of each kind in a round, and a tenth of the queries for A records.
 
 use std::fs;
 use std::net::UdpSocket;
@@ -74,6 +74,9 @@ fn count(program: &Path) -> [f64; REQUESTS.len()] {
     std::thread::sleep(IDLE_TIME);
     let (idle, idle_time) = server.take_count();
     REQUESTS.map(|(name, request)| {
+        // Such a round would be too short for the server's periodic work to average out.
+        let is_cheap = matches!(request, Request::Dns(RecordType::A));
+        let requests = if is_cheap { requests * 10 } else { requests };
         let rounds = [(); ROUNDS].map(|()| {
             (0..requests).for_each(|_| server.send(request));
             let (all, time) = server.take_count();

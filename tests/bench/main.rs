@@ -60,6 +60,9 @@ const TOGETHER: [Subject; 6] = [
     ("secure", "TLS and ACLs", secure::measure),
 ];
 
+/// Two rows of `core`, without its other servers and loads.
+const WATCHERS: Subject = ("watchers", "Blocking queries", core::measure_watchers);
+
 /// The parts that take longer or need a Kubernetes.
 const ALONE: [Subject; 10] = [
     (
@@ -199,7 +202,7 @@ fn chosen(part: &str) -> Vec<Subject> {
     if part.is_empty() {
         return TOGETHER.to_vec();
     }
-    let all = TOGETHER.into_iter().chain(ALONE);
+    let all = TOGETHER.into_iter().chain([WATCHERS]).chain(ALONE);
     let found: Vec<Subject> = all.clone().filter(|(name, ..)| *name == part).collect();
     assert!(
         !found.is_empty(),

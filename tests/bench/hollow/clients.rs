@@ -41,6 +41,12 @@ const RESERVED_DESCRIPTORS: u64 = 5000;
 /// Pause of an application after a failed request.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// Clients that start between two looks at the delay of their thread.
+const START_BATCH: usize = 100;
+
+/// Longest delay of that thread at which more clients start.
+const DELAY_MAX: Duration = Duration::from_millis(50);
+
 /// The hollow clients, by their numbers from 1 on.
 pub(super) struct Clients {
     running: BTreeMap<usize, Node>,
@@ -100,9 +106,13 @@ impl Clients {
         }
     }
 
-    /// Starts these clients at once. One that has run before has the same name, node id and address again.
+    /// Starts these clients as fast as their thread can, without waiting for the servers. One that has run before has the
+    /// same name, node id and address again.
     pub(super) fn start(&mut self, numbers: impl Iterator<Item = usize>) {
-        let starts = numbers.map(|number| {
+        let starts = numbers.enumerate().map(|(position, number)| {
+            if position % START_BATCH == 0 {
+                self.wait_for_own_thread();
+            }
             let ip = IpAddr::from(Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + number as u32));
             let config = Config {
                 node_name: name(number),
@@ -122,6 +132,18 @@ impl Clients {
         for started in self.runtime.block_on(join_all(starts.collect::<Vec<_>>())) {
             let (number, node) = started.expect("no panic");
             self.running.insert(number, node.expect("a valid client"));
+        }
+    }
+
+    /// Real clients do not wait for each other's CPU. If these did, their connections would time out before they see the
+    /// servers' responses, and their retries would keep the thread busy.
+    fn wait_for_own_thread(&self) {
+        loop {
+            let queued = Instant::now();
+            let delay = self.runtime.spawn(async move { queued.elapsed() });
+            if self.runtime.block_on(delay).expect("no panic") <= DELAY_MAX {
+                return;
+            }
         }
     }
 
