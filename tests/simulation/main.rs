@@ -187,7 +187,7 @@ const OLD_BUGS: &[ExpectedFailure] = &[
     ExpectedFailure {
         scenario: "rolled_back_majority_cut_off",
         bug: Some("no_epochs"),
-        message: r#"raises an alarm ["diverged_history"]"#,
+        message: "two histories mix",
         seeds: 0..3,
     },
     ExpectedFailure {

@@ -137,7 +137,7 @@ pub(crate) fn swarm(seed: u64) -> u64 {
 /// Two rolled-back servers elect a leader, and the intact one continues before the first commit. Few drawn plans hit
 /// that moment, and which do changes with the agent's timing.
 pub(crate) fn intact_server_returns_during_election(seed: u64) -> u64 {
-    let plan = "servers=3; 0 back-up n1+n2 0; 3000 roll-back n1+n2 131; 3000 freeze n3 6500; 3000 slow-disk n1+n2 9000";
+    let plan = "servers=3; 0 back-up n1+n2 0; 3000 roll-back n1+n2 131; 3000 freeze n3 8000; 3000 slow-disk n1+n2 9000";
     run_plan(seed, &plan.parse().expect("a plan"))
 }
 
