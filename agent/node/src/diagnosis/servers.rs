@@ -154,9 +154,21 @@ impl Cluster<'_> {
         let works =
             |server: &&ServerHealth| server.voter && (server.healthy || lacks_only_gossip(server));
         let (working, quorum) = (self.servers.iter().filter(works).count(), quorum(voters));
+        // A server whose disk is stalled or full responds, too.
+        let last_index = self.servers.iter().map(|server| server.last_index).max();
+        let trails =
+            |server: &&ServerHealth| !server.healthy && Some(server.last_index) < last_index;
+        let trailing = self.servers.iter().filter(works).filter(trails);
+        let trailing: Vec<&str> = trailing.map(|server| server.name.as_str()).collect();
         let (severity, what) = if working < quorum {
             let what = format!(
                 "Writes fail or are slow: {working} of {voters} voters healthy, {quorum} needed."
+            );
+            (Severity::Critical, what)
+        } else if working - trailing.len() < quorum {
+            let what = format!(
+                "Writes may fail: the quorum depends on unhealthy voters that lack log entries: {}.",
+                list(&trailing)
             );
             (Severity::Critical, what)
         } else {

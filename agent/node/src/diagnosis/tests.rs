@@ -194,6 +194,20 @@ fn each_problem_has_a_remedy() {
 }
 
 #[test]
+fn a_voter_that_gossip_misses_counts_for_the_quorum_only_with_the_whole_log() {
+    for (behind, severity) in [(0, Severity::Warning), (1, Severity::Critical)] {
+        let mut cluster = Cluster::of(3);
+        cluster.lose(2, Status::Failed);
+        cluster.lose(3, Status::Failed);
+        cluster.servers[1].last_contact = Some(Duration::ZERO);
+        cluster.servers[1].last_index = cluster.servers[0].last_index - behind;
+        cluster.observed.health.as_mut().unwrap().failure_tolerance = 0;
+        let problems = cluster.problems();
+        assert_eq!(problems[0].severity, severity, "{problems:?}");
+    }
+}
+
+#[test]
 fn a_stalled_disk_or_a_stuck_agent_is_the_only_explanation_of_a_missing_leader() {
     let stall = agent_env::PendingCall {
         operation: "sync",
