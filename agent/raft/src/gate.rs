@@ -41,6 +41,8 @@ struct Holder {
 #[derive(Default)]
 struct Others {
     holders: BTreeMap<RaftId, Holder>,
+    /// Processes with another history, each of which is either a copy or the holder after a restart.
+    unverified: BTreeMap<RaftId, (Incarnation, Fork)>,
     /// By Raft id, and whether the process is a copy.
     divergences: BTreeMap<(RaftId, bool), (Fork, Instant)>,
 }
@@ -130,12 +132,24 @@ impl Gate {
     }
 
     /// Compares the history with that of a process which is not known to hold `id`. Learns nothing from it.
-    pub(super) fn compare(&self, id: RaftId, hello: &Hello) {
+    pub(super) fn compare(&self, id: RaftId, has_address: bool, hello: &Hello) {
         let merged = self.epochs.read(|own| own.merged(&hello.epochs));
         let mut others = self.lock();
         if let (Err(fork), Some(holder)) = (merged, others.holders.get(&id)) {
-            let is_copy = holder.incarnation != hello.incarnation;
-            others.record(id, is_copy, fork);
+            if has_address && holder.incarnation != hello.incarnation {
+                others.unverified.insert(id, (hello.incarnation, fork));
+            } else {
+                others.record(id, false, fork);
+            }
+        }
+    }
+
+    /// Records that the address of `id` was greeted. A process with that id which has not answered there is a copy.
+    pub(super) fn record_greeting(&self, id: RaftId) {
+        let mut others = self.lock();
+        if let Some((incarnation, fork)) = others.unverified.remove(&id) {
+            let holder = others.holders.get(&id).map(|holder| holder.incarnation);
+            others.record(id, holder != Some(incarnation), fork);
         }
     }
 
@@ -217,15 +231,44 @@ mod tests {
     use crate::log::LogStore;
     use agent_env::MemoryDisk;
 
-    #[tokio::test]
-    async fn connections_of_a_server_end_when_its_history_turns_out_to_differ() {
+    fn gate_and_address() -> (Gate, SocketAddr) {
         let disk = Arc::new(MemoryDisk::new());
         let epochs = EpochStore::open(disk.clone(), "/".as_ref(), false).unwrap();
         let log = LogStore::open(disk, "/wal".as_ref(), Default::default()).unwrap();
-        let (gate, address) = (
-            Gate::new(1, Arc::new(epochs), log.reader()),
-            ([127, 0, 0, 2], 8300).into(),
-        );
+        let gate = Gate::new(1, Arc::new(epochs), log.reader());
+        (gate, ([127, 0, 0, 2], 8300).into())
+    }
+
+    #[tokio::test]
+    async fn a_diverged_process_is_a_copy_only_if_it_does_not_answer_at_the_known_address() {
+        let led_by = |leader| {
+            let mut epochs = Epochs::default();
+            epochs.record_leader(2, leader);
+            epochs.record_committed(WireLogId { term: 2, index: 9 });
+            epochs
+        };
+        for (holder, is_copy) in [(Some(71), false), (Some(70), true), (None, false)] {
+            let (gate, address) = gate_and_address();
+            gate.epochs.change(|own| own.epochs = led_by(1));
+            gate.set_holder(7, address, 70);
+            let hello = Hello {
+                incarnation: 71,
+                epochs: led_by(70),
+            };
+            gate.compare(7, holder.is_some(), &hello);
+            if let Some(holder) = holder {
+                assert_eq!(gate.divergences(), []);
+                gate.set_holder(7, address, holder);
+                gate.record_greeting(7);
+            }
+            let (id, fork) = (7, Fork::Leaders(2));
+            assert_eq!(gate.divergences(), [Divergence { id, is_copy, fork }]);
+        }
+    }
+
+    #[tokio::test]
+    async fn connections_of_a_server_end_when_its_history_turns_out_to_differ() {
+        let (gate, address) = gate_and_address();
         let hello_with_leader = |leader| {
             let mut epochs = Epochs::default();
             epochs.record_leader(2, leader);

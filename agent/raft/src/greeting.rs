@@ -233,7 +233,8 @@ impl Greeter {
 
     /// Answers the greeting of a process that claims to be `id`. Asks nobody: that process may be waiting for this one.
     pub(super) fn answer(&self, id: RaftId, hello: &Hello, space: &DiskSpace) -> Greeting {
-        self.network.gate.compare(id, hello);
+        let has_address = self.address(id).is_some();
+        self.network.gate.compare(id, has_address, hello);
         self.learn_from_moved(id, hello);
         let metrics = self.metrics.borrow_watched();
         let (leads, term) = (metrics.state == ServerState::Leader, metrics.current_term);
@@ -334,6 +335,7 @@ impl Greeter {
             contact.blocked_since = cannot_reach_you.then_some(since);
             (contact.lost_quorum, contact.lacks_space) = (lost_quorum, lacks_space);
         }
+        self.network.gate.record_greeting(id);
         lock(&self.contacts).insert(id, contact);
     }
 
