@@ -326,14 +326,7 @@ impl Consensus {
 
     /// The current state of Raft. Copies the whole configuration: do not call it for each request.
     pub fn status(&self) -> Status {
-        let mut status = Status::of(&self.metrics.borrow_watched(), self.reader.last());
-        status.stall = self.supervisor.stall();
-        status.stalled_peers = self.supervisor.stalled_peers();
-        status.lacking_space = self.greeter.lacking_space();
-        if self.check_disk_space().is_err() {
-            status.lacking_space.insert(status.id);
-        }
-        status
+        self.supervisor.status()
     }
 
     /// An [`Inspector`] of this server's state and log.

@@ -1,7 +1,6 @@
 //! Does for openraft what it does not do by itself: decides whether this server may stand for election, makes a leader
 //! step down that cannot lead, and records progress.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use openraft::{Instant as _, Raft, ServerState};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::TypeConfig;
 use super::admission::Message;
 use super::consensus::SILENCE_MAX;
 use super::contacts::Quorum;
@@ -24,7 +24,6 @@ use super::progress::{Progress, Sample, Stage, Stall};
 use super::state_machine::StateMachine;
 use super::status::Status;
 use super::types::{LogId, Vote};
-use super::{RaftId, TypeConfig};
 
 /// Time between two checks: less than the shortest election timeout.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -81,10 +80,17 @@ impl Supervisor {
         progress.stall(SILENCE_MAX, Instant::now())
     }
 
-    /// See [`Status::stalled_peers`].
-    pub(super) fn stalled_peers(&self) -> BTreeSet<RaftId> {
+    /// openraft's state, with the stalls and full disks that it does not know of.
+    pub(super) fn status(&self) -> Status {
+        let mut status = Status::of(&self.raft.metrics().borrow_watched(), self.log.last());
+        status.stall = self.stall();
+        status.lacking_space = self.greeter.lacking_space();
+        if self.disk_space.borrow().lacking().is_some() {
+            status.lacking_space.insert(status.id);
+        }
         let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
-        progress.stalled_peers(SILENCE_MAX, Instant::now())
+        status.stalled_peers = progress.stalled_peers(SILENCE_MAX, Instant::now());
+        status
     }
 
     fn record_progress(&self, now: Instant) {
@@ -162,16 +168,11 @@ impl Supervisor {
             (metrics.state == ServerState::Leader).then_some(metrics.current_term)?
         };
         let stall = self.stall().filter(|stall| stall.stage == Stage::Commit);
-        let can_others_commit = || {
-            let mut status = Status::of(&metrics.borrow_watched(), self.log.last());
-            status.lacking_space = self.greeter.lacking_space();
-            status.has_quorum_of_successors()
-        };
         let leadership = Leadership {
             is_superseded: self.network.gate.admit(Message::Lead { term }).is_err(),
             transfer_time: self.lease.waived_at(term).map(|at| now - at),
             stall_time: stall
-                .filter(|_| can_others_commit())
+                .filter(|_| self.status().has_quorum_of_successors())
                 .map(|stall| stall.time),
         };
         Some((term, election::reason_to_step_down(leadership)?))
