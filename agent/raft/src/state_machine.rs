@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 
 use futures::{Stream, StreamExt as _};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
@@ -52,7 +52,7 @@ pub(super) struct Received {
 pub(super) struct StateMachine {
     shared: Arc<SharedStore>,
     snapshots: Arc<SnapshotStore>,
-    applied: Arc<Mutex<Applied>>,
+    applied: Applied,
     epochs: Arc<EpochStore>,
 }
 
@@ -74,15 +74,8 @@ impl StateMachine {
             epochs,
             shared,
             snapshots,
-            applied: Arc::default(),
+            applied: Applied::default(),
         }
-    }
-
-    fn applied(&self) -> Applied {
-        self.applied
-            .lock()
-            .expect("no code panics while it holds this lock")
-            .clone()
     }
 }
 
@@ -147,8 +140,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        let applied = self.applied();
-        Ok((applied.last, applied.membership))
+        Ok((self.applied.last, self.applied.membership.clone()))
     }
 
     async fn apply<S>(&mut self, entries: S) -> io::Result<()>
@@ -156,7 +148,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
         let mut batches = entries.ready_chunks(BATCH);
-        let mut applied = self.applied();
+        // An error stops Raft, so no snapshot is built while this is ahead of the published store.
+        let applied = &mut self.applied;
         while let Some(batch) = batches.next().await {
             let (before, mut was_slow) = (self.shared.load(), false);
             let mut store = Store::clone(&before);
@@ -170,18 +163,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 if position == last || applied.last.is_none_or(|of| of.leader_id != id.leader_id) {
                     self.epochs.record_applied(applied.last, id);
                 }
-                answers.push(
-                    apply_one(&mut store, &mut applied, entry, threads, &mut was_slow).await?,
-                );
+                answers.push(apply_one(&mut store, applied, entry, threads, &mut was_slow).await?);
                 if let Some(cluster) = store.take_restored_from() {
                     self.epochs.record_restore(id.index, cluster);
                 }
             }
             self.shared.publish(&mut store);
-            *self
-                .applied
-                .lock()
-                .expect("no code panics while it holds this lock") = applied.clone();
             // After the state is published, so that a writer reads its own write.
             for (responder, outcome) in answers {
                 if let Some(responder) = responder {
@@ -197,10 +184,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        let applied = self.applied();
         Builder {
             store: Some(self.shared.load()),
-            applied,
+            applied: self.applied.clone(),
             snapshots: self.snapshots.clone(),
             stop: Arc::default(),
         }
@@ -224,10 +210,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             self.snapshots.simulate_sync_delay().await;
             shortage::publish(staged, threads).await?;
         }
-        *self
-            .applied
-            .lock()
-            .expect("no code panics while it holds this lock") = Applied {
+        self.applied = Applied {
             last: meta.last_log_id,
             membership: meta.last_membership.clone(),
         };
