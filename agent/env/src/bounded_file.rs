@@ -49,6 +49,23 @@ pub fn read_up_to(path: impl AsRef<Path>, max_bytes: u64) -> io::Result<Vec<u8>>
     fill(bytes, file, max_bytes)
 }
 
+/// Reads a file of up to [`snapshot_bytes_max`]. Above [`SIZE_MAX_BYTES`], its first bytes must pass `check_start`.
+///
+/// # Errors
+/// As [`read_up_to`], or that of `check_start`.
+pub fn read_snapshot<E: std::error::Error + Send + Sync + 'static>(
+    path: &Path,
+    check_start: fn(&[u8]) -> Result<(), E>,
+) -> io::Result<Vec<u8>> {
+    // A pipe has no size, so nothing is taken out of it here.
+    if path.metadata()?.len() > SIZE_MAX_BYTES {
+        let mut first = [0; 512];
+        File::open(path)?.read_exact(&mut first)?;
+        check_start(&first).map_err(io::Error::other)?;
+    }
+    read_up_to(path, snapshot_bytes_max() as u64)
+}
+
 /// As [`read_up_to`], for a stream such as standard input.
 ///
 /// # Errors

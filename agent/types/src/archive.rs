@@ -95,6 +95,15 @@ pub fn write(about: &About, state: Vec<Bytes>) -> Vec<Bytes> {
     pieces
 }
 
+/// Checks the first bytes of a file.
+///
+/// # Errors
+/// When they are neither those of this format nor of Consul's.
+pub fn check_start(first: &[u8]) -> Result<(), Error> {
+    let is_known = first.starts_with(&MAGIC) || first.starts_with(&GZIP);
+    is_known.then_some(()).ok_or(Error::Foreign)
+}
+
 /// Checks a snapshot file and splits it into metadata and state. The state is not decoded.
 ///
 /// # Errors

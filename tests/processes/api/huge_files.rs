@@ -1,15 +1,41 @@
-//! No file is read whole whatever its size. The files are sparse, and larger than any memory.
+//! No file is read whole whatever its size. The files are sparse.
 
 use std::fs::{self, File};
+use std::io::Write as _;
 use std::path::Path;
 
 use tests::Cluster;
 
 const REFUSAL: &str = "MiB: is this the right file?";
 
+const GZIP: &[u8] = b"\x1f\x8b";
+
+fn make_sparse(path: &Path, first: &[u8], size: u64) {
+    let mut file = File::create(path).expect("room");
+    file.write_all(first).expect("room");
+    file.set_len(size).expect("a sparse file");
+}
+
 fn make_huge(path: &Path) {
-    let file = File::create(path).expect("room");
-    file.set_len(1 << 40).expect("a sparse file");
+    make_sparse(path, GZIP, 1 << 40);
+}
+
+#[test]
+fn a_large_file_within_the_limit_is_read_only_if_it_begins_like_a_snapshot() {
+    let cluster = Cluster::new();
+    let path = cluster.path("large");
+    for (first, wanted) in [
+        (
+            &b""[..],
+            "Error opening snapshot file: this is not a snapshot",
+        ),
+        (b"CCSTATE\n", "Error reading snapshot"),
+        (GZIP, "Error reading snapshot"),
+    ] {
+        make_sparse(&path, first, 65 << 20);
+        let said = tests::run("agent", &["snapshot", "decode", &path.to_string_lossy()]).failure();
+        assert!(said.contains(wanted), "{said}");
+    }
 }
 
 #[test]

@@ -11,7 +11,6 @@ use super::s3::{Retries, S3};
 use super::{S3Flags, blocking, decode, sha256};
 use crate::Io;
 use agent_client::archive::{self, About};
-use agent_env::bounded_file::snapshot_bytes_max;
 use agent_env::{OsRandom, Random as _, UnfinishedFile, bounded_file};
 use agent_raft::snapshot::{self, SnapshotFile};
 
@@ -124,7 +123,7 @@ impl Location {
             Location::File(path) => {
                 let path = path.clone();
                 blocking(move || {
-                    let read = bounded_file::read_up_to(path, snapshot_bytes_max() as u64);
+                    let read = bounded_file::read_snapshot(&path, archive::check_start);
                     read.map(Bytes::from).map_err(|error| error.to_string())
                 })
                 .await

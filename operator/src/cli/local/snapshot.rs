@@ -164,5 +164,5 @@ fn note(local: &mut Local, phase: JobPhase, message: &str) -> Result<()> {
 }
 
 fn read_file(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
-    agent_env::bounded_file::read_up_to(path, agent_env::bounded_file::snapshot_bytes_max() as u64)
+    agent_env::bounded_file::read_snapshot(path, archive::check_start)
 }
