@@ -30,17 +30,19 @@ impl Gossip {
         address: &str,
         default_port: u16,
     ) -> Vec<(SocketAddr, Member)> {
-        let mut members = self.members();
-        members.retain(|member| is_active(member.status));
-        let members = &members;
+        let members = &self.member_list();
+        let is_listed = |address: SocketAddr| {
+            // Join addresses are mostly those of servers.
+            let mut all = members.servers().iter().chain(members.iter());
+            all.any(|member| member.addr == address && is_active(member.status))
+        };
         let addresses = self.resolve(address, default_port).await;
         let others = addresses.into_iter().flatten();
-        let others = others.filter(|address| members.iter().all(|member| member.addr != *address));
+        let others = others.filter(|address| !is_listed(*address));
         let found = others.map(|address| async move {
+            let is_living = |id| members.get(id).is_some_and(|one| is_active(one.status));
             match self.occupant(address).await {
-                Occupant::Node(node) if members.iter().all(|member| member.id != node.id) => {
-                    Some((address, node))
-                }
+                Occupant::Node(node) if !is_living(node.id) => Some((address, node)),
                 _ => None,
             }
         });

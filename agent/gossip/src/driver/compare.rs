@@ -12,9 +12,10 @@ use uuid::Uuid;
 use super::super::affiliation::is_server;
 use super::super::codec::{Digest, Entry, Exchange, FrameKind};
 use super::super::identity::Identity;
-use super::super::metadata::MemberMetadata;
 use super::super::pages::{Hashed, Page, Paging};
+use super::super::record::{Intent, Record};
 use super::super::swim::{Due, interval_factor};
+use super::super::tags::Tags;
 use super::{Driver, ExchangePurpose};
 
 /// Pools larger than this exchange state less often, to limit the load. memberlist's threshold.
@@ -236,16 +237,26 @@ impl Driver {
         let is_meant = |id: Uuid| id != self.settings.id && (first..=last).contains(&id);
         let members = self.swim.iter_membership_state();
         let mut members: Vec<_> = members.filter(|one| is_meant(one.id().id)).collect();
-        members.sort_unstable_by_key(|member| member.id().id);
+        members.sort_by_cached_key(|member| member.id().id.as_u128());
         members
     }
 
     /// The hashes of those members that are of this cluster.
     fn hashes(&self, members: &[&Member<Identity>]) -> impl Iterator<Item = Hashed> {
-        members.iter().filter_map(|member| {
-            let metadata = self.metadata.lock();
-            let is_own = !metadata.is_foreign(member.id());
-            is_own.then(|| (member.id().id, digest_of(member, &metadata)))
+        // Most members share their tags, and reading the cluster from them costs more than the hash.
+        let mut checked: Option<Tags> = None;
+        members.iter().filter_map(move |member| {
+            let (who, metadata) = (member.id(), self.metadata.lock());
+            let record = metadata.record(who.id);
+            if let Some(Record { tags, .. }) = record.filter(|one| one.generation >= who.generation)
+                && !checked.as_ref().is_some_and(|one| one.is_shared_with(tags))
+            {
+                if metadata.is_foreign(who) {
+                    return None;
+                }
+                checked = Some(tags.clone());
+            }
+            Some((who.id, digest_of(member, record, metadata.intent(who.id))))
         })
     }
 
@@ -270,7 +281,8 @@ impl Driver {
 
     fn own_hash(&self) -> u64 {
         let own = self.own_entry().member;
-        digest_of(&own, &self.metadata.lock())
+        let (id, metadata) = (own.id().id, self.metadata.lock());
+        digest_of(&own, metadata.record(id), metadata.intent(id))
     }
 
     fn event_digest(&self) -> u64 {
@@ -286,15 +298,19 @@ fn sum(numbers: impl Iterator<Item = u64>) -> u64 {
 }
 
 /// Hash of what this node knows of a member. Leaves out how long it has been down, which always differs.
-fn digest_of(member: &Member<Identity>, metadata: &MemberMetadata) -> u64 {
+fn digest_of(
+    member: &Member<Identity>,
+    record: Option<&Record>,
+    intent: Option<(u64, Intent)>,
+) -> u64 {
     let who = member.id();
     // The incarnation of a dead member is not the same everywhere, and does not matter.
     let incarnation = match member.state() {
         foca::State::Down => 0,
         _ => member.incarnation(),
     };
-    let intent = (metadata.intent(who.id)).map_or((0, 0), |(life, intent)| (life, intent as u8));
-    let record = metadata.record(who.id).map_or((0, 0), |record| {
+    let intent = intent.map_or((0, 0), |(life, intent)| (life, intent as u8));
+    let record = record.map_or((0, 0), |record| {
         (record.generation, record.version.saturating_add(1))
     });
     let mut bytes = Vec::with_capacity(64);

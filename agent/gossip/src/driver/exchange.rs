@@ -88,10 +88,13 @@ impl Driver {
         let servers = self.view.list().servers().iter().map(|server| server.id);
         let ids: Vec<Uuid> = servers.chain(to).collect();
         let is_named = |member: &&Member<Identity>| ids.contains(&member.id().id);
+        let others = ids.iter().filter(|id| **id != self.settings.id).count();
         let named = self.swim.iter_membership_state().filter(is_named);
+        let named = named
+            .filter(|member| member.id().id != self.settings.id)
+            .take(others);
         let sample = self.shuffled_states().take(self.settings.sample_size());
         let members = named.chain(sample.filter(|member| !is_named(member)));
-        let members = members.filter(|member| member.id().id != self.settings.id);
         let entries = members.map(|member| self.entry(member.clone()));
         let message = Exchange {
             entries: std::iter::once(self.own_entry()).chain(entries).collect(),
