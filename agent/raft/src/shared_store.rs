@@ -1,5 +1,6 @@
 //! Publishes the store to readers, and wakes blocking queries.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use arc_swap::ArcSwap;
@@ -16,6 +17,8 @@ pub struct SharedStore {
     checkpoint: watch::Sender<Option<Arc<Store>>>,
     /// The highest [`Store::last_restore`] that was published.
     last_restore: watch::Sender<u64>,
+    /// Number of times the whole store was replaced.
+    replaced: AtomicU64,
     waiters: Mutex<Waiters>,
     /// Channel to the task that wakes waiters. Started by the first waiter.
     woken: OnceLock<UnboundedSender<Vec<Arc<Notify>>>>,
@@ -29,6 +32,7 @@ impl SharedStore {
             store: ArcSwap::from_pointee(store),
             checkpoint: watch::Sender::new(None),
             last_restore: watch::Sender::new(0),
+            replaced: AtomicU64::new(0),
             waiters: Mutex::default(),
             woken: OnceLock::new(),
         }
@@ -111,7 +115,7 @@ impl SharedStore {
     /// Publishes a store from a snapshot, whose indexes may be lower. Every [`SharedStore::changed`] returns.
     pub fn replace(&self, store: &mut Store) {
         store.mark_all_changed();
-        self.waiters().replaced += 1;
+        self.replaced.fetch_add(1, Ordering::SeqCst);
         self.publish(store);
     }
 
@@ -158,7 +162,7 @@ impl SharedStore {
                 return;
             }
             notified.await;
-            if self.waiters().replaced != waiter.replaced {
+            if self.replaced.load(Ordering::SeqCst) != waiter.replaced {
                 return;
             }
         }
@@ -177,7 +181,7 @@ impl SharedStore {
             shared: self,
             counts,
             wait_list,
-            replaced: waiters.replaced,
+            replaced: self.replaced.load(Ordering::SeqCst),
             ticket,
         }
     }
@@ -199,7 +203,7 @@ struct Waiter<'a> {
     shared: &'a SharedStore,
     ticket: Ticket,
     wait_list: Arc<Notify>,
-    /// [`Waiters::replaced`] when it joined.
+    /// [`SharedStore::replaced`] when it joined.
     replaced: u64,
     /// Whether it is one of [`Waiters::waiting`].
     counts: bool,
@@ -219,8 +223,6 @@ struct Waiters {
     lists: WaitLists<Notify>,
     /// Number of waiting queries.
     waiting: usize,
-    /// Number of times the whole store was replaced.
-    replaced: u64,
 }
 
 #[cfg(test)]

@@ -27,6 +27,9 @@ const CROWDED_WAITING_MIN: f64 = 0.1;
 /// Time until more threads are tried again after that.
 const CROWDED_PAUSE: Duration = Duration::from_secs(3);
 
+/// Share of a core below which the threads together are idle.
+const IDLE: f64 = 0.2;
+
 /// Woken tasks that justify one more thread. Each takes 10 µs or more.
 pub(super) const BURST_PER_THREAD: usize = 1024;
 
@@ -65,7 +68,9 @@ impl Loads {
     /// over before a window shows it.
     pub(super) fn record_burst(&mut self, tasks: usize, now: Instant) -> usize {
         let wanted = (1 + tasks / BURST_PER_THREAD).min(self.measured.len());
-        if wanted > self.in_use && now >= self.may_grow_at {
+        // The pause is for a load that lasts. After its end, nothing says that the cores are still taken.
+        let Load { running, waiting } = self.total(now);
+        if wanted > self.in_use && (now >= self.may_grow_at || running + waiting < IDLE) {
             (self.in_use, self.needed_at, self.uncrowded_at) = (wanted, now, now);
         } else if wanted == self.in_use {
             self.needed_at = now;
@@ -76,10 +81,7 @@ impl Loads {
     /// Records the load of a thread, and returns the number of threads to use.
     pub(super) fn record(&mut self, thread: usize, load: Load, now: Instant) -> usize {
         self.measured[thread] = Some((load, now));
-        let recent = self.measured.iter().flatten();
-        let recent = recent.filter(|(_, at)| now.duration_since(*at) <= MEASUREMENT_AGE_MAX);
-        let running: f64 = recent.clone().map(|(load, _)| load.running).sum();
-        let waiting: f64 = recent.map(|(load, _)| load.waiting).sum();
+        let Load { running, waiting } = self.total(now);
         let (all, half) = (self.in_use as f64, self.in_use.div_ceil(2));
         if running > COMFORTABLE * half as f64 {
             self.needed_at = now;
@@ -106,6 +108,16 @@ impl Loads {
             (self.in_use, self.needed_at, self.uncrowded_at) = (next, now, now);
         }
         next
+    }
+
+    /// The sum of the recent loads of all threads.
+    fn total(&self, now: Instant) -> Load {
+        let recent = self.measured.iter().flatten();
+        let recent = recent.filter(|(_, at)| now.duration_since(*at) <= MEASUREMENT_AGE_MAX);
+        Load {
+            running: recent.clone().map(|(load, _)| load.running).sum(),
+            waiting: recent.map(|(load, _)| load.waiting).sum(),
+        }
     }
 }
 
@@ -177,6 +189,16 @@ mod tests {
             [1000, 2500, 1500, 10_000].map(|n| machine.loads.record_burst(n, machine.now));
         assert_eq!(threads, [1, 3, 3, 4]);
         assert_eq!(machine.run(0.0).last(), Some(&1));
+    }
+
+    #[test]
+    fn a_lack_of_cores_denies_threads_to_a_burst_only_while_the_load_lasts() {
+        let mut machine = Machine::new(2, 1.0, 64);
+        assert_eq!(machine.run(2.0).last(), Some(&1));
+        assert_eq!(machine.loads.record_burst(10_000, machine.now), 1);
+        let later = machine.now + MEASUREMENT_AGE_MAX + WINDOW;
+        assert!(later < machine.loads.may_grow_at);
+        assert_eq!(machine.loads.record_burst(10_000, later), 2);
     }
 
     #[test]
