@@ -150,8 +150,7 @@ impl Sample {
 
     /// Sets all other names. `address` is `None` for a Unix socket.
     pub fn describe(&mut self, address: Option<IpAddr>, route: String, subject: Subject<'_>) {
-        let address = address.map_or("(socket)".to_owned(), |ip| ip.to_canonical().to_string());
-        (self.names[1], self.names[2]) = (Some(address.into()), Some(route.into()));
+        (self.names[1], self.names[2]) = (Some(name_of(address)), Some(route.into()));
         match subject {
             Subject::Nothing => {}
             Subject::Key(key) => self.names[3] = Some(cut(prefix_of(key))),
@@ -205,6 +204,22 @@ impl Drop for Sample {
                 table.extend(rows.into_iter().take(NAMES_MAX / 2));
             }
         }
+    }
+}
+
+fn name_of(address: Option<IpAddr>) -> Box<str> {
+    match address.map(|ip| ip.to_canonical()) {
+        // `Display` takes a tenth of the instructions of a stale read.
+        Some(IpAddr::V4(ip)) => {
+            let mut text = String::with_capacity(".255".len() * 4);
+            for octet in ip.octets() {
+                text.push('.');
+                text.push_str(itoa::Buffer::new().format(octet));
+            }
+            text[1..].into()
+        }
+        Some(ip) => ip.to_string().into(),
+        None => "(socket)".into(),
     }
 }
 

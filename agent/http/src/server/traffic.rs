@@ -45,7 +45,7 @@ impl<A: Api> Server<A> {
         let is_admitted =
             limit == Limit::Exempt || self.api().admits_client(secret, arrival.address);
         if let Some(mut sample) = self.api().sample_request(secret, arrival.at) {
-            let route = format!("{} {}", request.method, arrival.pattern);
+            let route = [request.method.as_str(), " ", arrival.pattern].concat();
             sample.describe(arrival.address, route, arrival.subject());
             sample.is_write = request.method != "GET";
             let is_stream = matches!(

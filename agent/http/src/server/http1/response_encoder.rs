@@ -83,7 +83,7 @@ pub(crate) fn chunk(framing: Framing, bytes: &[u8]) -> Vec<u8> {
         return bytes.to_vec();
     }
     let mut chunk = Vec::with_capacity(bytes.len() + 16);
-    // Writing to a vector cannot fail; the same below.
+    // Writing to a vector cannot fail.
     let _ = write!(chunk, "{:x}\r\n", bytes.len());
     chunk.extend_from_slice(bytes);
     chunk.extend_from_slice(b"\r\n");
@@ -91,7 +91,7 @@ pub(crate) fn chunk(framing: Framing, bytes: &[u8]) -> Vec<u8> {
 }
 
 fn put_number(out: &mut Vec<u8>, number: u64) {
-    let _ = write!(out, "{number}");
+    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
 #[cfg(test)]
