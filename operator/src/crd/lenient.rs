@@ -20,9 +20,8 @@ where
     K: CustomResourceExt + DeserializeOwned,
 {
     let mut object = serde_json::to_value(object)?;
-    // Generating the schema is slow, and usually nothing is unknown. Reading from a reference would
-    // compile the code that reads the resource once more.
-    if let Ok(resource) = serde_json::from_value(object.clone()) {
+    // Generating the schema is slow, and usually nothing is unknown.
+    if let Ok(resource) = K::deserialize(&object) {
         return Ok(resource);
     }
     for version in K::crd().spec.versions {

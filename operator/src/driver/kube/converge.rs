@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{ListParams, PropagationPolicy, TypeMeta};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::attempts::Attempts;
@@ -165,8 +166,7 @@ impl Kube {
         if wants_daemon && !known.any(|p| p.blocks.clients()) {
             let set = live.get(&Kind::DaemonSet).and_then(|all| all.as_ref().ok());
             let set = set.and_then(|all| all.get(&names::client_agent(&self.name)));
-            let set =
-                set.and_then(|set| serde_json::from_value::<DaemonSet>(set.value.clone()).ok());
+            let set = set.and_then(|set| DaemonSet::deserialize(&set.value).ok());
             if wanted.daemon_follows || (set.is_none() && !wanted.has_unchecked) {
                 let daemon = self.wanted_daemon(set.as_ref())?;
                 let result = self.apply_support_object(&daemon, &live, wanted.whole);
