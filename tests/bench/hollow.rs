@@ -90,7 +90,7 @@ pub(crate) fn inside() -> Vec<Row> {
 
 impl Datacenter {
     fn start_rows(&self, start: Start) -> Vec<Row> {
-        let registered = "all start at once, until the catalog has their services";
+        let registered = "mass start, until the catalog has their services";
         vec![
             self.row(registered, "s")
                 .ours(start.registered.as_secs_f64()),

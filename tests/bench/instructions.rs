@@ -1,7 +1,7 @@
 //! Instructions of one server for each request, counted by valgrind. Unlike times, they hardly depend on the machine's load.
 //!
 //! `BENCH_AGENTS=NAME=PATH,...` names other binaries of the agent to compare with. `BENCH_REQUESTS` (default 1,000) is the
-//! number of requests of each kind in a round, and a tenth of the queries for A records.
+//! number of requests of each kind in a round, and a fifth of the queries for A records.
 
 use std::fs;
 use std::net::UdpSocket;
@@ -24,6 +24,10 @@ const ROUNDS: usize = 5;
 
 /// Time over which the instructions of an idle server are counted.
 const IDLE_TIME: Duration = Duration::from_secs(5);
+
+/// Pause before each request. Without it, a server finds a varying share of the requests before it goes to sleep, which is
+/// cheaper.
+const PAUSE: Duration = Duration::from_micros(300);
 
 #[derive(Clone, Copy)]
 enum Request {
@@ -76,7 +80,7 @@ fn count(program: &Path) -> [f64; REQUESTS.len()] {
     REQUESTS.map(|(name, request)| {
         // Such a round would be too short for the server's periodic work to average out.
         let is_cheap = matches!(request, Request::Dns(RecordType::A));
-        let requests = if is_cheap { requests * 10 } else { requests };
+        let requests = if is_cheap { requests * 5 } else { requests };
         let rounds = [(); ROUNDS].map(|()| {
             (0..requests).for_each(|_| server.send(request));
             let (all, time) = server.take_count();
@@ -137,6 +141,7 @@ impl Server {
 
     /// Sends a request and waits for its response, so that no batch depends on timing.
     fn send(&mut self, request: Request) {
+        std::thread::sleep(PAUSE);
         let mut value = VALUE;
         let reply = match request {
             Request::Get(path) => self.http.request("GET", path, b""),

@@ -20,6 +20,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::io::InspectReader;
 use uuid::Uuid;
 
+use super::datacenter::WAIT_MAX;
+
 /// Services of each client.
 pub(super) const SERVICES: usize = 10;
 
@@ -138,7 +140,12 @@ impl Clients {
     /// Real clients do not wait for each other's CPU. If these did, their connections would time out before they see the
     /// servers' responses, and their retries would keep the thread busy.
     fn wait_for_own_thread(&self) {
+        let begun = Instant::now();
         loop {
+            assert!(
+                begun.elapsed() < WAIT_MAX,
+                "the thread of the hollow clients stays saturated"
+            );
             let queued = Instant::now();
             let delay = self.runtime.spawn(async move { queued.elapsed() });
             if self.runtime.block_on(delay).expect("no panic") <= DELAY_MAX {

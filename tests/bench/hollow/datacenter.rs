@@ -15,7 +15,7 @@ use crate::usage::peak_memory;
 pub(super) const REAL_CLIENTS: usize = 2;
 
 /// Longest wait for the catalog, and time between two looks at it.
-const WAIT_MAX: Duration = Duration::from_secs(900);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(900);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Datacenter {
