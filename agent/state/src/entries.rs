@@ -180,8 +180,7 @@ pub fn kind_names() -> impl Iterator<Item = &'static str> {
 
 /// Whether entries of this kind can have only one name, such as `global`.
 pub fn has_fixed_name(kind: &str) -> bool {
-    let mut kinds = KINDS.iter();
-    kinds.any(|known| known.name == kind && !known.only.is_empty())
+    find(kind).is_ok_and(|kind| !kind.only.is_empty())
 }
 
 /// The fields of all kinds, as paths such as `Routes.*.Match.HTTP.Methods`. `*` is each item of a list or map.

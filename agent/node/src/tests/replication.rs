@@ -94,15 +94,14 @@ async fn former_federation(fixture: &Fixture) -> (Store, Store) {
     states
 }
 
-/// Waits until a secondary reports a new primary. It must keep the entry `old` meanwhile.
-async fn until_entries_are_paused(secondary: &Node) {
+/// Waits until a secondary reports a new primary for this data. It must keep the entry `old` meanwhile.
+async fn until_paused(secondary: &Node, paused: &[Replicated]) {
     until("the new primary is reported", async || {
-        assert!(state(secondary).entry(KIND, "old").is_some());
         let problems = secondary.observe_cluster().await.unwrap().replication;
-        matches!(
-            problems.get(&Replicated::ConfigEntries),
-            Some(ReplicationProblem::NewPrimary(_))
-        )
+        assert!(state(secondary).entry(KIND, "old").is_some());
+        let is_paused =
+            |data| matches!(problems.get(data), Some(ReplicationProblem::NewPrimary(_)));
+        paused.iter().all(is_paused)
     })
     .await;
 }
@@ -115,14 +114,8 @@ async fn rebuild(fixture: &Fixture, n: u8, secondary: &Node) -> Node {
         .join_wan(&fixture.address(n))
         .await
         .unwrap();
-    until("the new primary is reported", async || {
-        let problems = secondary.observe_cluster().await.unwrap().replication;
-        assert!(state(secondary).entry(KIND, "old").is_some());
-        [Replicated::ConfigEntries, Replicated::CertificateAuthority]
-            .iter()
-            .all(|data| matches!(problems.get(data), Some(ReplicationProblem::NewPrimary(_))))
-    })
-    .await;
+    let paused = [Replicated::ConfigEntries, Replicated::CertificateAuthority];
+    until_paused(secondary, &paused).await;
     assert_eq!(state(secondary).ca_index(), before.ca_index());
     rebuilt
 }
@@ -168,6 +161,7 @@ async fn a_restored_secondary_recognizes_its_primary_by_its_acls_its_roots_or_it
     let fixed_domain = format!(r#", "connect": {{"ca_config": {{"cluster_id": "{SECRET}"}}}}"#);
     let only_entries = r#", "connect": {"enabled": false}"#;
     for more in [&without_mesh, &fixed_domain, only_entries] {
+        eprintln!("configuration: {more}");
         let is_set_up = |node: &Node| {
             more == only_entries
                 || state(node).acl().is_in_use()
@@ -194,7 +188,7 @@ async fn a_restored_secondary_recognizes_its_primary_by_its_acls_its_roots_or_it
         tokio::join!(primary.shutdown(), secondary.shutdown());
 
         let (rebuilt, secondary) = pair(3, Some(&own)).await;
-        until_entries_are_paused(&secondary).await;
+        until_paused(&secondary, &[Replicated::ConfigEntries]).await;
         restore(&rebuilt, &saved).await;
         replicates(&rebuilt, &secondary, "new").await;
         assert!(state(&secondary).entry(KIND, "old").is_some());
@@ -214,7 +208,7 @@ async fn a_restored_secondary_that_has_turned_the_mesh_off_keeps_its_entries() {
     restore(&secondary, &saved).await;
     let address = fixture.address(4);
     rebuilt.membership().join_wan(&address).await.unwrap();
-    until_entries_are_paused(&secondary).await;
+    until_paused(&secondary, &[Replicated::ConfigEntries]).await;
     tokio::join!(rebuilt.shutdown(), secondary.shutdown());
 }
 
