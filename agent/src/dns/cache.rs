@@ -5,6 +5,7 @@
 //! of bytes without encoding the answer again. The caller checks whether a cached answer is still valid.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use hickory_proto::rr::RecordType;
 
@@ -124,6 +125,8 @@ fn are_addresses(groups: &[Group]) -> bool {
 pub(super) struct CachedAnswer {
     pub(super) basis: Basis,
     pub(super) answer: ShuffledAnswer,
+    /// The service in the question, so that counting a query for `agent top` needs no decoding.
+    pub(super) service: Option<Arc<str>>,
 }
 
 /// Cached answers, by the bytes of their questions without the id.
@@ -141,8 +144,10 @@ impl AnswerCache {
 
     /// Caches an answer, in place of an older one.
     pub(super) fn put(&mut self, question: &[u8], cached: CachedAnswer) {
-        let size =
-            |cached: &CachedAnswer| ENTRY_OVERHEAD_BYTES + question.len() + cached.answer.size();
+        let size = |cached: &CachedAnswer| {
+            let service = cached.service.as_deref().map_or(0, str::len);
+            ENTRY_OVERHEAD_BYTES + question.len() + cached.answer.size() + service
+        };
         if let Some(old) = self.answers.remove(question) {
             self.bytes -= size(&old);
         }
@@ -283,6 +288,7 @@ mod tests {
         let request = request(None);
         let mut cache = AnswerCache::default();
         let cached = |index| CachedAnswer {
+            service: None,
             basis: Basis {
                 query: Query::Noop,
                 index,

@@ -89,6 +89,16 @@ pub(super) enum ParsedName {
     External,
 }
 
+impl ParsedName {
+    /// The service that the name asks for, if any.
+    pub(super) fn service(&self) -> Option<&str> {
+        match self {
+            Self::InDomain(target, _) => target.service(),
+            Self::Reverse(_) | Self::External => None,
+        }
+    }
+}
+
 impl Domains {
     /// Parses a name.
     pub(super) fn parse(&self, name: &Name, kind: RecordType) -> ParsedName {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::alias;
-use super::answer::{Basis, Content};
+use super::answer::Content;
 use super::cache::{AnswerCache, CachedAnswer, QUESTION_MAX, ShuffledAnswer};
 use super::lookup::Lookup;
 use super::name::{Domains, ParsedName};
@@ -221,6 +222,7 @@ impl<A: Api> Server<A> {
         let mut buffer = vec![0; usize::from(DATAGRAM_MAX)];
         let mut ready = Vec::new();
         let next_loop = Arc::new(());
+        let mut shutdown = pin!(self.shutdown.cancelled());
         for count in (0..QUERIES_PER_MEASUREMENT).cycle() {
             if self.shutdown.is_cancelled() {
                 return;
@@ -239,8 +241,8 @@ impl<A: Api> Server<A> {
             let received = match socket.try_recv_from(&mut buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => tokio::select! {
                     biased;
-                    () = self.shutdown.cancelled() => return,
                     received = socket.recv_from(&mut buffer) => received,
+                    () = &mut shutdown => return,
                 },
                 received => received,
             };
@@ -373,11 +375,11 @@ impl<A: Api> Server<A> {
         cached
             .answer
             .next(*id, resolver.lookup.random_numbers(), into);
+        let service = cached.service.clone();
         drop(cache);
-        if let Err(refusal) =
-            admit(&resolver.lookup, packet, from, started).map(|sample| count(sample, into))
-        {
-            *into = refusal;
+        match admit(&resolver.lookup, packet, service.as_deref(), from, started) {
+            Ok(sample) => count(sample, into),
+            Err(refusal) => *into = refusal,
         }
         self.timers[0].record(started.elapsed());
         true
@@ -422,12 +424,12 @@ impl<A: Api> Server<A> {
             Ok(request) => request,
             Err(answer) => return answer,
         };
-        let sample = match admit(lookup, packet, from, started) {
+        let question = &request.queries[0];
+        let parsed = lookup.domains.parse(question.name(), question.query_type());
+        let sample = match admit(lookup, packet, parsed.service(), from, started) {
             Ok(sample) => sample,
             Err(refusal) => return Some(refusal),
         };
-        let question = &request.queries[0];
-        let parsed = lookup.domains.parse(question.name(), question.query_type());
         let timer = match parsed {
             ParsedName::Reverse(_) => &self.timers[1],
             _ => &self.timers[0],
@@ -451,7 +453,7 @@ impl<A: Api> Resolver<A> {
     }
 
     /// Caches an answer, unless the question has EDNS options: these differ from question to question.
-    fn cache_answer(&self, request: &Message, packet: &[u8], basis: Basis, answer: ShuffledAnswer) {
+    fn cache_answer(&self, request: &Message, packet: &[u8], cached: CachedAnswer) {
         let has_no_options = request
             .edns
             .as_ref()
@@ -460,7 +462,7 @@ impl<A: Api> Resolver<A> {
             return;
         };
         if has_no_options.unwrap_or(true) && question.len() <= QUESTION_MAX {
-            self.cache().put(question, CachedAnswer { basis, answer });
+            self.cache().put(question, cached);
         }
     }
 
@@ -484,6 +486,7 @@ impl<A: Api> Resolver<A> {
         let client = head.subnet.map_or(from, |subnet| subnet.addr());
         let mut depends_on_client = false;
         head.metadata.recursion_available = self.recursors.is_configured();
+        let service = parsed.service().map(Arc::from);
         let looked_up = match parsed {
             ParsedName::InDomain(target, domain) => {
                 depends_on_client = target.depends_on_client();
@@ -551,7 +554,12 @@ impl<A: Api> Resolver<A> {
             && lookup.reader == Reader::Dns
             && let Some(shuffled) = ShuffledAnswer::of(&head, &content, limits)
         {
-            self.cache_answer(request, packet, basis.clone(), shuffled);
+            let cached = CachedAnswer {
+                basis: basis.clone(),
+                answer: shuffled,
+                service,
+            };
+            self.cache_answer(request, packet, cached);
         }
         encode(&head, &content, limits)
             .or_else(|_| refuse(&head, ResponseCode::ServFail))
@@ -563,29 +571,21 @@ impl<A: Api> Resolver<A> {
 fn admit<A: Api>(
     lookup: &Lookup<A>,
     packet: &[u8],
+    service: Option<&str>,
     from: IpAddr,
     now: Instant,
 ) -> Result<Option<Box<Sample>>, Vec<u8>> {
     let (is_admitted, mut sample) = lookup.api.admit(&lookup.reader, from, now);
-    if is_admitted && sample.is_none() {
-        return Ok(None);
-    }
-    let request = read(packet).map_err(Option::unwrap_or_default)?;
     if let Some(sample) = &mut sample {
-        let question = &request.queries[0];
-        let parsed = lookup.domains.parse(question.name(), question.query_type());
-        let service = match &parsed {
-            ParsedName::InDomain(target, _) => target.service(),
-            _ => None,
-        };
         let subject = service.map_or(Subject::Nothing, Subject::Service);
         sample.describe(Some(from), "DNS".to_owned(), subject);
         (sample.bytes, sample.is_refused) = (packet.len() as u64, !is_admitted);
     }
-    match is_admitted {
-        true => Ok(sample),
-        false => Err(refuse(&head(&request), ResponseCode::Refused).unwrap_or_default()),
+    if is_admitted {
+        return Ok(sample);
     }
+    let request = read(packet).map_err(Option::unwrap_or_default)?;
+    Err(refuse(&head(&request), ResponseCode::Refused).unwrap_or_default())
 }
 
 fn count(sample: Option<Box<Sample>>, answer: &[u8]) {

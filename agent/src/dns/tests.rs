@@ -16,6 +16,7 @@ use crate::config::testing::load_text;
 use crate::metrics::{self, Metrics};
 use crate::rpc::Consistency;
 use agent_env::Env;
+use agent_rpc::traffic::{Sample, Traffic};
 use agent_state::{
     Answer, Check, CheckStatus, Command, ConfigEntryCommand, Mesh, Node as NodeRow, PreparedQuery,
     PreparedQueryCommand, Register, Service, ServicePort, Stamped, Store, VirtualIpCommand,
@@ -47,6 +48,7 @@ struct FakeNode {
     others: Vec<(String, FakeNode)>,
     /// Whether it represents an unknown datacenter.
     unknown: bool,
+    traffic: Option<Arc<Traffic>>,
 }
 
 impl Api for FakeNode {
@@ -54,9 +56,9 @@ impl Api for FakeNode {
         &self,
         _: &Reader,
         _: std::net::IpAddr,
-        _: tokio::time::Instant,
-    ) -> (bool, Option<Box<agent_rpc::traffic::Sample>>) {
-        (true, None)
+        now: tokio::time::Instant,
+    ) -> (bool, Option<Box<Sample>>) {
+        (true, self.traffic.as_ref().and_then(|all| all.sample(now)))
     }
 
     fn at(&self, datacenter: &str) -> Self {
@@ -305,6 +307,26 @@ async fn node_is_found_with_its_metadata() {
     assert_eq!(lines(&got.answers), ["n1.node.dc1.consul. 10 TXT rack=r1"]);
     let got = dns.ask("n1.node.consul.", RecordType::ANY).await;
     assert_eq!(got.answers.len(), 2);
+}
+
+#[tokio::test]
+async fn a_query_counts_for_its_service_also_when_the_cache_answers() {
+    let traffic = Traffic::new();
+    let fake = FakeNode {
+        traffic: Some(traffic.clone()),
+        ..FakeNode::default()
+    };
+    let dns = TestServer::of(fake, "");
+    dns.web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing);
+    let query = question("web.service.consul.", RecordType::A);
+    let packet = query.to_vec().unwrap();
+    dns.server
+        .respond(&packet, Transport::Udp, CLIENT)
+        .await
+        .unwrap();
+    dns.cached(&query).unwrap();
+    let rows = traffic.report(tokio::time::Instant::now()).services;
+    assert_eq!((&*rows[0].name, rows[0].counts.requests), ("web", 2));
 }
 
 #[tokio::test]
