@@ -201,7 +201,7 @@ impl Params {
     /// Parses a query string. Text that cannot be decoded stays as it is: dropping it could remove a condition or a filter.
     pub(super) fn parse(query: &str) -> Self {
         let mut text = String::with_capacity(query.len());
-        let mut ends = Vec::with_capacity(query.matches('&').count() + 1);
+        let mut ends = Vec::with_capacity(query.bytes().filter(|byte| *byte == b'&').count() + 1);
         for pair in query.split('&') {
             if pair.is_empty() {
                 continue;
@@ -267,7 +267,7 @@ impl Params {
 
     /// Whether a parameter is present, with or without a value.
     pub(super) fn has(&self, name: &str) -> bool {
-        self.pairs().any(|(n, _)| n == name)
+        self.get(name).is_some()
     }
 
     /// The first value of a parameter; `?name` alone has the value "".
@@ -285,9 +285,14 @@ impl Params {
         &'a self,
         name: &'n str,
     ) -> impl Iterator<Item = &'a str> + use<'a, 'n> {
-        self.pairs()
-            .filter(move |(n, _)| *n == name)
-            .map(|(_, value)| value)
+        // A read looks for a dozen names. As bytes, most differ by their length alone.
+        let mut next = 0;
+        self.ends.iter().filter_map(move |&(name_end, value_end)| {
+            let (name_end, value_end) = (name_end as usize, value_end as usize);
+            let from = std::mem::replace(&mut next, value_end);
+            let is_named = self.text.as_bytes()[from..name_end] == *name.as_bytes();
+            is_named.then(|| &self.text[name_end..value_end])
+        })
     }
 
     /// The value as an unsigned number, parsed as strictly as in Go.

@@ -46,6 +46,9 @@ pub(crate) struct RequestHead {
 impl RequestHead {
     /// Whether it has a parameter with which a read waits for a change.
     pub(super) fn may_block(&self) -> bool {
+        if !self.target.as_bytes().contains(&b'=') {
+            return false;
+        }
         let waits = |pair: &str| match pair.split_once('=') {
             Some(("index" | "hash", value)) => !matches!(value, "" | "0"),
             _ => false,
