@@ -2,6 +2,7 @@
 //! have another history (safety rules 8 and 9). Its two locks are never held together.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -38,11 +39,17 @@ struct Holder {
     replaced: CancellationToken,
 }
 
+/// A process with another history, which is either a copy or the holder after a restart.
+struct Unverified {
+    incarnation: Incarnation,
+    fork: Fork,
+    first_seen: Instant,
+}
+
 #[derive(Default)]
 struct Others {
     holders: BTreeMap<RaftId, Holder>,
-    /// Processes with another history, each of which is either a copy or the holder after a restart.
-    unverified: BTreeMap<RaftId, (Incarnation, Fork)>,
+    unverified: BTreeMap<RaftId, Unverified>,
     /// By Raft id, and whether the process is a copy.
     divergences: BTreeMap<(RaftId, bool), (Fork, Instant)>,
 }
@@ -137,19 +144,30 @@ impl Gate {
         let mut others = self.lock();
         if let (Err(fork), Some(holder)) = (merged, others.holders.get(&id)) {
             if has_address && holder.incarnation != hello.incarnation {
-                others.unverified.insert(id, (hello.incarnation, fork));
+                let known = others.unverified.get(&id);
+                let known = known.filter(|known| known.incarnation == hello.incarnation);
+                let process = Unverified {
+                    incarnation: hello.incarnation,
+                    fork,
+                    first_seen: known.map_or_else(Instant::now, |known| known.first_seen),
+                };
+                others.unverified.insert(id, process);
             } else {
                 others.record(id, false, fork);
             }
         }
     }
 
-    /// Records that the address of `id` was greeted. A process with that id which has not answered there is a copy.
-    pub(super) fn record_greeting(&self, id: RaftId) {
+    /// Records that the address of `id` was greeted. A process with that id which has not answered there is a copy,
+    /// unless the greeting `started` before that process was seen, and so perhaps before it listened.
+    pub(super) fn record_greeting(&self, id: RaftId, started: Instant) {
         let mut others = self.lock();
-        if let Some((incarnation, fork)) = others.unverified.remove(&id) {
+        if let Entry::Occupied(entry) = others.unverified.entry(id)
+            && entry.get().first_seen <= started
+        {
+            let process = entry.remove();
             let holder = others.holders.get(&id).map(|holder| holder.incarnation);
-            others.record(id, holder != Some(incarnation), fork);
+            others.record(id, holder != Some(process.incarnation), process.fork);
         }
     }
 
@@ -239,7 +257,7 @@ mod tests {
         (gate, ([127, 0, 0, 2], 8300).into())
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_diverged_process_is_a_copy_only_if_it_does_not_answer_at_the_known_address() {
         let led_by = |leader| {
             let mut epochs = Epochs::default();
@@ -255,11 +273,18 @@ mod tests {
                 incarnation: 71,
                 epochs: led_by(70),
             };
+            let before_sighting = Instant::now();
+            tokio::time::advance(Duration::from_secs(1)).await;
             gate.compare(7, holder.is_some(), &hello);
             if let Some(holder) = holder {
+                gate.record_greeting(7, before_sighting);
                 assert_eq!(gate.divergences(), []);
+                // Further sightings during a greeting do not postpone the decision.
+                let started = Instant::now();
+                tokio::time::advance(Duration::from_secs(1)).await;
+                gate.compare(7, true, &hello);
                 gate.set_holder(7, address, holder);
-                gate.record_greeting(7);
+                gate.record_greeting(7, started);
             }
             let (id, fork) = (7, Fork::Leaders(2));
             assert_eq!(gate.divergences(), [Divergence { id, is_copy, fork }]);

@@ -335,7 +335,7 @@ impl Greeter {
             contact.blocked_since = cannot_reach_you.then_some(since);
             (contact.lost_quorum, contact.lacks_space) = (lost_quorum, lacks_space);
         }
-        self.network.gate.record_greeting(id);
+        self.network.gate.record_greeting(id, started);
         lock(&self.contacts).insert(id, contact);
     }
 
