@@ -75,7 +75,7 @@ impl Supervisor {
     }
 
     /// The stage at which writes are stuck on this server, if any.
-    pub(super) fn stall(&self) -> Option<Stall> {
+    fn stall(&self) -> Option<Stall> {
         let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
         progress.stall(SILENCE_MAX, Instant::now())
     }
