@@ -19,13 +19,14 @@ pub(super) fn problems(
     servers: &[ServerHealth],
 ) -> Vec<Problem> {
     let last_index = servers.iter().map(|server| server.last_index).max();
+    let last_index = last_index.unwrap_or_default();
     let unhealthy = servers.iter().filter(|server| !server.healthy);
     let mut found: Vec<Problem> = unhealthy
-        .filter_map(|server| unhealthy_server(observed, server, last_index.unwrap_or_default()))
+        .filter_map(|server| unhealthy_server(observed, server, last_index))
         .collect();
     if servers.len() > 1 {
         let cluster = Cluster { observed, servers };
-        found.extend((health.failure_tolerance == 0).then(|| cluster.no_tolerance()));
+        found.extend((health.failure_tolerance == 0).then(|| cluster.no_tolerance(last_index)));
         found.extend(cluster.bootstrap_flags());
         found.extend(cluster.even_voters());
         found.extend(cluster.mixed_releases());
@@ -148,16 +149,14 @@ impl Cluster<'_> {
         ))
     }
 
-    fn no_tolerance(&self) -> Problem {
+    fn no_tolerance(&self, last_index: u64) -> Problem {
         let steps = vec![self.repair_first().unwrap_or_else(|| self.add_server())];
         let voters = self.voters();
         let works =
             |server: &&ServerHealth| server.voter && (server.healthy || lacks_only_gossip(server));
         let (working, quorum) = (self.servers.iter().filter(works).count(), quorum(voters));
         // A server whose disk is stalled or full responds, too.
-        let last_index = self.servers.iter().map(|server| server.last_index).max();
-        let trails =
-            |server: &&ServerHealth| !server.healthy && Some(server.last_index) < last_index;
+        let trails = |server: &&ServerHealth| !server.healthy && server.last_index < last_index;
         let trailing = self.servers.iter().filter(works).filter(trails);
         let trailing: Vec<&str> = trailing.map(|server| server.name.as_str()).collect();
         let (severity, what) = if working < quorum {
