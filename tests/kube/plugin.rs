@@ -157,8 +157,14 @@ fn the_remedies_of_the_status_work_as_printed() {
             "kubectl exec c-server-0 -n {namespace} -- /bin/agent {verb} -token-file=/consul/secure/token"
         )
     };
-    plugin.shell(&format!("{} -enable -reason=broken", agent("maint")));
     let status = format!("kubectl consulcluster status -n {}", env.namespace);
+    // The operator creates the agent token right before Ready, and agents use it with their next retry.
+    wait_for("a diagnosis without remedies", || {
+        let text = plugin.shell(&status);
+        let is_sound = text.contains("failure tolerance 1") && !text.contains("kubectl exec");
+        is_sound.then_some(()).ok_or(text)
+    });
+    plugin.shell(&format!("{} -enable -reason=broken", agent("maint")));
     let checks = plugin.shell(&plugin.remedy(&status, "kubectl exec"));
     assert!(checks.contains("broken"), "{checks}");
 

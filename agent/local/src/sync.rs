@@ -222,10 +222,14 @@ impl SyncState {
                 }
             }
         }
+        let is_denial = |refusal: &Refusal| refusal.cause == Cause::Acl;
         for change in &applied {
             write::log_applied(change);
             self.queue.finish(change);
-            self.retries.remove(&key(change));
+            let retry = self.retries.remove(&key(change));
+            let was_denied = retry.is_some_and(|retry| retry.refusal.iter().any(is_denial));
+            // A token has been repaired. The read has longer pauses, during which the status would still ask for that.
+            needs_read |= was_denied && self.unread.iter().any(is_denial);
         }
         self.confirmed
             .apply(applied.iter().map(|one| (&one.row, &one.content)));

@@ -128,7 +128,8 @@ impl TestTable {
         self.state.plan(&self.table, 0, self.now).writes
     }
 
-    fn send(&mut self, writes: Vec<Write>) {
+    /// Returns whether the catalog must be read again.
+    fn send(&mut self, writes: Vec<Write>) -> bool {
         let round = writes.into_iter().map(|write| {
             let command = match write.command(&self.table.node) {
                 Ok(command) => command,
@@ -145,10 +146,10 @@ impl TestTable {
             )
         });
         let round = round.collect();
-        self.record(round);
+        self.record(round)
     }
 
-    fn record(&mut self, round: Vec<(Write, Result<Outcome, Error>)>) {
+    fn record(&mut self, round: Vec<(Write, Result<Outcome, Error>)>) -> bool {
         let random = &agent_env::SeededRandom::new(0);
         self.state.record(
             &self.table,
@@ -158,7 +159,7 @@ impl TestTable {
                 factor: 1,
                 random,
             },
-        );
+        )
     }
 
     /// Writes all differences to the catalog. Returns the number of commands.

@@ -1,7 +1,7 @@
 //! Writes that the servers refuse, and reads that ACLs filter.
 
 use super::*;
-use crate::{Cause, Row};
+use crate::{Cause, Refusal, Row};
 
 const NODE_WRITE: &str = r#"node "n" { policy = "write" }"#;
 
@@ -282,6 +282,27 @@ fn stream_of_deregistrations_starves_no_other_change() {
         test.send(plan.writes);
     }
     assert!(attempted > 0);
+}
+
+#[test]
+fn denied_read_is_repeated_once_a_denied_write_succeeds() {
+    for (cause, is_repeated) in [(Cause::Acl, true), (Cause::Limit, false)] {
+        let mut test = TestTable::with_acls();
+        // A write that does not change the node needs no permission.
+        test.store = Store::default();
+        let text = String::new();
+        test.state.unread = Some(Refusal { cause, text });
+        let mut write_node = |rules| {
+            (test.agent_rules, test.now) = (rules, test.now + MINUTE);
+            test.state.observe(&mut test.table, Err(cause));
+            let writes = test.next_writes();
+            assert_eq!(writes.len(), 1);
+            test.send(writes)
+        };
+        assert!(!write_node(""));
+        assert_eq!(write_node(NODE_WRITE), is_repeated, "{cause:?}");
+        assert!(!write_node(NODE_WRITE), "reads and writes would never end");
+    }
 }
 
 #[test]
