@@ -18,8 +18,8 @@ const ROUNDS_MAX: usize = 400;
 
 /// The faults to try in a scenario with these kinds of requests, and the index of the request: one
 /// for each kind, and each fault at least once. The rest follows from a seed, which is printed;
-/// `SEED` sets it. `make soak`, which sets `SEEDS`, tries each fault in all requests, or in an even
-/// share of many.
+/// `SEED` sets it. `make soak` and `make test-all`, which set `SEEDS`, try each fault in all requests,
+/// or in an even share of many.
 fn sample(kinds: &[String]) -> Vec<(Cut, usize)> {
     if std::env::var_os("SEEDS").is_some() {
         let one_in = kinds.len().div_ceil(REQUESTS_MAX);
