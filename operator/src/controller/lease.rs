@@ -13,7 +13,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, Client};
-use tokio::time::Instant;
+use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::names;
 
@@ -147,9 +147,12 @@ impl Elector {
     /// the next leader: requests may take longer than the Lease still holds, above all those to
     /// agents. What was already sent has [`DURATION`] - [`WRITE_TIME`] to arrive.
     pub(crate) async fn keep(&mut self) {
+        // A pause after a slow attempt would use up the time for the next one.
+        let mut attempts = tokio::time::interval(INTERVAL);
+        attempts.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while let Some(left) = self.held.write_time_left() {
             let renewal = async {
-                tokio::time::sleep(INTERVAL).await;
+                attempts.tick().await;
                 self.turn().await
             };
             let renewed = tokio::time::timeout(left, renewal).await;
@@ -200,13 +203,10 @@ impl Elector {
 
     /// Reads the Lease and updates it if possible. Returns whether this replica is the leader.
     async fn turn(&mut self) -> Result<bool, String> {
-        // Taken before the request, because the other replicas count from when they see the result.
+        let lease = within_time_limit(self.api.get_opt(&self.name)).await?;
+        // After the read, so that another replica's Lease never expires early. Before the write, so
+        // that this replica's time never ends late.
         let now = Instant::now();
-        within_time_limit(self.acquire_or_renew(now)).await
-    }
-
-    async fn acquire_or_renew(&mut self, now: Instant) -> Result<bool, kube::Error> {
-        let lease = self.api.get_opt(&self.name).await?;
         let version = lease
             .as_ref()
             .and_then(|lease| lease.metadata.resource_version.clone())
@@ -237,21 +237,27 @@ impl Elector {
         let annotations = lease.metadata.annotations.get_or_insert_default();
         annotations.insert(names::WATCHED_NAMESPACE.to_owned(), self.watched.clone());
         self.fill(lease.spec.get_or_insert_default(), action);
+        let is_written = within_time_limit(self.write(&lease, action)).await?;
+        if is_written {
+            self.held.set(Some(now));
+        }
+        Ok(is_written)
+    }
+
+    /// Returns `false` if another replica was faster.
+    async fn write(&self, lease: &Lease, action: Action) -> Result<bool, kube::Error> {
+        let params = PostParams::default();
         // The update contains the resource version, so only one of two replicas can succeed.
         let written = match action {
-            Action::Create => self.api.create(&PostParams::default(), &lease).await,
-            _ => {
-                self.api
-                    .replace(&self.name, &PostParams::default(), &lease)
-                    .await
-            }
+            Action::Create => self.api.create(&params, lease).await,
+            _ => self.api.replace(&self.name, &params, lease).await,
         };
         match written {
-            Ok(_) => {
-                self.held.set(Some(now));
-                Ok(true)
+            Ok(_) => Ok(true),
+            // A renewal may conflict with an earlier one that arrived late. The next read names the holder.
+            Err(kube::Error::Api(status)) if status.code == 409 && action != Action::Renew => {
+                Ok(false)
             }
-            Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
             Err(error) => Err(error),
         }
     }

@@ -1,4 +1,4 @@
-//! What becomes of the Lease when the operator is stopped.
+//! What becomes of the Lease when the operator is stopped, or the API server is slow.
 
 use std::convert::Infallible;
 use std::sync::Mutex;
@@ -7,7 +7,7 @@ use http::{Method, Request, Response};
 use kube::client::Body;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::*;
 use crate::controller::lease;
@@ -16,6 +16,7 @@ use crate::controller::lease;
 const TRIP: Duration = Duration::from_millis(100);
 /// Time until a write has been carried out. A later read can overtake it.
 const WRITE: Duration = Duration::from_millis(300);
+const MINUTE: Duration = Duration::from_secs(60);
 
 /// An API server with one Lease. It also carries out requests whose sender has given up.
 #[derive(Clone, Default)]
@@ -23,15 +24,25 @@ struct LeaseServer(Arc<Mutex<Option<Value>>>);
 
 impl LeaseServer {
     fn elector(&self) -> Elector {
-        let server = self.clone();
+        self.delayed_elector([])
+    }
+
+    /// An elector whose requests arrive late, each by the next of `delays`.
+    fn delayed_elector(
+        &self,
+        delays: impl IntoIterator<Item = Duration, IntoIter: Send + 'static>,
+    ) -> Elector {
+        let (server, mut delays) = (self.clone(), delays.into_iter());
         let service = tower::service_fn(move |request: Request<Body>| {
-            let response = tokio::spawn(server.clone().respond(request));
+            let delay = delays.next().unwrap_or_default();
+            let response = tokio::spawn(server.clone().respond(request, delay));
             async { Ok::<_, Infallible>(response.await.unwrap()) }
         });
         Elector::new(Client::new(service, "default"), "prod", "lease", "a")
     }
 
-    async fn respond(self, request: Request<Body>) -> Response<Body> {
+    async fn respond(self, request: Request<Body>, delay: Duration) -> Response<Body> {
+        sleep(delay).await;
         let result = if request.method() == Method::GET {
             sleep(TRIP).await;
             self.0.lock().unwrap().clone().ok_or((404, "NotFound"))
@@ -61,6 +72,13 @@ impl LeaseServer {
         }
         lease["metadata"]["resourceVersion"] = json!((current.unwrap_or(0) + 1).to_string());
         Ok(stored.insert(lease).clone())
+    }
+
+    /// Changes the Lease as another client would.
+    fn edit(&self, change: impl FnOnce(&mut Value)) {
+        let mut lease = self.0.lock().unwrap().clone().unwrap();
+        change(&mut lease);
+        self.write(lease).unwrap();
     }
 
     /// The holder, once all requests have been carried out. Empty if there is none.
@@ -113,6 +131,57 @@ async fn the_lease_is_left_to_expire_if_work_had_to_be_cut() {
     let work = std::future::pending();
     lead(work, Some(server.elector()), stop).await.unwrap();
     assert_eq!(server.holder().await, "a");
+}
+
+async fn leads_for_a_minute(mut elector: Elector) -> bool {
+    elector.win(sleep(MINUTE)).await && timeout(MINUTE, elector.keep()).await.is_err()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_api_server_does_not_cost_the_lease() {
+    let delays = std::iter::repeat(Duration::from_millis(2500));
+    assert!(leads_for_a_minute(LeaseServer::default().delayed_elector(delays)).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_requests_without_a_response_do_not_cost_the_lease() {
+    for answered in 2..8 {
+        let delays = std::iter::repeat_n(Duration::ZERO, answered).chain([MINUTE * 2; 2]);
+        let elector = LeaseServer::default().delayed_elector(delays);
+        assert!(leads_for_a_minute(elector).await, "after {answered}");
+    }
+}
+
+/// Some of the times fall between the read and the write of a renewal.
+#[tokio::test(start_paused = true)]
+async fn a_changed_lease_is_lost_only_if_it_names_another_holder() {
+    for time in (1000..4000).step_by(150).map(Duration::from_millis) {
+        for holder in ["a", "b"] {
+            let server = LeaseServer::default();
+            let change = async {
+                sleep(time).await;
+                server.edit(|lease| lease["spec"]["holderIdentity"] = json!(holder));
+            };
+            let (leads, ()) = tokio::join!(leads_for_a_minute(server.elector()), change);
+            assert_eq!(leads, holder == "a", "{holder} at {time:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_read_does_not_shorten_the_lease_of_another_replica() {
+    let (server, delay) = (LeaseServer::default(), Duration::from_millis(2500));
+    let mut elector = server.delayed_elector([delay]);
+    let renewal = async {
+        sleep(delay).await;
+        let lease = json!({"spec": {"holderIdentity": "b"}});
+        server.write(lease).unwrap();
+        Instant::now()
+    };
+    let (has_won, renewed) = tokio::join!(elector.win(sleep(MINUTE)), renewal);
+    assert!(has_won);
+    let waited = renewed.elapsed();
+    assert!(waited >= lease::DURATION, "taken after {waited:?}");
 }
 
 /// `install.yaml` is generated from the chart.
