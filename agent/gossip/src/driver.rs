@@ -667,9 +667,7 @@ impl Driver {
             members: self.swim.num_members() + 1,
             overload: self.overload(),
         };
-        if size.overload > 0 {
-            self.compare_soon();
-        }
+        self.compare_if_news_is_lost(size);
         if size != self.sized_for {
             self.sized_for = size;
             self.retention.living_max = self.retention.living_max.max(size.members);

@@ -14,7 +14,7 @@ use super::super::codec::{Digest, Entry, Exchange, FrameKind};
 use super::super::identity::Identity;
 use super::super::pages::{Hashed, Page, Paging};
 use super::super::record::{Intent, Record};
-use super::super::swim::{Due, interval_factor};
+use super::super::swim::{Due, Size, interval_factor};
 use super::super::tags::Tags;
 use super::{Driver, ExchangePurpose};
 
@@ -24,10 +24,13 @@ const SMALL_PUSH_PULL: usize = 32;
 /// With each round of comparisons, a change reaches about so many times as many members.
 const SPREAD_PER_ROUND: usize = 3;
 
+/// With more than one death for so many living members, datagrams no longer reach all.
+const LIVING_PER_DEATH: usize = 8;
+
 /// Most pages of one comparison: several times as many as the largest pool needs.
 const PAGES_MAX: u32 = 1024;
 
-/// The comparisons of a member of a large pool.
+/// The comparisons beyond the periodic ones.
 #[derive(Default)]
 pub(super) struct Comparisons {
     /// When one is due, apart from the periodic ones.
@@ -38,6 +41,8 @@ pub(super) struct Comparisons {
     pub(super) has_partial_list: bool,
     /// Changes that exchanges have brought since the last one began.
     changes: usize,
+    /// Members that have failed or left since the last one began.
+    deaths: usize,
     /// How many more follow the one that is due, whatever they bring.
     rounds_left: u32,
 }
@@ -71,16 +76,30 @@ impl Driver {
     }
 
     /// Counts the changes that an exchange has brought. After many, there are probably more.
-    ///
-    /// The last ones may be known to few members, so that a round without changes proves nothing. Comparisons go on for as many
-    /// rounds as one change needs to reach all.
     pub(super) fn count_changes(&mut self, changes: usize) {
         self.comparisons.changes += changes;
         if self.is_large() && self.comparisons.changes > self.settings.sample_size() {
-            let members = self.swim.iter_membership_state().len();
-            self.comparisons.rounds_left = members.max(1).ilog(SPREAD_PER_ROUND);
-            self.compare_soon();
+            self.compare_in_rounds();
         }
+    }
+
+    /// Schedules comparisons if this node may have missed updates. Under overload each is sent less often, and when many
+    /// members die at once, many of its transmissions go to the dead.
+    pub(super) fn compare_if_news_is_lost(&mut self, size: Size) {
+        self.comparisons.deaths += self.sized_for.members.saturating_sub(size.members);
+        let tolerated = (size.members / LIVING_PER_DEATH).max(self.settings.sample_size());
+        if size.overload > 0 || self.comparisons.deaths > tolerated {
+            self.comparisons.deaths = 0;
+            self.compare_in_rounds();
+        }
+    }
+
+    /// Schedules as many comparisons as one change needs to reach all. The last changes may be known to few members, so
+    /// that a round without changes proves nothing.
+    fn compare_in_rounds(&mut self) {
+        let members = self.swim.iter_membership_state().len();
+        self.comparisons.rounds_left = members.max(1).ilog(SPREAD_PER_ROUND);
+        self.compare_soon();
     }
 
     fn compare_after(&mut self, pause: Duration) {
@@ -124,7 +143,7 @@ impl Driver {
 
     /// Compares the state with that of `with`. If it differs, both send the differing part.
     pub(super) fn compare(&mut self, with: Identity) {
-        self.comparisons.changes = 0;
+        (self.comparisons.changes, self.comparisons.deaths) = (0, 0);
         let (sent, addr) = (self.digest(), with.addr);
         let request = self.request_with(sent, with.id);
         let purpose = ExchangePurpose::Compare { with, sent };

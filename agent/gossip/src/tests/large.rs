@@ -7,7 +7,9 @@ use super::*;
 use crate::codec::{Digest, Entry, Exchange};
 use crate::identity::Identity;
 use crate::pages::{Page, Paging};
-use crate::record::Record;
+use crate::record::{Intent, Record};
+
+const HOUR: Duration = Duration::from_secs(60 * 60);
 
 /// More than one page.
 const NAMES: [&str; 10] = ["A", "B", "C", "D", "E", "F", "G", "H", "I", "J"];
@@ -107,9 +109,7 @@ async fn the_response_to_a_page_does_not_ask_for_the_own_entry() {
 #[tokio::test]
 async fn a_new_member_fetches_the_whole_list_without_the_periodic_comparison() {
     let seed = Peer::with("A", large).await;
-    // Nothing gossips about dead members that arrive in such numbers.
-    let dead = (1..=20).map(|number| entry(number, State::Down)).collect();
-    request(&seed, FrameKind::Push, dead, None).await;
+    request(&seed, FrameKind::Push, dead(20), None).await;
     let new = Peer::with("B", |settings| {
         large(settings);
         settings.push_pull_interval = Duration::from_secs(24 * 60 * 60);
@@ -120,33 +120,61 @@ async fn a_new_member_fetches_the_whole_list_without_the_periodic_comparison() {
     new.wait_until("it lists all", knows_all).await;
 }
 
-#[tokio::test]
-async fn comparisons_go_on_after_a_round_that_brought_nothing() {
-    const HOUR: Duration = Duration::from_secs(60 * 60);
-    let comparing_every = |interval| {
+/// Nothing gossips about dead members that arrive in such numbers at a member of a large pool.
+fn dead(count: u128) -> Vec<Entry> {
+    Vec::from_iter((1..=count).map(|number| entry(number, State::Down)))
+}
+
+/// Two members. Only the second compares, in rounds that are one to two hours apart.
+async fn passive_and_active(large_pool_of_active: usize) -> (Peer, Peer) {
+    let comparing_every = |interval, large_pool| {
         move |settings: &mut Settings| {
-            settings.large_pool = 8;
+            settings.large_pool = large_pool;
             settings.push_pull_interval = interval;
             settings.probe_interval = HOUR * 1000;
         }
     };
-    let passive = Peer::with("A", comparing_every(HOUR * 1000)).await;
-    // Its rounds are one to two hours apart.
-    let active = Peer::with("B", comparing_every(HOUR * 6)).await;
-    // The second periodic comparison is later than this test.
+    let passive = Peer::with("A", comparing_every(HOUR * 1000, 8)).await;
+    let active = Peer::with("B", comparing_every(HOUR * 6, large_pool_of_active)).await;
+    // The second periodic comparison is later than the tests.
     skip(HOUR * 6).await;
-    let dead = |last| Vec::from_iter((1..=last).map(|number| entry(number, State::Down)));
+    (passive, active)
+}
+
+async fn one_round_spreads(from: &Peer, to: &Peer, count: u128) {
+    request(from, FrameKind::Push, dead(count), None).await;
+    skip(HOUR * 2).await;
+    let knows_all = |me: &Peer| me.gossip.member_list().count(Status::Failed) == count as usize;
+    to.wait_until("it lists all", knows_all).await;
+}
+
+#[tokio::test]
+async fn comparisons_go_on_after_a_round_that_brought_nothing() {
+    let (passive, active) = passive_and_active(8).await;
     for peer in [&passive, &active] {
         request(peer, FrameKind::Push, dead(10), None).await;
     }
     active.join(&passive).await.unwrap();
-    for (first, other, last) in [(&active, &passive, 30), (&passive, &active, 50)] {
-        // Nothing gossips about dead members that arrive in such numbers.
-        request(first, FrameKind::Push, dead(last), None).await;
-        skip(HOUR * 2).await;
-        let knows_all = |me: &Peer| me.gossip.member_list().count(Status::Failed) == last as usize;
-        other.wait_until("it lists all", knows_all).await;
+    one_round_spreads(&active, &passive, 30).await;
+    one_round_spreads(&passive, &active, 50).await;
+}
+
+#[tokio::test]
+async fn a_member_that_sees_many_go_finds_the_deaths_that_it_has_missed() {
+    // Its pool is small, so that no exchange starts a round.
+    let (passive, active) = passive_and_active(64).await;
+    active.join(&passive).await.unwrap();
+    for (state, intent) in [(State::Alive, None), (State::Down, Some((1, Intent::Left)))] {
+        let entries = (101..=109).map(|number| Entry {
+            intent,
+            ..entry(number, state)
+        });
+        for peer in [&passive, &active] {
+            request(peer, FrameKind::Push, entries.clone().collect(), None).await;
+        }
     }
+    one_round_spreads(&passive, &active, 20).await;
+    one_round_spreads(&passive, &active, 30).await;
 }
 
 #[tokio::test]
