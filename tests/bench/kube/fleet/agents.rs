@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Runtime;
 
 /// Where agents speak HTTP.
@@ -145,17 +145,25 @@ pub(super) fn locked(fleet: &Mutex<Fleet>) -> MutexGuard<'_, Fleet> {
     fleet.lock().expect("no panic while it is held")
 }
 
-/// Answers at every address of this host until the runtime is dropped.
+/// Listens on the loopback interface alone: with kind, the benchmark runs in the host's network namespace.
+fn listen() -> io::Result<TcpListener> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind_device(Some(b"lo"))?;
+    socket.bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, PORT)))?;
+    socket.listen(1024)
+}
+
+/// Answers at every loopback address until the runtime is dropped.
 pub(super) fn serve(fleet: Arc<Mutex<Fleet>>) -> Runtime {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()
         .expect("a runtime");
-    let everywhere = SocketAddr::from(([0, 0, 0, 0], PORT));
     let listener = runtime
-        .block_on(TcpListener::bind(everywhere))
-        .unwrap_or_else(|e| panic!("{everywhere}: {e}"));
+        .block_on(async { listen() })
+        .unwrap_or_else(|e| panic!("port {PORT}: {e}"));
     runtime.spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let fleet = Arc::clone(&fleet);
