@@ -42,6 +42,8 @@ struct Run {
     generator_cores: usize,
     memory_bytes: u64,
     kernel: String,
+    /// Whether this program is a release build, as with `make bench`.
+    is_release: bool,
 }
 
 /// Describes a run that took so long on this machine.
@@ -63,6 +65,7 @@ pub(crate) fn describe(took: Duration, programs: Vec<String>) -> String {
             .release()
             .to_string_lossy()
             .into_owned(),
+        is_release: !cfg!(debug_assertions),
     })
 }
 
@@ -82,8 +85,13 @@ fn sentence(run: &Run) -> String {
         1 => "1 minute".to_owned(),
         minutes => format!("{minutes} minutes"),
     };
+    let build = if run.is_release {
+        ""
+    } else {
+        "\nThe load generator was not a release build."
+    };
     format!(
-        "{}, in {duration}: {}.\n{}, {} cores, {use_of_cores}; {} GB of memory, Linux {}.",
+        "{}, in {duration}: {}.\n{}, {} cores, {use_of_cores}; {} GB of memory, Linux {}.{build}",
         run.date,
         run.programs.join(", "),
         run.processor,
@@ -194,6 +202,7 @@ mod tests {
             generator_cores: 0,
             memory_bytes: 24_000_000_000,
             kernel: "6.1.0".to_owned(),
+            is_release: true,
         };
         assert_eq!(
             sentence(&run),
@@ -202,6 +211,8 @@ mod tests {
         );
         run.generator_cores = 1;
         assert!(sentence(&run).contains("1 of them for the load generator alone"));
+        run.is_release = false;
+        assert!(sentence(&run).ends_with("not a release build."));
     }
 
     #[test]
