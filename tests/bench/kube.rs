@@ -2,8 +2,8 @@
 //! take, and what two hundred clusters cost while nothing happens. Needs a KUBECONFIG: `BENCH=kube make bench` makes a cluster for it.
 //!
 //! `BENCH_KUBE_ROUNDS` (default 20) is how many clusters are formed one after the other, `BENCH_FLEET` (default 200) how
-//! many are looked after, `BENCH_FLEET_SECONDS` (default 120) for how long they are watched, `BENCH_CHANGES` (default 3) how
-//! often each planned change is made, `BENCH_RESTORE_KEYS` (default 1,000,000) how large the restored state is, and
+//! many are looked after, `BENCH_CHANGES` (default 3) how often each planned change is made,
+//! `BENCH_RESTORE_KEYS` (default 1,000,000) how large the restored state is, and
 //! `BENCH_SYNC_SERVICES` (default 2,000) how many Services the catalog sync registers. With 0 that part is left out.
 
 mod catalog_sync;

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ::tests::{Kube, Options, Process, Resource, TestEnv, wait_for};
 use serde_json::{Value, json};
-use tests::{Kube, Options, Process, Resource, TestEnv, wait_for};
 
 use self::agents::Fleet;
 use crate::table::{Goal, Row, row};
@@ -19,7 +19,7 @@ use crate::usage::{Usage, memory};
 const MEGABYTES_MAX: f64 = 60.0;
 /// Most of one core that it may use, in percent.
 const CORE_PERCENT_MAX: f64 = 2.0;
-/// It must write less often than this in a minute.
+/// Maximum writes in a minute, besides one renewal of each `status.observedTime`.
 const WRITES_MAX: f64 = 1.0;
 
 /// Calls that change something.
@@ -43,11 +43,12 @@ const LINES_MAX: usize = 20;
 /// Selects no node.
 const NOWHERE: &str = "consulcluster.dev/bench-nowhere";
 
-/// Time for what the last bootstraps left to do.
+/// Time without a change after which Kubernetes counts as idle.
 const SETTLE: Duration = Duration::from_secs(30);
+/// Interval of the full reconciles of a steady cluster. A shorter measurement could see all of them, or none.
+const CYCLE: Duration = Duration::from_secs(600);
 
-pub(super) fn measure(count: u64) -> [Row; 3] {
-    let seconds = crate::setting("BENCH_FLEET_SECONDS", 120);
+pub(super) fn measure(count: u64) -> [Row; 4] {
     let options = Options {
         no_operator: true,
         ..Default::default()
@@ -62,7 +63,7 @@ pub(super) fn measure(count: u64) -> [Row; 3] {
         move || {
             while !stop.load(Ordering::Relaxed) {
                 start_pods(&kube, &namespace, &fleet);
-                std::thread::sleep(Duration::from_millis(200));
+                std::thread::sleep(Duration::from_secs(1));
             }
         }
     });
@@ -77,18 +78,42 @@ pub(super) fn measure(count: u64) -> [Row; 3] {
         let spec = json!({"servers": 3, "nodeSelector": {NOWHERE: "true"}});
         env.apply(&format!("f{number}"), spec);
     }
-    wait_for("every cluster is Ready", || {
-        let ready = ready(&env);
-        (ready == count)
-            .then_some(())
-            .ok_or(format!("{ready} of {count}"))
-    });
-    std::thread::sleep(SETTLE);
-    let rows = watch(&env, &operator, count, Duration::from_secs(seconds));
-    operator.kill();
+    // On two cores, all of them can take longer than one wait allows.
+    let mut done = 0;
+    while done < count {
+        done = wait_for("another cluster is Ready", || {
+            let ready = ready(&env);
+            (ready > done)
+                .then_some(ready)
+                .ok_or(format!("{ready} of {count}"))
+        });
+    }
     stop.store(true, Ordering::Relaxed);
     kubelet.join().expect("the pods were started");
+    wait_until_idle(&env);
+    let rows = watch(&env, &operator, count);
+    operator.kill();
     rows
+}
+
+/// Kubernetes' controllers lag by minutes after so many bootstraps, and each of their updates causes a full reconcile.
+fn wait_until_idle(env: &TestEnv) {
+    let objects = || {
+        [Resource::PODS, Resource::STATEFUL_SETS, Resource::BUDGETS]
+            .map(|resource| env.kube.list(resource, &env.namespace, ""))
+    };
+    wait_for("Kubernetes is idle", || {
+        let before = objects();
+        std::thread::sleep(SETTLE);
+        (objects() == before).then_some(()).ok_or("objects change")
+    });
+}
+
+/// Whether two versions of a cluster's status differ in `observedTime`, and in nothing else.
+fn is_renewed(before: &Value, after: &Value) -> bool {
+    let mut renewed = before.clone();
+    renewed["observedTime"] = after["observedTime"].clone();
+    before != after && renewed == *after
 }
 
 fn ready(env: &TestEnv) -> u64 {
@@ -104,21 +129,27 @@ fn ready(env: &TestEnv) -> u64 {
 }
 
 /// What the operator uses and writes while nothing happens.
-fn watch(env: &TestEnv, operator: &Process, count: u64, time: Duration) -> [Row; 3] {
+fn watch(env: &TestEnv, operator: &Process, count: u64) -> [Row; 4] {
+    let clusters = || env.kube.list(Resource::CLUSTERS, &env.namespace, "");
+    let clusters_before = clusters();
     let (before, used) = (writes(env), Usage::of(operator.pid()));
     let mark = operator.mark();
-    std::thread::sleep(time);
+    std::thread::sleep(CYCLE);
     let used = Usage::of(operator.pid()) - &used;
     let mut more = writes(env);
     for (what, count) in &mut more {
         *count -= before.get(what).copied().unwrap_or_default();
     }
     more.retain(|_, count| *count > 0.0);
-    // Of nothing it is -0.0, which reads oddly.
-    let writes = more.values().sum::<f64>().abs() * 60.0 / time.as_secs_f64();
-    let core = 100.0 * used.cpu().as_secs_f64() / time.as_secs_f64();
+    let renewals = std::iter::zip(clusters_before, clusters())
+        .filter(|(before, after)| is_renewed(&before["status"], &after["status"]))
+        .count();
+    // A renewal between a list and the metrics is only in the list.
+    let others = (more.values().sum::<f64>() as usize).saturating_sub(renewals);
+    let per_minute = |count: usize| count as f64 * 60.0 / CYCLE.as_secs_f64();
+    let core = 100.0 * used.cpu().as_secs_f64() / CYCLE.as_secs_f64();
     let megabytes = memory(operator.pid()) as f64 / 1e6;
-    if !more.is_empty() {
+    if others > 0 {
         eprintln!("what it wrote: {more:?}; what it said:");
         for line in operator.lines().iter().skip(mark).take(LINES_MAX) {
             eprintln!("    {}", line.text);
@@ -136,10 +167,15 @@ fn watch(env: &TestEnv, operator: &Process, count: u64, time: Duration) -> [Row;
             .ours(core)
             .goal(Goal::AtMost(CORE_PERCENT_MAX)),
         row(
-            "the same: writes to the API server in a minute, except its own Lease",
+            "the same: renewals of `status.observedTime` in a minute",
             "",
         )
-        .ours(writes)
+        .ours(per_minute(renewals)),
+        row(
+            "the same: other writes to the API server in a minute, except its Lease",
+            "",
+        )
+        .ours(per_minute(others))
         .goal(Goal::AtMost(WRITES_MAX)),
     ]
 }
@@ -188,10 +224,16 @@ fn writes(env: &TestEnv) -> BTreeMap<String, f64> {
 fn start_pods(kube: &Kube, namespace: &str, fleet: &Mutex<Fleet>) {
     let pods = kube.list(Resource::PODS, namespace, "");
     let mut running = HashMap::new();
+    // The scheduler would write its condition again if a patch dropped it, so a pod starts once it has one.
+    let mut scheduled = HashMap::new();
     for pod in &pods {
         let name = pod["metadata"]["name"].as_str().unwrap_or_default();
         let uid = pod["metadata"]["uid"].as_str().unwrap_or_default();
-        if let Some(member) = agents::Member::of(pod) {
+        let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
+        if let Some(member) = agents::Member::of(pod)
+            && let Some(condition) = conditions.find(|c| c["type"] == "PodScheduled")
+        {
+            scheduled.insert(name, condition);
             running.insert(uid.to_owned(), (name.to_owned(), member));
         }
     }
@@ -205,7 +247,7 @@ fn start_pods(kube: &Kube, namespace: &str, fleet: &Mutex<Fleet>) {
         let condition = |name: &str| json!({"type": name, "status": "True"});
         let status = json!({"status": {
             "phase": "Running", "podIP": address, "podIPs": [{"ip": address}], "containerStatuses": [container],
-            "conditions": [condition("Ready"), condition("ContainersReady")],
+            "conditions": [scheduled[name.as_str()], condition("Ready"), condition("ContainersReady")],
         }});
         let path = format!("{}/status", Resource::PODS.one(namespace, &name));
         match kube.patch(&path, &status) {
@@ -214,5 +256,18 @@ fn start_pods(kube: &Kube, namespace: &str, fleet: &Mutex<Fleet>) {
             Err(refused) if refused.status == 404 => {}
             Err(refused) => panic!("{path}: {refused}"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_renewal_changes_only_the_time() {
+        let status = |time, leader| json!({"observedTime": time, "leader": leader});
+        assert!(is_renewed(&status(1, "a"), &status(2, "a")));
+        assert!(!is_renewed(&status(1, "a"), &status(1, "a")));
+        assert!(!is_renewed(&status(1, "a"), &status(2, "b")));
     }
 }
