@@ -15,7 +15,7 @@ pub use api::{ApiError, Kube, Resource};
 pub use commands::{image, kubectl, output_of, run_command, source_path, testbed};
 pub use invariants::Invariants;
 pub use load::KubeLoad;
-pub use test_env::{CRDS, Options, TestEnv, cluster};
+pub use test_env::{CRDS, Options, TestEnv, cluster, find_condition};
 pub use watch::{Event, Watch};
 pub use writers::{Attempt, Writers, longest_gap, outages, unexpected_failures};
 

@@ -34,8 +34,8 @@ pub use envoy::{
 pub use http::{Connection, Http, Reply};
 pub use kube::{
     ApiError, Attempt, CRDS, Event, Invariants, KUBE_DEADLINE, Kube, KubeLoad, Options, Resource,
-    TestEnv, Watch, Writers, cluster, image, kubectl, longest_gap, outages, output_of, run_command,
-    source_path, testbed, unexpected_failures, wait_for,
+    TestEnv, Watch, Writers, cluster, find_condition, image, kubectl, longest_gap, outages,
+    output_of, run_command, source_path, testbed, unexpected_failures, wait_for,
 };
 pub use large_catalog::LargeCatalog;
 pub use load::{Load, WriteResults, write_until_accepted};

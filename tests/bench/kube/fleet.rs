@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ::tests::{Kube, Options, Process, Resource, TestEnv, wait_for};
+use ::tests::{Kube, Options, Process, Resource, TestEnv, find_condition, wait_for};
 use serde_json::{Value, json};
 
 use self::agents::Fleet;
@@ -118,13 +118,7 @@ fn is_renewed(before: &Value, after: &Value) -> bool {
 
 fn ready(env: &TestEnv) -> u64 {
     let clusters = env.kube.list(Resource::CLUSTERS, &env.namespace, "");
-    let is_ready = |cluster: &&Value| {
-        let conditions = cluster["status"]["conditions"].as_array();
-        conditions
-            .into_iter()
-            .flatten()
-            .any(|c| c["type"] == "Ready" && c["status"] == "True")
-    };
+    let is_ready = |cluster: &&Value| find_condition(cluster, "Ready")["status"] == "True";
     clusters.iter().filter(is_ready).count() as u64
 }
 
@@ -229,9 +223,9 @@ fn start_pods(kube: &Kube, namespace: &str, fleet: &Mutex<Fleet>) {
     for pod in &pods {
         let name = pod["metadata"]["name"].as_str().unwrap_or_default();
         let uid = pod["metadata"]["uid"].as_str().unwrap_or_default();
-        let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
+        let condition = find_condition(pod, "PodScheduled");
         if let Some(member) = agents::Member::of(pod)
-            && let Some(condition) = conditions.find(|c| c["type"] == "PodScheduled")
+            && !condition.is_null()
         {
             scheduled.insert(name, condition);
             running.insert(uid.to_owned(), (name.to_owned(), member));

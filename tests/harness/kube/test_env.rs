@@ -518,7 +518,7 @@ pub(super) fn is_ready(pod: &Value) -> bool {
 }
 
 /// A condition of an object; null if it has no such condition.
-fn find_condition(object: &Value, condition: &str) -> Value {
+pub fn find_condition(object: &Value, condition: &str) -> Value {
     let conditions = object["status"]["conditions"].as_array();
     let found = conditions
         .into_iter()
