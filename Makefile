@@ -31,7 +31,7 @@ PROFILED = RUSTFLAGS="$$RUSTFLAGS $$(cat target/profile/rustflags 2>/dev/null)" 
 RELEASE_PROGRAMS := -p agent -p operator --bin agent --bin operator
 
 # Notes the time of steps and of test programs.
-TIMED := tests/timed
+TIMED := tests/scripts/timed
 
 # All targets share one build. Incremental compilation and line tables would delay the first cluster and the first test.
 export CARGO_INCREMENTAL ?= 0
@@ -59,7 +59,7 @@ help:
 # In a terminal it goes on until Ctrl-C, so that one can kill agents and watch. Otherwise it ends by itself.
 ## Builds both binaries, and forms a cluster on this machine by the manual bootstrap
 demo:
-	@tests/setup build
+	@tests/scripts/setup build
 	$(CARGO) build $(PROGRAMS)
 	@if [ -t 1 ]; then \
 	    exec target/debug/operator local up --dir $(DEMO_DIR); \
@@ -72,11 +72,11 @@ demo:
 ## Creates a cluster with kind, and installs the operator there, from the build of `demo`
 kind:
 	@deploy/kind check
-	@tests/setup build
+	@tests/scripts/setup build
 	$(CARGO) build $(PROGRAMS)
 	deploy/kind
 
-# The parts of tests/run that the goals ask for. One run has all of them, so that they overlap.
+# The parts of tests/scripts/run that the goals ask for. One run has all of them, so that they overlap.
 needs = $(if $(filter $(1),$(MAKECMDGOALS)),$(2))
 PARTS := $(call needs,test test-local test-all,basic) $(call needs,test-e2e test-local test-all,local) \
     $(call needs,test-e2e test-kube test-all,kube)
@@ -85,12 +85,12 @@ E2E_PARTS := $(filter local kube,$(PARTS))
 # Installs what all goals need before anything is compiled, and forgets the times of an earlier run.
 prepare:
 	@$(TIMED) start
-	@$(TIMED) step "set-up" tests/setup $(sort build $(E2E_PARTS) $(if $(E2E_PARTS),release) $(call needs,lint verify,lint) \
+	@$(TIMED) step "set-up" tests/scripts/setup $(sort build $(E2E_PARTS) $(if $(E2E_PARTS),release) $(call needs,lint verify,lint) \
 	    $(call needs,bench,local) $(call needs,test-web,browser) $(call needs,test-fresh,fresh) \
 	    $(call needs,test-all,lint local release programs))
 
 run-tests: prepare
-	@CARGO="$(CARGO)" tests/run $(PARTS)
+	@CARGO="$(CARGO)" tests/scripts/run $(PARTS)
 
 # Without a recipe, make would end with "Nothing to be done" for a second goal.
 test test-e2e test-local test-kube:
@@ -130,7 +130,7 @@ test-web: prepare
 ## Tries `demo` and `test` on minimal Debian systems, as root and as an ordinary user; needs root
 ## FRESH_SUITES=trixie FRESH_ACCOUNTS=user: one of the four runs
 test-fresh: prepare
-	for suite in $(FRESH_SUITES); do for account in $(FRESH_ACCOUNTS); do tests/fresh-system $$suite $$account || exit; done; done
+	for suite in $(FRESH_SUITES); do for account in $(FRESH_ACCOUNTS); do tests/scripts/fresh-system $$suite $$account || exit; done; done
 	@$(TIMED) table
 
 ## Records a profile for 15 minutes, with which `images` builds faster binaries for this kind of machine
@@ -146,7 +146,7 @@ bench: prepare
 	$(RELEASE) $(RELEASE_PROGRAMS) $(if $(filter instructions,$(BENCH)),--features rustix/use-libc-auxv)
 	$(RELEASE) -p tests --bin bench --bin bench-limit
 	@if [ "$(BENCH)" != kube ]; then CONSUL="$(CONSUL)" target/release/bench; exit; fi; \
-	tests/setup kube && tests/kube/testbed up && tests/kube/testbed images target/release && \
+	tests/scripts/setup kube && tests/kube/testbed up && tests/kube/testbed images target/release && \
 	    tests/kube/testbed run target/release/bench; \
 	code=$$?; tests/kube/testbed down; exit $$code
 
@@ -167,7 +167,7 @@ compare:
 ## Copies a cluster of CONSUL=PATH with `agent migrate`, and prints the times
 compare-migration:
 	$(CARGO) build $(PROGRAMS)
-	CONSUL="$(CONSUL)" tests/migrate-from-consul
+	CONSUL="$(CONSUL)" tests/scripts/migrate-from-consul
 
 # With openraft's check of its own state, which the profile turns off for the other tests.
 CHECKED := --config profile.dev.package.validit.debug-assertions=true
@@ -193,7 +193,7 @@ old-bugs:
 ## Checks format, lints, scripts and generated files
 lint: prepare
 	$(CARGO) fmt --all --check
-	tests/lint-scripts
+	tests/scripts/lint-scripts
 	tests/simulation/bugs/run check
 	$(TIMED) step "clippy" $(CARGO) clippy --workspace --all-targets --locked -- -D warnings
 	@# --all-targets leaves out the targets with `test = false`.
@@ -289,7 +289,7 @@ test-containers:
 # The programs come first: without the tools for them, nothing else takes time.
 ## Builds the other files of a release in target/dist: manifest, chart, packages, archives
 release:
-	@tests/setup build
+	@tests/scripts/setup build
 	deploy/release/version $(TAG)
 	TAG=$(TAG) deploy/release/programs $(ARCHITECTURES)
 	SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct) $(MAKE) --no-print-directory sbom SBOM_TARGET=x86_64-unknown-linux-musl
