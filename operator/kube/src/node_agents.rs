@@ -34,6 +34,8 @@ impl Kube {
             .as_ref()
             .map_or(&wanted.revision, |trial| &trial.target.template)
             .clone();
+        let has_fallback = former.is_some()
+            || (status.number_ready > 0 && trial::template_annotation(set).is_some());
         let mut workload = Workload {
             good: Revision {
                 template: good.unwrap_or_else(|| set.revision()),
@@ -41,7 +43,7 @@ impl Kube {
             },
             wanted: wanted.revision.clone(),
             trial,
-            is_guarded: (former.is_some() || status.number_ready > 0) && !self.skips_trial(),
+            is_guarded: has_fallback && !self.skips_trial(),
             is_updating: self.daemon_is_rolling() || set.revision() != wanted.revision,
             is_degraded: status.number_ready < status.desired_number_scheduled,
             ..Workload::default()

@@ -247,6 +247,12 @@ pub(super) fn good_template(set: &(impl kube::Resource + Workload)) -> Option<Po
     former_template(set).or_else(|| set.template().cloned())
 }
 
+/// The workload's template as the value of an annotation. None if it is too large for one.
+pub(super) fn template_annotation(set: &impl Workload) -> Option<String> {
+    let text = serde_json::to_string(&set.template()).ok()?;
+    (text.len() <= TEMPLATE_BYTES_MAX).then_some(text)
+}
+
 /// The merge patch that begins, continues or ends a trial.
 pub(super) fn patch(
     set: &StatefulSet,
@@ -257,8 +263,7 @@ pub(super) fn patch(
     if fallback.is_none() {
         notes[names::FORMER_TEMPLATE] = Value::Null;
     } else if Fallback::of(set).is_none() {
-        let text = serde_json::to_string(&set.template())?;
-        notes[names::FORMER_TEMPLATE] = json!((text.len() <= TEMPLATE_BYTES_MAX).then_some(text));
+        notes[names::FORMER_TEMPLATE] = json!(template_annotation(set));
     }
     Ok(json!({"metadata": {"annotations": notes}, "spec": {"updateStrategy": gate.strategy()}}))
 }

@@ -5,7 +5,7 @@ use http::{Method, StatusCode};
 use operator::observe::Answers;
 use serde_json::{Value, json};
 
-use super::{PLACE, World, controllers, services};
+use super::{NEXT_RELEASE, PLACE, World, controllers, services};
 
 pub(super) type Answer = (StatusCode, String);
 
@@ -613,6 +613,11 @@ impl World {
                 own["Stats"]["tls"] = json!({"files_sha256": self.files(&pod)});
                 own["Stats"]["alarms"] = json!(self.alarms);
                 own["Meta"] = self.node_meta(&pod);
+                let container = &self.get("pods", &pod).unwrap()["spec"]["containers"][0];
+                if container["image"] == NEXT_RELEASE {
+                    own["Stats"]["build"]["version_metadata"] = json!("agent 9.0.0");
+                    own["Stats"]["formats"] = json!({"raft_log": "9"});
+                }
                 return ok(&own);
             }
             "/v1/agent/members" => return ok(&controllers::members(&answers, &self.advertised)),

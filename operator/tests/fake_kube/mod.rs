@@ -44,6 +44,9 @@ pub(crate) use flaws::{Flaw, LAST_WORDS, MANY_CPUS, SPARE_POOL};
 pub(crate) use resize::Resizing;
 pub(crate) use revisions::{Admission, BANNED, MISSING};
 
+/// An image whose servers write a format that other images do not know.
+pub(crate) const NEXT_RELEASE: &str = "agent:next";
+
 /// Namespace and name of the cluster.
 pub(crate) const PLACE: (&str, &str) = ("prod", "demo");
 

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
 use crate::fake_kube::{
-    Admission, BANNED, FakeKube, Flaw, LAST_WORDS, MANY_CPUS, MISSING, READ_ONLY, SERVER_KEY,
-    SPARE_POOL, TYPO, World,
+    Admission, BANNED, FakeKube, Flaw, LAST_WORDS, MANY_CPUS, MISSING, NEXT_RELEASE, READ_ONLY,
+    SERVER_KEY, SPARE_POOL, TYPO, World,
 };
 use crate::image_check::settled;
 use crate::security::{annotate, unprotected};
@@ -580,4 +580,48 @@ async fn a_cluster_hibernates_only_after_a_failed_change_is_corrected() {
     timeline
         .until("the hibernation", 60, |world| server_uids(world).is_empty())
         .await;
+}
+
+#[tokio::test]
+async fn a_server_that_has_written_a_newer_format_keeps_its_image() {
+    let (platform, mut timeline) = edited(json!({"image": NEXT_RELEASE})).await;
+    let before = server_uids(&platform.world());
+    timeline
+        .until("the first turn", 60, |world| {
+            server_uids(world) != before && is_whole(world)
+        })
+        .await;
+    timeline.round().await;
+
+    let tried = server_uids(&platform.world());
+    platform.world().crash("demo-server-2");
+    timeline
+        .during("no pod is replaced", 90, |world| {
+            server_uids(world) == tried
+        })
+        .await;
+    assert_stalled_with(&platform, &["True Stuck", "not rolled back"]);
+}
+
+#[tokio::test]
+async fn a_single_ephemeral_server_keeps_its_pod_when_a_resize_fails() {
+    let mut spec = unprotected(1);
+    spec["ephemeral"] = json!(true);
+    spec["resources"] = resources("500m", 1024);
+    let platform = settled(spec).await;
+    platform.world().skip(600);
+    let before = server_uids(&platform.world());
+    let mut timeline = Timeline::new(&platform);
+    platform.world().change("resources", resources("500m", 512));
+    while timeline.turns.is_empty() {
+        assert!(timeline.seconds() < 60, "{}", timeline.story());
+        timeline.round().await;
+    }
+    timeline.round().await;
+
+    platform.world().crash("demo-server-0");
+    timeline
+        .during("the pod stays", 90, |world| server_uids(world) == before)
+        .await;
+    assert_stalled_with(&platform, &["True Stuck", "not rolled back"]);
 }

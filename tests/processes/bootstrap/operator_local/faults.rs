@@ -82,6 +82,25 @@ fn a_change_with_which_a_server_exits_is_rolled_back() {
 }
 
 #[test]
+fn a_cluster_that_was_stopped_in_a_rollout_starts_with_the_edited_spec() {
+    let cluster = LocalCluster::new("{servers: 1}");
+    let mut up = cluster.up();
+    cluster.wait_until_steady(1);
+    cluster.write("{servers: 1, extraArgs: [-no-such-flag]}");
+    cluster.wait_for("the rollback", |status| {
+        status["message"].to_string().contains("rolled back")
+    });
+    up.kill();
+    cluster.operator("down", &[]).success();
+
+    cluster.write("{servers: 1, extraArgs: [-log-level=debug]}");
+    let output = cluster.operator("up", &["--detach"]).success();
+    assert!(!output.contains("restart demo-server-0 with"), "{output}");
+    let command = fs::read_to_string(format!("/proc/{}/cmdline", cluster.pid("demo-server-0")));
+    assert!(command.unwrap().contains("-log-level=debug"));
+}
+
+#[test]
 fn the_step_after_a_failed_one_is_printed() {
     let cluster = LocalCluster::new("{servers: 1}");
     let _up = cluster.up();
