@@ -11,6 +11,8 @@ ARG AGENT_IMAGE=agent
 
 FROM ${RUST_IMAGE} AS build
 ARG PROFILE=release
+# Incremental compilation and debug information would only slow down PROFILE=dev.
+ENV CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
 WORKDIR /src
 COPY . .
 # The toolchain is that of the base image. One step, because the licences are read from the downloaded crates.

@@ -70,10 +70,13 @@ demo:
 	fi
 
 ## Creates a cluster with kind, and installs the operator there, from the build of `demo`
+## On a system other than Linux, it compiles inside Docker
 kind:
 	@deploy/kind check
+ifeq ($(shell uname -s),Linux)
 	@tests/scripts/setup build
 	$(CARGO) build $(PROGRAMS)
+endif
 	deploy/kind
 
 # The parts of tests/scripts/run that the goals ask for. One run has all of them, so that they overlap.
