@@ -230,7 +230,7 @@ fn a_new_cluster_is_secured_and_rotates_its_keys_without_restarts() {
         "exec",
         "c-server-2",
         "--",
-        "/bin/agent",
+        "consul",
         "members",
         file,
     ];

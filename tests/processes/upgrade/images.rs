@@ -31,14 +31,19 @@ fn is_allowed(file: &str, program: &str) -> bool {
     let is_text = ["etc/nsswitch.conf", "etc/ssl/certs/ca-certificates.crt"].contains(&file)
         || file.starts_with("usr/share/doc/")
         || file.starts_with("usr/share/common-licenses/");
-    // `bin` is a link to `usr/bin`.
-    file == "bin" || file == format!("usr/bin/{program}") || is_library || is_text
+    let is_link = file == "bin" || (program == "agent" && file == "usr/bin/consul");
+    is_link || file == format!("usr/bin/{program}") || is_library || is_text
 }
 
 /// Creates the build context of an image, and returns its files.
 fn context(program: &str, folder: &Path, more: &[&str]) -> BTreeSet<String> {
+    // Like conda, this directory has its own libgcc. The image's loader would not search there.
+    let conda = tempfile::tempdir().expect("room");
+    let script = r#"cp "$(cc -print-file-name=libgcc_s.so.1)" "$0" && umask 077 &&
+        export LD_LIBRARY_PATH="$0" && exec "$@""#;
     let output = Command::new("sh")
-        .args(["-c", r#"umask 077 && exec "$@""#, "sh"])
+        .args(["-c", script])
+        .arg(conda.path())
         .arg(format!("{DEPLOY}/image-context"))
         .arg(binary(program))
         .arg(folder)
@@ -49,6 +54,8 @@ fn context(program: &str, folder: &Path, more: &[&str]) -> BTreeSet<String> {
     assert!(output.status.success(), "{stderr}");
     let mode = fs::metadata(folder.join("usr/bin")).expect("exists").mode();
     assert_eq!(mode & 0o777, 0o755, "whatever the umask is");
+    let copied = folder.join(conda.path().strip_prefix("/").expect("an absolute path"));
+    assert!(!copied.exists(), "a library is from LD_LIBRARY_PATH");
     let mut found = BTreeSet::new();
     files(folder, folder, &mut found);
     found
@@ -89,6 +96,7 @@ fn an_image_on_a_base_adds_only_the_program() {
     let found = context("agent", &folder.path().join("image"), &["program-only"]);
     let expected = [
         "usr/bin/agent",
+        "usr/bin/consul",
         "usr/share/doc/consulcluster/LICENSE",
         "usr/share/doc/consulcluster/THIRD-PARTY",
     ];
