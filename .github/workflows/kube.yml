@@ -34,3 +34,17 @@ jobs:
       - run: make test-kube
         env:
           PROVIDER: kind
+
+  # The README's commands for Kubernetes, as a reader runs them. The runner has Docker, kind, kubectl and rustup.
+  readme:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+      - name: Run the README's first block for Kubernetes
+        run: |
+          awk '/^```sh kubernetes$/ { found = 1; next } found && /^```/ { exit } found' README.md >"$RUNNER_TEMP/readme.sh"
+          grep '^make kind' "$RUNNER_TEMP/readme.sh"
+          bash -euxo pipefail "$RUNNER_TEMP/readme.sh"
+      - if: failure()
+        run: kubectl describe consulclusters,pods --all-namespaces
