@@ -9,6 +9,8 @@ FRESH_ACCOUNTS ?= root user
 DEMO_DIR ?= target/demo
 # From the list that kustomize reads, so that `make fix` also writes those of new resources.
 CRDS := $(addprefix crds/,$(shell sed -n 's/^  - //p' crds/kustomization.yaml))
+# The chart's copy of $$crd in a recipe. Helm would warn about a symbolic link.
+CHART_CRD = charts/consulcluster-operator/files/$$(basename $$crd .consulcluster.dev.yaml).yaml
 CRD_REFERENCE := docs/reference/crd-reference.md
 KEY_REFERENCE := docs/reference/configuration-keys.md
 MANIFEST := deploy/install.yaml
@@ -205,6 +207,7 @@ lint: prepare
 	$(TIMED) step "build" $(CARGO) build $(PROGRAMS) $(if $(filter basic local,$(PARTS)),--tests)
 	@for crd in $(CRDS); do \
 	    target/debug/operator crd $$(basename $$crd .yaml) | diff -u $$crd - || exit 1; \
+	    diff -u $(CHART_CRD) $$crd || exit 1; \
 	done
 	@target/debug/operator crd --reference | diff -u $(CRD_REFERENCE) -
 	@target/debug/agent validate -keys | diff -u $(KEY_REFERENCE) -
@@ -228,7 +231,7 @@ fix:
 	$(CARGO) clippy --workspace --all-targets --locked --fix --allow-dirty --allow-staged
 	$(CARGO) clippy --workspace --test '*' --locked --fix --allow-dirty --allow-staged
 	$(CARGO) build $(PROGRAMS)
-	for crd in $(CRDS); do target/debug/operator crd $$(basename $$crd .yaml) > $$crd; done
+	for crd in $(CRDS); do target/debug/operator crd $$(basename $$crd .yaml) > $$crd && cp $$crd $(CHART_CRD) || exit 1; done
 	target/debug/operator crd --reference > $(CRD_REFERENCE)
 	target/debug/agent validate -keys > $(KEY_REFERENCE)
 	REGISTRY= deploy/install-manifest > $(MANIFEST)

@@ -1,1 +1,192 @@
-../../../crds/consulconfigentries.consulcluster.dev.yaml
+# Printed by `operator crd`; do not edit.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: consulconfigentries.consulcluster.dev
+spec:
+  group: consulcluster.dev
+  names:
+    kind: ConsulConfigEntry
+    plural: consulconfigentries
+    shortNames:
+    - ccentry
+    singular: consulconfigentry
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.kind
+      name: Kind
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Synced")].status
+      name: Synced
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - jsonPath: .spec.cluster
+      name: Cluster
+      priority: 1
+      type: string
+    - jsonPath: .status.name
+      name: Consul-Name
+      priority: 1
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Synced")].message
+      name: Message
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: 'A config entry in a ConsulCluster: service-defaults, service-intentions, proxy-defaults, service-router or any other kind.'
+        properties:
+          spec:
+            description: A Consul config entry.
+            properties:
+              adopt:
+                description: 'Take over a config entry that already exists in Consul. Default: false.'
+                type: boolean
+              cluster:
+                description: Name of the ConsulCluster, in the same namespace. Cannot change.
+                maxLength: 40
+                minLength: 1
+                type: string
+                x-kubernetes-validations:
+                - message: 'cluster cannot change: create a new resource'
+                  rule: self == oldSelf
+              deletionPolicy:
+                default: Delete
+                description: |-
+                  What happens to the config entry when this resource is deleted: `Delete` or `Retain`.
+                  Default: `Delete`.
+                enum:
+                - Delete
+                - Retain
+                type: string
+              entry:
+                description: |-
+                  The other fields of the config entry, as `consul config write` accepts them. `Meta` gets two
+                  more keys, which name this resource and Kubernetes as the source.
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+              kind:
+                description: Kind of the config entry, for example `service-defaults`. Cannot change.
+                maxLength: 64
+                minLength: 1
+                pattern: ^[a-z]+(-[a-z]+)*$
+                type: string
+                x-kubernetes-validations:
+                - message: 'kind cannot change: create a new resource'
+                  rule: self == oldSelf
+              manualChanges:
+                default: Revert
+                description: 'How changes made directly in Consul are handled: `Revert` or `Report`. Default: `Revert`.'
+                enum:
+                - Revert
+                - Report
+                type: string
+              name:
+                description: |-
+                  Name of the config entry, for example `*`. Default: the only name that the kind allows
+                  (`global` for proxy-defaults and rate-limit, `mesh` for mesh, `default` for exported-services), otherwise
+                  the name of this resource. Cannot change.
+                maxLength: 256
+                minLength: 1
+                nullable: true
+                type: string
+            required:
+            - cluster
+            - kind
+            type: object
+            x-kubernetes-validations:
+            - message: 'name cannot change: create a new resource'
+              rule: has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)
+          status:
+            default:
+              observedGeneration: -1
+            description: Observed state of an object in Consul.
+            nullable: true
+            properties:
+              appliedGeneration:
+                description: |-
+                  Generation of the spec that was written to Consul; 0 while the object is being created.
+                  Absent if the object does not belong to this resource.
+                format: int64
+                nullable: true
+                type: integer
+              conditions:
+                description: Conditions `Synced`, `Ready`, `Reconciling` and `Stalled`.
+                items:
+                  description: Condition contains details for one aspect of the current state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: lastTransitionTime is the last time the condition transitioned from one status to another. This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: message is a human readable message indicating details about the transition. This may be an empty string.
+                      type: string
+                    observedGeneration:
+                      description: observedGeneration represents the .metadata.generation that the condition was set based upon. For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date with respect to the current state of the instance.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: reason contains a programmatic identifier indicating the reason for the condition's last transition. Producers of specific condition types may define expected values and meanings for this field, and whether the values are considered a guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              consulID:
+                description: ID of the object in Consul; for a token its accessor ID. Config entries have none.
+                maxLength: 64
+                nullable: true
+                type: string
+              lastSyncTime:
+                description: Time when the operator last changed the object in Consul.
+                format: date-time
+                nullable: true
+                type: string
+              modifyIndex:
+                description: '`ModifyIndex` of the object when it was last compared with the spec.'
+                format: int64
+                nullable: true
+                type: integer
+              name:
+                description: Name of the object in Consul. Tokens have none.
+                maxLength: 256
+                nullable: true
+                type: string
+              observedGeneration:
+                description: Generation of the spec that this status is based on.
+                format: int64
+                nullable: true
+                type: integer
+              previousID:
+                description: Accessor ID of the previous token, which is valid until it expires.
+                maxLength: 64
+                nullable: true
+                type: string
+            type: object
+        required:
+        - spec
+        title: ConsulConfigEntry
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
