@@ -242,9 +242,9 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns: Option<Dns>,
 
-    /// Control plane of the service mesh: all agents serve Envoy and consul-dataplane by gRPC on port
-    /// 8502, which accepts only TLS if the cluster has TLS. Default: none. It needs an agent image of
-    /// release 0.3.0 or later. A change restarts the agents one at a time.
+    /// Control plane of the service mesh: all agents serve Envoy and consul-dataplane by gRPC on port 8502,
+    /// which accepts only TLS if the cluster has TLS. Default: none. A change restarts the agents one at a
+    /// time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesh: Option<Mesh>,
 
@@ -253,8 +253,8 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external_access: Option<ExternalAccess>,
 
-    /// Federation with other datacenters. Default: none. It needs `externalAccess`. A running cluster
-    /// can become the primary datacenter; a secondary one is created as that.
+    /// Federation with other datacenters. Default: none. Requires `externalAccess`. An existing cluster can
+    /// become the primary datacenter, but only a new cluster can be a secondary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub federation: Option<Federation>,
 
@@ -274,8 +274,8 @@ pub struct ConsulClusterSpec {
     #[schemars(length(max = 16))]
     pub image_pull_secrets: Vec<LocalObjectReference>,
 
-    /// Existing ServiceAccount of all pods. Default: one without any permissions, which the
-    /// operator creates. Its token is not mounted. A change restarts the agents one at a time.
+    /// Existing ServiceAccount of all pods. Default: the operator creates a ServiceAccount without
+    /// permissions. Its token is not mounted. A change restarts the agents one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
@@ -323,10 +323,9 @@ pub struct ConsulClusterSpec {
     #[schemars(schema_with = "config_schema")]
     pub config: serde_json::Map<String, serde_json::Value>,
 
-    /// Size of the state at which the servers refuse writes that add data: a size such as `512Mi`,
-    /// `auto` for a share of the smallest server's memory, or `warn` for warnings only. Default: `auto`
-    /// for a cluster that was formed by agents of 0.4.0 or later, otherwise `warn`. Needs agents of
-    /// 0.4.0 or later. A change restarts no agent.
+    /// Size of the state at which the servers refuse writes that add data: a size such as `512Mi`, `auto`
+    /// for a share of the smallest server's memory, or `warn` for warnings only. Default: `auto` for new
+    /// clusters, `warn` for clones. A change restarts no agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^(auto|warn|[1-9][0-9]{0,5}(Mi|Gi|Ti))$"))]
     pub state_quota: Option<String>,
@@ -342,8 +341,8 @@ pub struct ConsulClusterSpec {
     #[x_kube(validation = Rule::new(extra_args_rule()).message(Message::Message(extra_args_message())))]
     pub extra_args: Vec<String>,
 
-    /// Replace `$(NAME)` in `extraArgs` with that variable of `env`, for a setting from a Secret or with the
-    /// address of the node. Default: false.
+    /// Replace `$(NAME)` in `extraArgs` with the variable `NAME` from `env`, for example to pass a value
+    /// from a Secret. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub expand_extra_args: bool,
 
@@ -374,9 +373,9 @@ pub struct ConsulClusterSpec {
     #[schemars(schema_with = "pods::sidecars")]
     pub sidecars: Vec<KubernetesObject>,
 
-    /// CPU and memory requests and limits of each server. Default: requests of 100m and 128Mi, or none
-    /// for a cluster that was created before release 0.4.0; `{}` requests nothing. Running servers are
-    /// resized in place where Kubernetes supports it. Otherwise they restart one at a time.
+    /// CPU and memory requests and limits of each server. New clusters request 100m and 128Mi by default;
+    /// `{}` requests nothing. Running servers are resized in place where Kubernetes supports it. Otherwise
+    /// they restart one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
 
@@ -386,8 +385,7 @@ pub struct ConsulClusterSpec {
     pub affinity: Option<Affinity>,
 
     /// Topology spread constraints of the server pods. At most 8. Default: without
-    /// `affinity.podAntiAffinity`, servers prefer different zones, unless the cluster was created before
-    /// release 0.4.0.
+    /// `affinity.podAntiAffinity`, the servers of new clusters prefer different zones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
@@ -440,12 +438,12 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<RestoreSource>,
 
-    /// Initial data of a new cluster, from a source other than a snapshot.
+    /// Initial data of a new cluster. For a snapshot, use `restoreFrom`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
 
-    /// Sync between the Services of Kubernetes and the catalog. The operator carries it out through a
-    /// ConsulCatalogSync with the name of this cluster. Default: none. A change restarts nothing.
+    /// Sync between the Services of Kubernetes and the catalog. The operator creates a ConsulCatalogSync
+    /// named after this cluster. Default: none. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub catalog_sync: Option<CatalogSync>,
 
@@ -462,10 +460,10 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
 
-    /// Stop all agents and keep the volumes, for example to save the cost of the pods. Default:
-    /// false. It waits until all servers are healthy and no snapshot or restore is running. `false`
-    /// starts the same cluster with all its data; other spec changes are applied after that. Not
-    /// allowed with `ephemeral`. `paused` takes precedence.
+    /// Stop all agents and keep the volumes, for example to save the cost of the pods. Default: false.
+    /// Hibernation waits until all servers are healthy and no snapshot or restore is running. `false`
+    /// starts the same cluster with all its data; other spec changes are applied after that. Not allowed
+    /// with `ephemeral`. `paused` takes precedence.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hibernate: bool,
 }

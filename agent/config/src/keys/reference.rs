@@ -10,16 +10,16 @@ const HEAD: &str = "\
 <!-- Printed by `agent validate -keys`; do not edit. `make fix` writes it. -->
 # Configuration keys
 
-What `agent` does with every key that Consul's documentation has named since 1.0. [configuration.md](../operate/configuration.md)
+This page lists the effect of every configuration key since Consul 1.0. [configuration.md](../operate/configuration.md)
 explains files, defaults that differ, and this project's own keys.
 
-A key includes everything below it. Keys outside this list are errors.
+Each row also covers nested keys. The agent rejects unlisted keys.
 
 | effect | meaning |
 | --- | --- |
 | used | has Consul's meaning; a change needs a restart |
 | used, reloadable | has Consul's meaning; `agent reload` applies a change |
-| deprecated | has the meaning of its new name; the log warns |
+| deprecated | works like the replacement key, and logs a warning |
 | no effect | the log warns if the key is enabled |
 | accepted | has no effect and causes no warning, as in Consul |
 | always on | the log warns if the key is false |
@@ -43,7 +43,7 @@ pub fn page() -> String {
     for (key, effect) in KEYS {
         let mut text = describe(key, *effect);
         if PUSH_ONLY.contains(key) {
-            text.push_str(", only for [pushed metrics](../operate/monitoring.md#names-and-filters): it does not apply to `/v1/agent/metrics`");
+            text.push_str(", only for [pushed metrics](../operate/monitoring.md#names-and-filters), not for `/v1/agent/metrics`");
         }
         // Writing to a string cannot fail.
         let _ = writeln!(page, "| `{key}` | {text} |");

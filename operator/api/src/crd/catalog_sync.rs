@@ -30,8 +30,8 @@ pub struct CatalogSync {
     /// Create a Service for each service of the catalog. Default: off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to_kubernetes: Option<ToKubernetes>,
-    /// Take over the node and the Services that the catalog sync of consul-k8s has left. Stop that
-    /// one first. Default: false.
+    /// Take over the node and the Services created by the consul-k8s catalog sync. Stop the consul-k8s sync
+    /// first. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopt_existing: bool,
     /// What happens to instances and Services when the whole sync is removed. Default: `Delete`.
@@ -46,8 +46,8 @@ pub struct CatalogSync {
     validation = Rule::new("!has(self.namespaces) || size(self.namespaces) < 2 || !('*' in self.namespaces)").message("namespaces has either names or \"*\" alone: to leave some out, use excludeNamespaces")
 )]
 pub struct ToConsul {
-    /// Namespaces whose Services are registered, or `["*"]` for all. At most 256. Default: the
-    /// namespace of this resource. Others need a namespace that the operator trusts.
+    /// Namespaces whose Services are registered, or `["*"]` for all. At most 256. Default: the namespace of
+    /// this resource. For other namespaces, the operator must trust this resource's namespace.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(min = 1, max = 63)))]
     #[x_kube(validation = Rule::new("self.all(n, n.matches('^([*]|[a-z0-9-]+)$'))").message("namespaces must be exact names of namespaces, or \"*\": patterns are not supported"))]
@@ -60,7 +60,7 @@ pub struct ToConsul {
     /// Labels that a Service must have. Default: any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<ServiceSelector>,
-    /// Register Services without the annotation `consul.hashicorp.com/service-sync`. Default: true.
+    /// Also register Services that lack the annotation `consul.hashicorp.com/service-sync`. Default: true.
     #[serde(default = "yes")]
     pub sync_by_default: bool,
     /// Register Services of type ClusterIP, with the addresses of their pods. Default: true.
@@ -69,14 +69,14 @@ pub struct ToConsul {
     /// Register the pods of a LoadBalancer Service instead of its load balancer. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub load_balancer_endpoints: bool,
-    /// Address of a Kubernetes node that instances of NodePort Services get. Default: `ExternalFirst`.
+    /// Which Kubernetes node address is registered for NodePort Services. Default: `ExternalFirst`.
     #[serde(default)]
     pub node_port_address: NodePortAddress,
-    /// Register an Ingress instead of the pods of the Service that it names for the path `/`.
-    /// Default: `Disabled`.
+    /// If an Ingress routes `/` to a Service, register the Ingress instead of the Service's pods. Default:
+    /// `Disabled`.
     #[serde(default)]
     pub ingress: IngressAddress,
-    /// Text before each name in the catalog, at most 63 characters. Default: none.
+    /// Prefix of each name in the catalog, at most 63 characters. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     #[x_kube(validation = Rule::new("self.matches('^[a-zA-Z0-9_-]*$')").message("prefix may only have letters, digits, '-' and '_', because it is part of DNS names"))]
@@ -88,15 +88,14 @@ pub struct ToConsul {
     #[serde(default = "default_tag")]
     #[schemars(length(min = 1, max = 255))]
     pub tag: String,
-    /// Node in the catalog that has the instances. Each sync into a catalog needs its own. Default:
+    /// Catalog node on which the instances are registered. Each sync needs its own node. Default:
     /// `k8s-sync`. A change removes all instances before it registers them again.
     #[serde(default = "default_node")]
     #[schemars(length(max = 63))]
     #[x_kube(validation = Rule::new("self.matches('^[a-zA-Z0-9-]+$')").message("nodeName must have 1 to 63 letters, digits or '-', because it is part of DNS names"))]
     pub node_name: String,
-    /// Let all instances turn critical when the sync has not worked for this long: 20 to 86400
-    /// seconds. Choose more than a restart of the operator takes, for example 120. Default: they
-    /// keep their last status.
+    /// Mark all instances critical when the sync has been down for this long: 20 to 86400 seconds. Allow
+    /// time for an operator restart, for example 120. Default: instances keep their last status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 20, max = 86400))]
     pub fail_after_seconds: Option<i32>,
@@ -133,14 +132,14 @@ pub enum IngressAddress {
     validation = Rule::new("!has(self.port) || self.serviceType == 'ClusterIP'").message("port needs serviceType: ClusterIP, because an ExternalName Service has no ports")
 )]
 pub struct ToKubernetes {
-    /// Namespace that gets the Services. Default: that of this resource. Another one needs a
-    /// namespace that the operator trusts.
+    /// Namespace that gets the Services. Default: this resource's namespace. For another namespace, the
+    /// operator must trust this resource's namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')").message("namespace must be the name of one namespace"))]
     pub namespace: Option<String>,
-    /// Type of the Services. Default: `ExternalName`. `ClusterIP` needs a namespace that the operator
-    /// trusts.
+    /// Type of the Services. Default: `ExternalName`. For `ClusterIP`, the operator must trust this
+    /// resource's namespace.
     #[serde(default)]
     pub service_type: SyncedServiceType,
     /// Port of all ClusterIP Services, for instances whose ports differ or change. Default: the port
@@ -148,16 +147,16 @@ pub struct ToKubernetes {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub port: Option<i32>,
-    /// Text before the name of each Service, at most 40 characters. Default: none.
+    /// Prefix of each Service name, at most 40 characters. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 40))]
     #[x_kube(validation = Rule::new("self.matches('^([a-z][-a-z0-9]*)?$')").message("prefix must start with a lower-case letter and have only those, digits and '-', because it begins the names of Services"))]
     pub prefix: Option<String>,
-    /// Only the services with these names. At most 1024. Default: all.
+    /// Sync only services with these names. At most 1024. Default: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1024), inner(length(min = 1, max = 255)))]
     pub services: Vec<String>,
-    /// Only services of which an instance has this tag. Default: all.
+    /// Sync only services that have an instance with this tag. Default: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub tag: Option<String>,

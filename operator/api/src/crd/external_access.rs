@@ -57,9 +57,9 @@ pub struct ExternalAccess {
     #[schemars(range(min = 1024, max = 65535))]
     #[x_kube(validation = Rule::new(PORT_RULE).message(PORT_MESSAGE))]
     pub client_gossip_port: Option<i32>,
-    /// Additional DNS names and IP addresses in the servers' certificate, for HTTPS clients outside of
-    /// the Kubernetes cluster. At most 16. Agents need none: they expect `server.DATACENTER.DOMAIN`.
-    /// A new name replaces the certificates that the operator issues, without a restart.
+    /// Additional DNS names and IP addresses in the servers' certificate, for HTTPS clients outside of the
+    /// Kubernetes cluster. At most 16. Agents only verify the name `server.DATACENTER.DOMAIN`. A new name
+    /// replaces the certificates that the operator issues, without a restart.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 16),

@@ -30,8 +30,8 @@ pub(super) const CHANGE_MESSAGE: &str = "federation: a cluster is a secondary da
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Federation {
-    /// Name of the primary datacenter, in lower case, which has the ACLs, config entries and gossip key of
-    /// all. This cluster is the primary if that is its `datacenter`.
+    /// Name of the primary datacenter, in lower case. The primary owns the ACLs, config entries and gossip
+    /// key. This cluster is the primary if the name equals `datacenter`.
     #[schemars(length(min = 1, max = 63), regex(pattern = r"^[a-z0-9_-]+$"))]
     pub primary_datacenter: String,
     /// In a secondary datacenter: the Secret in this namespace that `kubectl consulcluster

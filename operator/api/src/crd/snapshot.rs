@@ -67,8 +67,8 @@ pub struct Destination {
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PvcDestination {
-    /// Name of the PersistentVolumeClaim. It must be writable for group 65532, which is set as
-    /// `fsGroup`; with `openshift: true` in the cluster's spec, for the group that OpenShift sets.
+    /// Name of the PersistentVolumeClaim. The volume must be writable by the pod's `fsGroup`. That group is
+    /// 65532, unless the cluster sets `openshift: true`.
     #[schemars(length(min = 1, max = 253))]
     pub claim_name: String,
     /// Directory on the volume. It is created if it does not exist. Default: the root of the
@@ -285,10 +285,10 @@ pub struct RestoreTestStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub last_success: Option<String>,
-    /// Time when it was restored.
+    /// Time of the last successful test.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_success_time: Option<Time>,
-    /// Number of failed tests since then.
+    /// Number of failed tests since the last successful test.
     pub failures: i32,
 }
 

@@ -222,12 +222,12 @@ impl Default for Acl {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct UpdatePolicy {
-    /// Time in seconds for which a server must be ready with a change, without a break, before the next one
-    /// gets it: 0 to 3600. Default: 2. The first server always needs at least 15.
+    /// Seconds that an updated server must stay ready before the next server is updated: 0 to 3600.
+    /// Default: 2. The first server always waits at least 15 seconds.
     #[schemars(range(min = 0, max = 3600))]
     pub min_ready_seconds: i32,
-    /// Time in seconds after which a change is rolled back if a pod is not ready with it, for example because it
-    /// waits for a node or an image: 10 to 86400. Default: 600.
+    /// Seconds that an updated pod may take to become ready before the change is rolled back: 10 to 86400.
+    /// Default: 600.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 10, max = 86_400))]
     pub progress_deadline_seconds: Option<i32>,
@@ -245,8 +245,8 @@ pub struct UpdatePolicy {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub check_image: Option<bool>,
     /// Take a snapshot before the servers change to another image, and before they are scaled down.
-    /// Only if the cluster has a ConsulSnapshotSchedule that is not suspended, whose destination it
-    /// uses. Default: true, or false for a cluster that was created before release 0.4.0.
+    /// Requires a ConsulSnapshotSchedule that is not suspended, and uses that schedule's destination.
+    /// Default: true for new clusters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub snapshot_before_change: Option<bool>,
 }
@@ -307,9 +307,9 @@ pub struct Recovery {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
     pub token: Option<String>,
-    /// Node name of the server that must be the survivor of the recovery. If the condition
-    /// `Stalled` names another server, nothing is done. Default: any server. For a clone: the server
-    /// whose data it starts with. Default: the first one with a volume.
+    /// Node name of the server whose data a quorum recovery must keep. If the condition `Stalled` names
+    /// another server, nothing is done. Default: any server. A clone starts from this server's data, or by
+    /// default from the first server with a volume.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub survivor: Option<String>,

@@ -201,16 +201,16 @@ pub struct ConsulClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub selector: Option<String>,
-    /// State of `spec.catalogSync`. The ConsulCatalogSync with the name of this cluster has more.
+    /// State of `spec.catalogSync`. For details, see the ConsulCatalogSync named after this cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub catalog_sync: Option<super::CatalogSyncSummary>,
     /// The pod of the operator that last changed this status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub operator: Option<String>,
-    /// Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster`, `Available`
-    /// and `Consistent`, whose status is `Unknown` while no agent responds, and `ObjectsApplied`,
-    /// which lists objects that cannot be applied.
+    /// Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster`, `Available` and
+    /// `Consistent` are `Unknown` while no agent responds. `ObjectsApplied` lists objects that cannot be
+    /// applied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
@@ -295,7 +295,7 @@ pub struct MemberStatus {
     #[serde(default, rename = "nodeID", skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 36))]
     pub node_id: Option<String>,
-    /// Address that other agents use to reach it.
+    /// Advertised address of the server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub address: Option<String>,
@@ -367,7 +367,7 @@ pub struct Alarm {
     /// may add others.
     #[schemars(length(max = 64))]
     pub reason: String,
-    /// Name of the node that it is about.
+    /// Name of the affected node.
     #[schemars(length(max = 253))]
     pub node: String,
     /// What was found, and what to do. It may change while the alarm lasts.
@@ -379,7 +379,7 @@ pub struct Alarm {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Remedy {
-    /// Reason of the condition `Stalled` or of the alarm that it ends.
+    /// Reason of the `Stalled` condition or alarm that this remedy resolves.
     #[schemars(length(max = 64))]
     pub reason: String,
     /// What is wrong, and when to make the change.
@@ -389,7 +389,7 @@ pub struct Remedy {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub token: Option<String>,
-    /// Value for `spec.recovery.moveAside.server`. Any new value will do as its `token`.
+    /// Value for `spec.recovery.moveAside.server`. Set `moveAside.token` to any new value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub move_aside: Option<String>,
@@ -497,13 +497,13 @@ pub struct CopiedKind {
     /// Kind, for example `keys` or `policies`.
     #[schemars(length(max = 64))]
     pub kind: String,
-    /// Number in the other cluster.
+    /// Number of objects in the source cluster.
     #[serde(default)]
     pub total: i64,
-    /// Number that was written to this cluster.
+    /// Number of objects written to this cluster.
     #[serde(default)]
     pub written: i64,
-    /// Number that was skipped intentionally.
+    /// Number of objects skipped intentionally.
     #[serde(default)]
     pub left_out: i64,
 }

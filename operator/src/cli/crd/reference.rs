@@ -10,12 +10,11 @@ const HEAD: &str = "\
 <!-- Printed by `operator crd --reference`; do not edit. `make fix` writes it. -->
 # Field reference of the custom resources
 
-Every field of the resources in API group `consulcluster.dev`. [cluster.md](../kubernetes/cluster.md) explains `ConsulCluster` with
-examples, [backup.md](../operate/backup.md) the resources for snapshots, and [consul-resources.md](../kubernetes/consul-resources.md) those for Consul's
-own objects.
+This page lists every field of the resources in the API group `consulcluster.dev`. For examples, see [clusters](../kubernetes/cluster.md),
+[backups](../kubernetes/backup.md), and [config entries and ACLs](../kubernetes/consul-resources.md).
 
-`[]` in a field's name stands for each element of a list. \"Required\" in the column \"Default\" means within the object that
-the field belongs to. Types with the prefix \"Kubernetes\" are Kubernetes' own; `kubectl explain` shows their fields, for example
+`[]` in a field's name stands for each element of a list. A required field must be set whenever its parent object
+is set. Types with the prefix \"Kubernetes\" are Kubernetes' own; `kubectl explain` shows their fields, for example
 `kubectl explain consulcluster.spec.affinity --recursive`, or `kubectl explain pod.spec.volumes`.
 ";
 
@@ -86,7 +85,7 @@ fn resource(
         writeln!(page, "\n## {}\n\n{}\n", names.kind, text(root))?;
         writeln!(
             page,
-            "`apiVersion: {}/{}`, for `kubectl` also {}.",
+            "`apiVersion: {}/{}`. Short name: {}.",
             crd.spec.group,
             version.name,
             short_names.join(", ")

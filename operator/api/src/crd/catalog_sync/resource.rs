@@ -72,7 +72,7 @@ pub struct ConsulCatalogSyncSpec {
         regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$")
     )]
     pub cluster: Option<String>,
-    /// A Consul cluster that runs elsewhere. It needs a namespace that the operator trusts.
+    /// A Consul cluster that runs elsewhere. The operator must trust this resource's namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external: Option<ExternalCluster>,
     /// Register Services of Kubernetes in the catalog. Default: off.
@@ -81,8 +81,8 @@ pub struct ConsulCatalogSyncSpec {
     /// Create a Service for each service of the catalog. Default: off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to_kubernetes: Option<ToKubernetes>,
-    /// Take over the node and the Services that the catalog sync of consul-k8s has left. Stop that
-    /// one first. Default: false.
+    /// Take over the node and the Services created by the consul-k8s catalog sync. Stop the consul-k8s sync
+    /// first. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopt_existing: bool,
     /// What happens to instances and Services when this resource is deleted. Default: `Delete`.
@@ -98,8 +98,8 @@ pub struct ConsulCatalogSyncSpec {
     validation = Rule::new("self.address.startsWith('https:') || !(has(self.caSecret) || has(self.tlsServerName))").message("caSecret and tlsServerName need an address that begins with https://")
 )]
 pub struct ExternalCluster {
-    /// URL of an agent or of a load balancer for several, for example
-    /// `https://consul.example.com:8501`. The operator's pod must reach it.
+    /// URL of an agent or load balancer, for example `https://consul.example.com:8501`. The operator's pod
+    /// must reach it.
     #[schemars(length(min = 8, max = 512))]
     pub address: String,
     /// Secret in this namespace with an ACL token under `token`. Default: no token.
@@ -138,30 +138,30 @@ pub struct ConsulCatalogSyncStatus {
     /// Generation of the spec that this status is based on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// `Ready`: the sync works and is up to date. `Synced`: also, no service has failed. `Reconciling`
-    /// and `Stalled`: it waits, or needs an administrator.
+    /// `Ready`: the sync works and is up to date. `Synced`: the sync is ready and no service has failed.
+    /// `Reconciling`: the sync is waiting. `Stalled`: an administrator must act.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
     /// Number of instances that the sync has in the catalog.
     pub instances: i64,
     /// Number of Services that the sync has in Kubernetes.
     pub services: i64,
-    /// Number of services that are not synced as they ask for, in both directions.
+    /// Number of services that could not be fully synced, in either direction.
     pub failed: i64,
-    /// The first ten of them, with the reasons.
+    /// The first ten failed services, with the reasons.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<String>,
-    /// Since when the sync has not been up to date. Absent for a lag of a few seconds.
+    /// Time when the sync fell behind. Absent for a lag of a few seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub behind_since: Option<Time>,
-    /// Identity in the metadata of the sync's node: UID of the namespace `kube-system`, and namespace
-    /// and name of this resource.
+    /// Owner recorded in the catalog node's metadata. It combines the UID of `kube-system` with this
+    /// resource's namespace and name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
-    /// Node in the catalog that may have instances of this sync.
+    /// Catalog node on which this sync registers instances.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_name: Option<String>,
-    /// Namespace that may have Services of this sync.
+    /// Namespace in which this sync creates Services.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service_namespace: Option<String>,
 }
@@ -169,9 +169,9 @@ pub struct ConsulCatalogSyncStatus {
 /// The condition `Synced` of a cluster's ConsulCatalogSync.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CatalogSyncSummary {
-    /// `Synced`, or why not.
+    /// `Synced`, or the reason why the sync is incomplete.
     pub reason: String,
-    /// The same as a sentence, with the remedy.
+    /// Explanation of `reason`, with the remedy.
     pub message: String,
 }
 
