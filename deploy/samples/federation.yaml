@@ -3,7 +3,7 @@
 # and apply `west` in the other.
 #
 # The load balancers need IP addresses, and must carry TCP and UDP. On EKS and most GKE clusters, use `type: HostPort`
-# instead: docs/operate/datacenters.md.
+# instead: docs/kubernetes/federation.md.
 apiVersion: consulcluster.dev/v1alpha1
 kind: ConsulCluster
 metadata:

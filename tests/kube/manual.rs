@@ -9,8 +9,10 @@ use crate::secure::secret_value;
 
 const NAME: &str = "three-servers";
 const SERVER: &str = "three-servers-server-0";
-const MAINTENANCE: &str = "docs/operate/maintenance.md";
-const BACKUP: &str = "docs/operate/backup.md";
+const UPDATES: &str = "docs/kubernetes/updates.md";
+const MAINTENANCE: &str = "docs/kubernetes/maintenance.md";
+const BACKUP: &str = "docs/kubernetes/backup.md";
+const RESTORE: &str = "docs/kubernetes/restore.md";
 const RESOURCES: &str = "docs/kubernetes/consul-resources.md";
 
 /// Runs the first block of a section.
@@ -57,17 +59,17 @@ fn the_tasks_of_the_manual_work_as_printed() {
     let members = follow(&env, "docs/kubernetes/cluster.md", "Use the cluster");
     assert_eq!(members.matches(" alive ").count(), 5, "{members}");
     let load = KubeLoad::start(&env.kube, &env.namespace, NAME, 3);
-    for (heading, restarts) in [
-        ("Upgrade the agents", true),
-        ("Add or remove servers", false),
-        ("Restart the servers", true),
-        ("Pause the operator", false),
-        ("Grow the volumes", false),
-        ("Hibernate a cluster", true),
+    for (page, heading, restarts) in [
+        (UPDATES, "Upgrade the agents", true),
+        (MAINTENANCE, "Add or remove servers", false),
+        (MAINTENANCE, "Restart the servers", true),
+        (MAINTENANCE, "Pause the operator", false),
+        (MAINTENANCE, "Grow the volumes", false),
+        (MAINTENANCE, "Hibernate a cluster", true),
     ] {
         env.wait_pods_ready(NAME, 3);
         let before = env.server_uids(NAME);
-        follow(&env, MAINTENANCE, heading);
+        follow(&env, page, heading);
         assert_eq!(id(&env.wait_ready(NAME)), id(&formed), "{heading}");
         let kept = env.server_uids(NAME).intersection(&before).count();
         assert_eq!(kept, if restarts { 0 } else { 3 }, "{heading}");
@@ -75,7 +77,7 @@ fn the_tasks_of_the_manual_work_as_printed() {
     }
     let before = env.server_uids(NAME);
     let replace = "Replace a server that lost its volume";
-    follow(&env, "docs/operate/recovery.md", replace);
+    follow(&env, "docs/kubernetes/recovery.md", replace);
     env.wait_one_replaced(NAME, &before);
     load.check(&env.kube, "three-servers-server-2");
     rules.finish();
@@ -113,7 +115,7 @@ fn resources_backups_rotations_and_a_migration_work_as_printed() {
     let snapshot = snapshots[0]["metadata"]["name"].as_str().expect("a name");
     env.wait_phase_of(Resource::SNAPSHOTS, snapshot, "Completed");
     put(&env, SERVER, "after");
-    let restore = block(BACKUP, "Restore into a running cluster");
+    let restore = block(RESTORE, "Restore into a running cluster");
     apply(
         &env,
         &restore.replace("nightly-20261123-020000}", &format!("{snapshot}}}")),
@@ -184,7 +186,7 @@ echo '  nodeSelector: {{kubernetes.io/hostname: {}}}' >>deploy/samples/node-agen
     );
     shell(
         &env,
-        &(one_node + &block("docs/operate/client-agents.md", "On Kubernetes")),
+        &(one_node + &block("docs/kubernetes/client-agents.md", "Run client agents")),
     );
     env.wait_ready("node-agents");
     delete("node-agents");
