@@ -255,7 +255,7 @@ fn a_server_on_a_dead_node_is_named_and_replaced_as_the_page_says() {
     );
     let follow = |heading: &str| {
         let commands =
-            block("docs/operate/recovery.md", heading).replace("three-servers-server-2", server);
+            block("docs/kubernetes/recovery.md", heading).replace("three-servers-server-2", server);
         run(&env, &commands.replace("three-servers", "c"))
     };
 
@@ -341,7 +341,7 @@ fn two_dead_nodes_of_three_are_named_and_the_survivor_recovers() {
     for (server, _) in &victims {
         for heading in ["Move the server", "Replace a local volume"] {
             // Without a majority, the cluster is neither Available nor Ready.
-            let commands = block("docs/operate/recovery.md", heading);
+            let commands = block("docs/kubernetes/recovery.md", heading);
             for command in commands
                 .lines()
                 .filter(|line| !line.contains("kubectl wait"))

@@ -6,7 +6,8 @@ use tests::{Kube, Options, Resource, TestEnv, kubectl, source_path, wait_for};
 use crate::bad_days::{apply, block, run, wait_reason};
 use crate::secure::{consul_objects, get_with_token, make_object, secret_value};
 
-const BACKUP: &str = "docs/operate/backup.md";
+const BACKUP: &str = "docs/kubernetes/backup.md";
+const RESTORE: &str = "docs/kubernetes/restore.md";
 
 fn token(env: &TestEnv, cluster: &str, key: &str) -> String {
     secret_value(env, &format!("{cluster}-security"), key).expect("a token")
@@ -67,7 +68,7 @@ fn a_lost_cluster_is_rebuilt_from_a_tested_snapshot_as_the_manual_says() {
         &env,
         "kubectl delete consulcluster/three-servers secret/three-servers-security",
     );
-    let example = block(BACKUP, "Start a new cluster from a snapshot");
+    let example = block(RESTORE, "Start a new cluster from a snapshot");
     let file = file.as_str().expect("a file");
     apply(
         &env,

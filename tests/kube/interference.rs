@@ -52,7 +52,8 @@ fn an_older_copy_of_the_secret_is_reported_with_a_remedy_that_works() {
     let in_folder =
         |commands: &str| run(&env, &format!("cd {}\n{commands}", folder.path().display()));
     in_folder(
-        &block("docs/operate/recovery.md", "Restore a lost Secret").replace("three-servers", "c"),
+        &block("docs/kubernetes/recovery.md", "Restore a lost Secret")
+            .replace("three-servers", "c"),
     );
     let authorities = || secret_value(&env, "c-security", "ca.crt").expect("a CA");
     let before = authorities();

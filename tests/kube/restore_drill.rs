@@ -204,7 +204,7 @@ fn the_data_of_another_cluster_is_set_aside_as_the_manual_says() {
     for number in 0..2 {
         run(
             &env,
-            &nth_block("docs/operate/recovery.md", "Set data aside", number),
+            &nth_block("docs/kubernetes/recovery.md", "Set data aside", number),
         );
         assert_eq!(env.wait_ready(NAME)["status"]["clusterID"], id);
     }
