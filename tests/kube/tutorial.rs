@@ -1,51 +1,89 @@
 //! Runs the commands of docs/start/tutorial.md. The test bed takes the place of its first step, which needs kind.
 
-use tests::{TestEnv, kubectl};
+use tests::{TestEnv, kubectl, wait_for};
 
-use crate::bad_days::{block, run};
+use crate::bad_days::{nth_block, run};
 
-const STEPS: [&str; 6] = [
-    "2. Create a cluster",
-    "3. Create a token for the service",
-    "4. Run the service",
-    "5. Look it up in the catalog",
-    "6. Find it from another application",
-    "7. Remove an instance",
-];
-
-/// Separates the output of two steps.
-const MARK: &str = "[end of step]";
+const PAGE: &str = "docs/start/tutorial.md";
+const NAME: &str = "tutorial";
 
 #[test]
 #[ignore = "make test-all"]
-fn an_application_finds_another_as_the_tutorial_says() {
+fn the_tutorial_works_as_printed() {
     let env = TestEnv::new("tutorial");
     // As in the namespace `default` of kind.
     let level = "pod-security.kubernetes.io/enforce-";
     kubectl(&["label", "namespace", &env.namespace, level]).expect("the label is removed");
+    let follow = |step: &str, number: usize| run(&env, &nth_block(PAGE, step, number));
 
-    // One shell, because later steps use variables of earlier ones. Only a hang lasts as long as this `sleep` allows.
-    let bounded = "sleep() { ((SECONDS < 900)) || exit 1; command sleep \"$@\"; }\n";
-    let steps = STEPS.map(|step| block("docs/start/tutorial.md", step));
-    let script = bounded.to_owned() + &steps.join(&format!("echo '{MARK}'\n"));
-    let printed = run(&env, &script);
+    let formed = follow("2. Create a cluster", 0);
+    assert_three_peers(&formed);
 
-    let outputs: Vec<&str> = printed.split(MARK).collect();
-    let [peers, _, _, catalog, web, scaled] = outputs[..] else {
-        panic!("{printed}");
-    };
-    let pods = |output: &str| -> Vec<String> {
-        let names = output.lines().filter_map(|line| line.split(' ').next());
-        let pods = names.filter(|name| name.starts_with("api-"));
-        pods.map(str::to_owned).collect()
-    };
-    let count = |role: &str| peers.matches(role).count();
-    assert_eq!((count(" leader "), count(" follower ")), (1, 2), "{peers}");
-    let registered = pods(catalog);
+    let step = "3. Review the bootstrap";
+    // The last Events may be published after the status.
+    wait_for("the Events of the page", || {
+        let events = follow(step, 0);
+        let is_complete = contains_excerpt(&events, &nth_block(PAGE, step, 1));
+        is_complete.then_some(()).ok_or(events)
+    });
+
+    let repaired = follow("4. Watch a repair", 0);
+    assert!(repaired.lines().any(|line| line == "hello"), "{repaired}");
+    assert_three_peers(&repaired);
+    assert_ne!(id_of_server_2(&formed), id_of_server_2(&repaired));
+
+    let step = "5. Make a bad edit";
+    let before = env.server_uids(NAME);
+    let status = follow(step, 0);
+    let excerpt = nth_block(PAGE, step, 1);
+    assert!(contains_excerpt(&status, &excerpt), "{status}");
+    follow(step, 2);
+    assert_eq!(env.server_uids(NAME).intersection(&before).count(), 2);
+
+    follow("6. Create a token for a service", 0);
+    follow("7. Run the service", 0);
+    let catalog = follow("7. Run the service", 1);
+    let registered = api_pods(&catalog);
     assert_eq!(registered.len(), 2, "{catalog}");
+
+    let web = follow("8. Find the service through DNS", 0);
     assert!(
-        matches!(&pods(web)[..], [found] if registered.contains(found)),
+        matches!(&api_pods(&web)[..], [found] if registered.contains(found)),
         "{web}"
     );
-    assert_eq!(pods(scaled).len(), 1, "{scaled}");
+}
+
+/// Whether the output has the lines of the excerpt in order. Spacing is ignored, and `...` matches any text.
+fn contains_excerpt(output: &str, excerpt: &str) -> bool {
+    let normalize = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let output = normalize(output);
+    let mut rest = output.as_str();
+    for part in excerpt.lines().flat_map(|line| line.split("...")) {
+        let part = normalize(part);
+        let Some(start) = rest.find(part.as_str()) else {
+            return false;
+        };
+        rest = &rest[start + part.len()..];
+    }
+    true
+}
+
+#[track_caller]
+fn assert_three_peers(peers: &str) {
+    let count = |role: &str| peers.matches(role).count();
+    assert_eq!((count(" leader "), count(" follower ")), (1, 2), "{peers}");
+}
+
+fn id_of_server_2(peers: &str) -> &str {
+    let columns = peers
+        .lines()
+        .find_map(|line| line.strip_prefix("tutorial-server-2 "));
+    columns
+        .and_then(|columns| columns.split_whitespace().next())
+        .expect(peers)
+}
+
+fn api_pods(output: &str) -> Vec<&str> {
+    let names = output.lines().filter_map(|line| line.split(' ').next());
+    names.filter(|name| name.starts_with("api-")).collect()
 }
