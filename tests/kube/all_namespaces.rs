@@ -24,7 +24,7 @@ fn the_chart_installs_upgrades_and_uninstalls() {
         },
     );
     let follow = |heading: &str| {
-        let commands = block("docs/start/installation.md", heading);
+        let commands = block("docs/kubernetes/installation.md", heading);
         run(
             &env,
             &commands.replace("consulcluster-system", &env.namespace),

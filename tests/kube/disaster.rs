@@ -133,7 +133,7 @@ struct Reinstall<'a>(&'a TestEnv);
 impl Drop for Reinstall<'_> {
     fn drop(&mut self) {
         // Earlier tests leave resources whose operators are gone.
-        let page = std::fs::read_to_string(source_path("docs/start/installation.md"));
+        let page = std::fs::read_to_string(source_path("docs/kubernetes/installation.md"));
         let page = page.expect("a page");
         let mut blocks = page.split("```sh kubernetes\n");
         let removal = blocks.find(|block| block.starts_with("for kind in"));

@@ -213,6 +213,6 @@ echo '  nodeSelector: {{kubernetes.io/hostname: {}}}' >>deploy/samples/node-agen
     // Its roles belong to no namespace, and the chart of another test would refuse to replace them.
     shell(
         &env,
-        &block("docs/start/installation.md", "Uninstall the operator"),
+        &block("docs/kubernetes/installation.md", "Uninstall the operator"),
     );
 }
