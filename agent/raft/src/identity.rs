@@ -1,6 +1,6 @@
 //! The Raft identity of a server, stored in `raft/identity.json`.
 //!
-//! It is created and deleted with its folder, so that an id never returns with an empty log (`docs/start/bootstrap.md`,
+//! It is created and deleted with its folder, so that an id never returns with an empty log (`docs/reference/guarantees.md`,
 //! safety rule 7), and a folder that belongs to one cluster cannot join another (rule 3). Until the server promises
 //! or joins, each start takes a new id, so that copies of the folder in a machine image become distinct servers.
 

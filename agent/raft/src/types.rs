@@ -13,7 +13,7 @@ use agent_state::Outcome;
 /// Raft's own id of a server: random, made with and kept inside each `raft/` folder.
 ///
 /// Never the Consul node id, a pod name or an ordinal, which outlive that folder: an id that comes back with an
-/// empty log can elect itself from history (`docs/start/bootstrap.md`, safety rule 7).
+/// empty log can elect itself from history (`docs/reference/guarantees.md`, safety rule 7).
 pub type RaftId = u64;
 
 openraft::declare_raft_types!(

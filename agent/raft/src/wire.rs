@@ -27,7 +27,7 @@ const COPIED_BYTES_MAX: usize = 64 * 1024;
 /// Cluster, sender and receiver of a message.
 ///
 /// The receiver checks them first: a reused address may belong to another server, and a server may belong to another
-/// cluster (`docs/start/bootstrap.md`, safety rule 3).
+/// cluster (`docs/reference/guarantees.md`, safety rule 3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Route {
     pub(super) cluster: Uuid,

@@ -1,4 +1,4 @@
-//! Safety rule 7 (`docs/start/bootstrap.md`) with real processes: a server that lost its log must not elect itself, because
+//! Safety rule 7 (`docs/reference/guarantees.md`) with real processes: a server that lost its log must not elect itself, because
 //! acknowledged writes would be lost.
 
 use std::fs;

@@ -13,7 +13,7 @@ impl Consensus {
     /// Adds a learner, or changes the address or name of one.
     ///
     /// Takes a snapshot and purges the log first, so that no server receives a history with a single-voter
-    /// configuration (`docs/start/bootstrap.md`, safety rule 7).
+    /// configuration (`docs/reference/guarantees.md`, safety rule 7).
     pub async fn add_learner(&self, id: RaftId, node: PeerNode) -> Result<(), Error> {
         self.compact_log().await?;
         let nodes = BTreeMap::from([(id, node)]);
