@@ -1,5 +1,5 @@
 # Publishes a release when a tag such as v1.2.3 is pushed: images, chart and files, all with their provenance. How to make one:
-# docs/reference/releases.md. Actions are pinned by commit, because a tag can be moved.
+# deploy/release/README.md. Actions are pinned by commit, because a tag can be moved.
 name: release
 on:
   push:
