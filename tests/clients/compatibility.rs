@@ -91,12 +91,11 @@ fn page() -> String {
          This page is generated from tables that tests compare with running agents. To change it, see \
          [contributing](../contributing.md#common-changes).\n\n\
          | status | meaning |\n| --- | --- |\n\
-         | same | answers like Consul, as far as the clients below and the tests look |\n\
-         | differs | answers, with the difference in the note |\n\
+         | same | behaves like Consul in all tests |\n\
+         | differs | supported, with the difference in the note |\n\
          | missing | exists in Consul only |\n\
          | ours | exists in consulcluster only: [additional endpoints](endpoints.md) |\n\n\
-         ## Tested clients\n\
-         The column \"used by\" says which of these clients called an endpoint in a test.\n\n",
+         ## Tested clients\n",
     );
     for (name, what) in CLIENTS {
         let _ = writeln!(page, "- *{name}*: {what}");
@@ -120,15 +119,13 @@ fn page() -> String {
 }
 
 fn http_table(page: &mut String) {
-    page.push_str(
-        "\n## HTTP API\n| endpoint | status | note | used by |\n| --- | --- | --- | --- |\n",
-    );
+    page.push_str("\n## HTTP API\n| endpoint | status | note |\n| --- | --- | --- |\n");
     for row in http::ROWS {
         let status = label(row.status);
         let _ = writeln!(
             page,
-            "| `{} {}` | {status} | {} | {} |",
-            row.method, row.path, row.note, row.by
+            "| `{} {}` | {status} | {} |",
+            row.method, row.path, row.note
         );
     }
 }

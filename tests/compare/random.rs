@@ -124,7 +124,7 @@ fn shows(path: &str) -> Request {
                 "Built-in policies have other descriptions",
             ),
         ],
-        "acl/tokens" => &[("/*/*Index", "its own token, the anonymous one")],
+        "acl/tokens" => &[("/*/*Index", "can read the anonymous token")],
         _ => &[],
     };
     Request {

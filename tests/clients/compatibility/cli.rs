@@ -48,7 +48,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "join",
         Differs,
-        "a secondary replicates from a primary that was rebuilt without its data only after `-wan -accept-primary`",
+        "`-wan -accept-primary` lets a secondary replicate from a rebuilt, empty primary",
     ),
     ("keygen", Same, ""),
     (
@@ -66,7 +66,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "members",
         Differs,
-        "a last column `Release` has the consulcluster version; it says so if the token may see no member",
+        "a last column `Release` has the consulcluster version; warns if ACLs hide all members",
     ),
     (
         "migrate",
@@ -90,7 +90,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "snapshot",
         Differs,
-        "[another file format](../operate/backup.md#snapshot-formats), but Consul's are inspected and restored, too; Consul's binary saves and restores ours, but 1.16 cannot inspect them; `decode` prints the objects of the API; `agent` has one destination, a directory or S3; `restore -prefix` is ours",
+        "[another file format](../operate/backup.md#snapshot-formats); also inspects and restores Consul's snapshots; `snapshot agent` writes to one directory or S3 bucket; adds `restore -prefix`",
     ),
     (
         "status",
@@ -116,7 +116,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "acl",
         Differs,
-        "text has another layout of lists, times and `-expanded`: scripts use `-format=json`; `token update` keeps the identities that it is not given; an added service identity replaces an old one only if it narrows or includes its datacenters",
+        "the text layout differs, so use `-format=json` in scripts; `token update` keeps existing identities",
     ),
     (
         "connect",
@@ -164,7 +164,7 @@ pub(super) fn missing() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn table(page: &mut String) {
-    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. A flag without an effect gets a warning. A command finishes its work when its output is closed. Command lines run in `/bin/sh`, whatever `SHELL` is. `kv get -keys -recurse` obeys `-separator`, and `kv import` keeps every slash of a key. `consul` may be a link to `agent`. Of the proxies in `HTTP_PROXY` and `HTTPS_PROXY`, only those with `http://` are used.\n\n");
+    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. A flag without an effect gets a warning. A command finishes its work when its output is closed. Command lines run in `/bin/sh`, whatever `SHELL` is. `kv get -keys -recurse` obeys `-separator`, and `kv import` keeps every slash of a key. `consul` may be a link to `agent`. `HTTP_PROXY` and `HTTPS_PROXY` must be `http://` URLs.\n\n");
     page.push_str("| verb | status | note |\n| --- | --- | --- |\n");
     for (verb, status, note) in ROWS {
         let _ = writeln!(page, "| `{verb}` | {} | {note} |", label(*status));

@@ -12,7 +12,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     ("ConnectCAService/Sign", Differs, "only agents, ingress and API gateways get DNS names, so that no service can pose as one of them"),
     ("ConnectCAService/WatchRoots", Same, ""),
     ("DataplaneService/GetSupportedDataplaneFeatures", Same, ""),
-    ("DataplaneService/GetEnvoyBootstrapParams", Differs, "the name is in `service`; no `identity`, on which consul-dataplane does not depend"),
+    ("DataplaneService/GetEnvoyBootstrapParams", Differs, "returns `service`, but not `identity`"),
     ("DNSService/Query", Same, "with the token of the call, or else the agent's DNS token"),
     ("ServerDiscoveryService/WatchServers", Differs, "lists the servers that are alive in gossip, also a new one that is still catching up"),
     ("ConfigEntryService", Missing, "exported services are for cluster peering"),

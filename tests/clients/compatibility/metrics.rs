@@ -8,8 +8,8 @@ use super::label;
 const ROWS: &[(&str, Status, &str)] = &[
     ("`raft.commitTime`", Differs, "includes the time to apply the entry"),
     ("`kvs.apply`, `txn.apply`, `session.apply`, `catalog.register`, `catalog.deregister`, `prepared-query.apply`", Differs, "a follower measures the HTTP requests that it forwards, and client agents have these timers, too: sum over the servers only"),
-    ("`api.http`, `dns.*`, `leader.*` and the timers of the row above", Differs, "quantiles cover the last 512 values, in Consul the last 10 s"),
-    ("`autopilot.*`, `mesh.*`", Differs, "only the leader has them"),
+    ("`api.http`, `dns.*`, `leader.*` and the write timers", Differs, "quantiles cover the last 512 values (Consul: the last 10 s)"),
+    ("`autopilot.*`, `mesh.*`", Differs, "reported only by the leader"),
     ("`client.rpc.failed`", Differs, "no label `server`"),
     ("`state.*`, `members.*`", Differs, "no label `datacenter`"),
     ("`runtime.*`, `go_*`, `process_*`", Missing, "there is no Go runtime and no garbage collector; only [memory and threads](metrics.md#process) exist"),

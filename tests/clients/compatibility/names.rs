@@ -17,7 +17,7 @@ const ROWS: &[(&str, &str, &str, Status, &str)] = &[
         "web.service.consul",
         "SRV",
         Same,
-        "A, AAAA, SRV, CNAME, ANY; healthy instances only; one CNAME, and only if no instance has an address of the type",
+        "A, AAAA, SRV, CNAME, ANY; healthy instances only; a CNAME is returned only if no instance has a matching IP address",
     ),
     (
         "`TAG.SERVICE.service[.DC]`",
@@ -31,7 +31,7 @@ const ROWS: &[(&str, &str, &str, Status, &str)] = &[
         "_web._tcp.service.consul",
         "SRV",
         Differs,
-        "RFC 2782; `_udp` has all instances if none has that tag",
+        "RFC 2782; `_udp` returns all instances if none has that tag",
     ),
     (
         "`QUERY.query[.DC]`",
@@ -53,7 +53,7 @@ const ROWS: &[(&str, &str, &str, Status, &str)] = &[
         "5.0.0.10.in-addr.arpa",
         "PTR",
         Same,
-        "of nodes, else of services; IPv4 and IPv6",
+        "nodes take precedence over services; IPv4 and IPv6",
     ),
     (
         "`SERVICE.connect[.DC]`",
@@ -82,11 +82,11 @@ const ROWS: &[(&str, &str, &str, Status, &str)] = &[
 const DETAILS: &[&str] = &[
     "Answers without records have the SOA record of the zone, with which resolvers cache them.",
     "Queries are answered with records of their type only: no A for TXT, no PTR for A, and a CNAME for CNAME.",
-    "Unknown names below `addr` and `virtual` do not exist (Consul: they have no records), and the domain itself exists.",
+    "Unknown names below `addr` and `virtual` return NXDOMAIN, and the domain itself exists.",
     "Unknown reverse names are refused if there is no recursor (Consul: SERVFAIL).",
     "`recursors` are IP addresses, not host names. Only queries of class IN are passed on.",
     "At most 256 host names are resolved for one answer, fewer if that takes more than a second. Their records keep their own TTL. SRV answers have no TXT records.",
-    "`lan_ipv4` and `lan_ipv6` count only if the address is of the other family, and `wan` comes before `wan_ipv4` and `wan_ipv6`.",
+    "`lan_ipv4` and `lan_ipv6` are used only if the main address is of the other IP family. `wan` takes precedence over `wan_ipv4` and `wan_ipv6`.",
     "Names below `connect`, `ingress` and `virtual` have one label. Consul ignores further ones.",
 ];
 

@@ -67,7 +67,7 @@ const ROWS: &[(&str, &str, Status, &str)] = &[
         "2.0",
         "ports of upstreams (`destination_port`, `local_service_ports`)",
         Differs,
-        "stored and shown for proxies; the agent configures none",
+        "stored and returned, but not applied to proxies",
     ),
     (
         "2.1",
@@ -85,7 +85,7 @@ const ROWS: &[(&str, &str, Status, &str)] = &[
         "2.1",
         "`SERVICE.api-gateway` in DNS",
         Differs,
-        "routes that are not bound count, too",
+        "also includes unbound routes",
     ),
     (
         "2.1",
@@ -103,7 +103,7 @@ const ROWS: &[(&str, &str, Status, &str)] = &[
         "2.1",
         "`connect redirect-traffic` with nftables",
         Missing,
-        "it writes iptables rules",
+        "only iptables is supported",
     ),
 ];
 
