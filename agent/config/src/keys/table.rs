@@ -23,7 +23,7 @@ const ONLY_GRPC: &str = "only gRPC uses it: set tls.grpc.use_auto_cert";
 const ONLY_RPC: &str = "hostnames are verified between agents only: use tls.internal_rpc";
 const NOT_CONFIGURABLE: &str = "Consul also accepts and ignores it";
 const NO_AUTO_CONFIG: &str = "this version cannot distribute configuration with a JWT: write it to the client's file, and use auto_encrypt { tls = true } for its certificate, which servers issue with auto_encrypt { allow_tls = true }";
-const NO_FILTER: &str = "this version cannot restrict access this way";
+const NO_SOCKET_MODE: &str = "this version cannot set the owner or mode of Unix sockets";
 const NO_RAFT_2: &str = "this version supports raft protocol 3 only";
 const NO_CLOUD: &str = "use provider=aws, provider=azure or provider=gce in retry_join";
 
@@ -400,7 +400,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("ui_config.metrics_proxy", Warned(NO_UI_METRICS)),
     ("ui_content_path", Renamed("ui_config.content_path")),
     ("ui_dir", Renamed("ui_config.dir")),
-    ("unix_sockets", Refused(NO_FILTER)),
+    ("unix_sockets", Refused(NO_SOCKET_MODE)),
     ("use_streaming_backend", Warned(NO_STREAMING)),
     ("verify_incoming", Renamed("tls.defaults.verify_incoming")),
     ("verify_incoming_https", Renamed("tls.https.verify_incoming")),

@@ -373,7 +373,7 @@ mod tests {
                 Operation::of_request(&Request::RenewSession(id)),
             ),
             (
-                "Bad news",
+                "Failure reports",
                 Operation::of_command(&deregister).or_bad_news(true),
             ),
             (
