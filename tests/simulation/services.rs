@@ -10,6 +10,9 @@
 //! | `readers.rs`, `deadlines.rs` | follow the catalog, and time every difference |
 //! | `audit.rs` | DNS, the status and its remedies |
 //! | `shrink.rs` | cuts a failed plan down |
+//!
+//! `SEED=17 STEPS=2,5,6` runs only these steps of a seed. The model has no sidecars, script checks, check outputs,
+//! `enable_tag_override` or `deregister_critical_service_after`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -58,22 +61,35 @@ const LATENCY_MAX: Duration = Duration::from_millis(15);
 /// Time limit for what no rule gives a time for, such as an election or a join.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// The rule that a run has broken. `docs/internals/testing.md` explains each.
+/// The rule that a run has broken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 enum Broken {
+    /// A rule of Raft is broken, or an agent exits or does not reach the servers again.
     Cluster,
+    /// A call gets another status code than the model expects.
     WrongResponse,
+    /// An agent's services and checks differ from the model after a call, reload or start.
     AgentDiffers,
+    /// A failure, maintenance or deregistration reaches the catalog late, although one of the agent's tokens may report it.
     LateBadNews,
+    /// A permitted recovery, or another change that nothing refuses, reaches the catalog late.
     LateGoodNews,
+    /// A blocking query at a client lags behind the catalog.
     LateWatcher,
+    /// A client's DNS answers do not follow the catalog in time.
     WrongDns,
+    /// An answer lists a new instance without its checks.
     WithoutChecks,
+    /// An answer shows an unhealthy instance as healthy.
     DeadServed,
+    /// An answer shows a registration or recovery that no token was permitted to write.
     NoRight,
+    /// The status shows no problem although a row is refused or not stored.
     MissedProblem,
+    /// The status shows a problem although there is none.
     FalseProblem,
+    /// The printed remedies do not work.
     DeadEnd,
 }
 

@@ -11,6 +11,9 @@
 //! | `losses.rs` | where the guarantees accept a loss |
 //! | `ending.rs`, `remedies.rs` | after the faults: the cluster gets well by itself, or by the printed remedies |
 //! | `shrink.rs` | cuts a failed plan down |
+//!
+//! With `SEED`, `--plan` prints the plan, `--shrink` minimises it, and `PLAN` replaces it. `IGNORE=false-ready` skips one of
+//! the checks that run while faults last.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -8,6 +8,9 @@
 //!
 //! A stream carries one request and one response. Both sides first send 16 random bytes, from which the key of this
 //! stream is derived, so a recorded stream cannot be replayed.
+//!
+//! A restarted process accepts a replayed datagram once. The damage is limited, because each SWIM message names an
+//! incarnation and a receiver.
 
 use std::collections::BTreeMap;
 use std::io;

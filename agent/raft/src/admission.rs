@@ -1,6 +1,6 @@
 //! Decides which votes and appends reach Raft, although disks may have been copied, rolled back or recovered. Pure.
 //!
-//! [`Knowledge::admit`] has all rules, `gate` calls it, and `model` explores it. `docs/internals/admission.md` has the
+//! [`Knowledge::admit`] has all rules, `gate` calls it, and `model` explores it. `docs/internals/identity.md` has the
 //! argument.
 
 use tokio::time::Instant;
@@ -97,20 +97,36 @@ pub(super) type Verdict = Result<Pass, Refusal>;
 /// The rules have names, so that the model can show what goes wrong without each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
+    /// Until its first commit, a recovered server listens only to the servers in its new configuration.
     IgnoreLeftOut,
+    /// Epochs that contradict this server's epochs are refused.
     RefuseFork,
+    /// After another server's recovery, this server forgets the commits that its own log lacks.
     FollowRecovery,
+    /// A server that has recently heard from a leader does not follow a recovery.
     KeepLiveLeader,
+    /// No vote is granted in a term whose leader is known.
     NoVoteInLedTerm,
+    /// No vote is granted to a log that lacks the floor: the last entry that is known to be committed.
     NoVoteBelowFloor,
+    /// A voter whose log contradicts the floor treats the candidate as up to date. Only this rule permits more than Raft. It
+    /// is safe because the contradicting entries can never be committed, and the candidate has the floor.
     IgnoreDeadEntries,
+    /// Appends are refused if a later leader is known.
     RefuseDeposedLeader,
+    /// Appends from a second process in the same term are refused.
     RefuseSecondLeader,
+    /// No entry may replace a committed entry.
     RefuseContradiction,
+    /// A process that heard of a recovery before it had a leader starts no election.
     NoCampaignAfterRecovery,
+    /// A server without the floor starts no election. A single voter would otherwise elect itself.
     NoCampaignBelowFloor,
+    /// A leader steps down if a later leader is known.
     YieldToLaterLeader,
+    /// A leader steps down if its log contradicts the floor.
     YieldToCommit,
+    /// The recovery of another server deposes no leader.
     OutlastRecovery,
 }
 

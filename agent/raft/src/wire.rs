@@ -238,6 +238,7 @@ impl From<AppendResult<TypeConfig>> for WireAppendResponse {
     fn from(result: AppendResult<TypeConfig>) -> Self {
         match result {
             Ok(matching) => Self::Matching(matching.map(Into::into)),
+            // The wire format has no hint, so a leader finds the end of a follower's log by binary search.
             Err(AppendError::Conflict { log_id, hint: _ }) => Self::Conflict(log_id.into()),
             Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }

@@ -2,6 +2,13 @@
 //!
 //! docs/internals/mesh.md lists what it promises Envoy, and `stream/model.rs` checks that. One response of each type is
 //! unacknowledged at most, so a slow proxy skips versions instead of queueing them.
+//!
+//! Known limits:
+//! - If Envoy rejects a route while a draining filter chain keeps an old version, the listener runs the old version.
+//! - If a stream ends while a changed cluster warms, and the next stream does not know the endpoints, Envoy uses its cached
+//!   endpoints after 15 s. A cluster that had host names then has no endpoints.
+//! - Envoy reports no version for the resources that it applied from a rejected response. If the stream ends at that moment,
+//!   the next stream cannot remove them.
 
 mod subscription;
 

@@ -2,6 +2,8 @@
 //!
 //! A schedule has at most one Job for this, which names its snapshot in an annotation. The Job is deleted only after its
 //! result is in the status. One that failed stays for its logs until the next test.
+//!
+//! The Job is an ordinary restore with a server as its sidecar, so it needs no command that older agents lack.
 
 use std::time::Duration;
 

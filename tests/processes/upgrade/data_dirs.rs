@@ -1,5 +1,14 @@
 //! Data folders and snapshots of earlier releases: this version opens them with all their data.
 //! `docs/internals/testing.md` describes how to add a release.
+//!
+//! Each release has these files in `tests/data-dirs`:
+//! - `data/`: the data directory of a killed server, with rows in both the Raft snapshot and the log
+//! - `state.snap`: the result of `agent snapshot save`
+//! - `contents.json`: keys, locks, services and the cluster ID
+//! - `config.json`, `answers.json` (since 0.2.0): the server's configuration and responses. Today's responses may only add
+//!   to them.
+//! - `client/` (since 0.3.0), `client.json` (since 0.4.0): a killed client's data directory, and its services and checks
+//! - `secondary/` (since 0.5.0): the data directory of a killed server of a secondary datacenter
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -2,6 +2,8 @@
 //!
 //! Commands run as they are printed. Steps in words are recognized by a phrase, and one without a known phrase does
 //! nothing. The person knows only which machines exist, and decides only what a step leaves open.
+//!
+//! Add a phrase for each new remedy. `recover` and `set-aside` use the real disk, so they are only imitated here.
 
 use agent_types::alarm::AlarmKind;
 use agent_types::diagnosis::{Problem, Step};

@@ -15,6 +15,7 @@ use super::{MAIN_RUNTIME, ROLE, Role, ThreadId};
 const THREAD_IDLE_TIME_MAX: Duration = Duration::from_secs(3600);
 
 /// Interval at which a blocking pool is given work, so that its last thread never ends.
+/// tokio panics when the pool has no thread and cannot start one.
 const THREAD_USE_INTERVAL: Duration = Duration::from_secs(1500);
 
 /// Threads that must be available when a runtime is created: one for its blocking pool, and one for the log.

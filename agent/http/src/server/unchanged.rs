@@ -3,6 +3,9 @@
 //! The state wakes a query when one of its rows changes, also one that a filter or the token hides, and has one index for
 //! all config entries. For such queries the agent remembers a digest of each response. The `?index=` of the next request
 //! then says which response the client has, without a second evaluation.
+//!
+//! A query still returns unchanged if its response is too large for a digest, if another agent sent the previous response,
+//! or if only `passing` or the anonymous token hides the row.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash as _, Hasher as _, RandomState};

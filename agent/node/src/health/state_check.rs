@@ -5,6 +5,8 @@
 //! the blocking pool, while writes go on.
 //!
 //! Every server keeps a copy of the findings, so that an alarm outlasts a change of leader and a restart.
+//!
+//! Findings are kept only in memory. A wrong state that the majority shares, such as from a leader's snapshot, is not found.
 
 mod follow;
 mod hash;

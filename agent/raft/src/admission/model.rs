@@ -1,5 +1,10 @@
 //! A model checker for the rules: a breadth-first search of every state of three servers within some bounds.
-//! `docs/internals/admission.md` describes the properties, and what the model leaves out.
+//!
+//! Each search starts with three voters, a leader and two committed entries. Responses may be late or lost. States are
+//! compared by a 64-bit hash. `Violation` lists the properties.
+//!
+//! The model leaves out snapshots, configuration changes, pre-votes, leases, late requests, and responses that outlive the
+//! rollback of a disk.
 
 use std::collections::{HashSet, VecDeque};
 use std::hash::BuildHasher as _;

@@ -12,6 +12,7 @@ use super::snapshot::{self, RowSink};
 use crate::encoding;
 
 /// Version of the canonical form. Hashes of different versions or releases are not compared.
+/// Raise the version if the rows change within a release.
 pub const CANONICAL_VERSION: u8 = 1;
 
 /// Name of the table of ACLs, which has the secrets of the tokens.

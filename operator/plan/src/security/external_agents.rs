@@ -1,5 +1,7 @@
 //! Agents that are not pods of the cluster, such as those on virtual machines. The operator cannot
 //! configure them, so it waits for a confirmation before a stage that could disconnect them.
+//!
+//! Agents are confirmed by name, so that the operator also waits for an agent that joins later.
 
 use super::Stages;
 use super::decide::Evidence;

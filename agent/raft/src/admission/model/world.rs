@@ -10,17 +10,27 @@ pub(super) const COPY: usize = 3;
 /// The term of a recovery: beyond all others within the bounds.
 pub(super) const RECOVERY_TERM: u8 = 20;
 
-/// A broken property. `docs/internals/admission.md` says when each must hold.
+/// A broken property.
+///
+/// The first four are checked unless a copy runs, a server was recovered, or a rolled-back server did not hear of the last
+/// commit and leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Violation {
     LostWrite,
     TwoLeaders,
     IncompleteLeader,
     FalseAlarm,
+    /// A server replaces an applied entry or continues another log. Also checked after a fork, unless a power loss has
+    /// erased epochs.
     MixedHistories,
+    /// A vote that Raft would grant is withheld. Checked with intact disks.
     BlockedElection,
+    /// A majority with all committed entries or a recovered server cannot commit, or a former voter cannot rejoin. Checked
+    /// unless the history has forked or a copy runs.
     Stuck,
+    /// Returning voters that know of a recovery elect a leader. Always checked.
     SecondCluster,
+    /// A recovery deposes the latest leader (checked with intact disks), or makes its followers forget commits.
     StoppedByRecovery,
 }
 

@@ -29,6 +29,7 @@ service_prefix "" { policy = "read" intentions = "read" }
 #[serde(rename_all = "camelCase", default)]
 pub struct Record {
     /// Grows with each change: the time of it, in seconds since 1970, or more.
+    /// It keeps an older record from a restored snapshot from removing a trusted CA.
     pub serial: i64,
     /// The CAs of its servers' certificates, in PEM format.
     pub authorities: String,
