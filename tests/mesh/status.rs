@@ -138,7 +138,7 @@ fn a_proxy_of_a_client_is_refused_rejects_and_is_cut_off_and_each_remedy_ends_th
         format!("agent troubleshoot proxy -envoy-admin-endpoint={ip}:19000 -upstream-envoy-id=api");
     let way = shell(&own, &way).stdout;
     assert!(
-        way.contains("Envoy has rejected") && way.contains("ends at: listener"),
+        way.contains("Envoy has rejected") && way.contains("First failed check: listener"),
         "{way}"
     );
 
@@ -215,7 +215,7 @@ fn troubleshoot_says_where_the_way_ends_until_requests_pass() {
 
     wait_for_way("api", 2, "has 0 of 1 healthy");
     agent.set_health("api", "passing");
-    let screen = wait_for_way("api", 2, "ends at: intention");
+    let screen = wait_for_way("api", 2, "First failed check: intention");
     let remedy = screen
         .lines()
         .find_map(|line| line.trim().strip_prefix("-> agent intention"));

@@ -66,7 +66,7 @@ pub struct Settings {
     pub root_cert: String,
 }
 
-/// Type of the root's key. Keys of services have the same type.
+/// Type of the root's key. The keys that agents generate for services are always P-256.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum KeyKind {
     /// `ec`, 256

@@ -17,7 +17,7 @@ use agent_types::spiffe::ServiceId;
 use envoy::Envoy;
 use path::{Decision, Outcome, Upstream};
 
-/// Exit code if the way ends somewhere.
+/// Exit code if a check fails.
 const BROKEN: u8 = 2;
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -48,7 +48,7 @@ struct UpstreamsFlags {
 }
 
 /// Follows the way from a running Envoy to one upstream: listener, route, healthy endpoints, certificate and intention.
-/// The agent is asked for the intention, which needs service:read on the upstream. The exit code is 2 if the way ends.
+/// The agent is asked for the intention, which needs service:read on the upstream. The exit code is 2 if a check fails.
 #[derive(Parser)]
 struct ProxyFlags {
     #[command(flatten)]
@@ -149,7 +149,7 @@ async fn proxy(args: &[String], io: &mut Io<'_>) -> CommandResult {
     }
     let end = checks.iter().find(|check| check.outcome == Outcome::Failed);
     match end {
-        Some(check) => writeln!(io.out, "\nThe way ends at: {}.", check.stage)?,
+        Some(check) => writeln!(io.out, "\nFirst failed check: {}.", check.stage)?,
         None => writeln!(
             io.out,
             "\nThis proxy lets requests through. If they fail, check the sidecars of the upstream with 'agent connect proxy-status', and its application."

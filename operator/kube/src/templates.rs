@@ -105,7 +105,7 @@ impl Kube {
 
     fn warn_unguarded(&mut self, why: &str) {
         let note =
-            format!("a pod that is deleted before its turn gets the new template, too: {why}");
+            format!("a deleted pod gets the new template before the rollout reaches it: {why}");
         self.objects.warnings.push(("UnguardedRollout", note));
     }
 

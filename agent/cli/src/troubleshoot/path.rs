@@ -365,15 +365,15 @@ fn endpoints<'a>(envoy: &'a Envoy, name: &str) -> (Check, Option<&'a Cluster>) {
 fn certificate(envoy: &Envoy, now: Timestamp) -> Check {
     let stage = "certificate";
     match envoy.identity.as_ref().zip(envoy.certificate_expires_at) {
-        None => Check::failed(stage, "Envoy has none of the mesh", SEE_STATUS),
+        None => Check::failed(stage, "Envoy has no mesh certificate", SEE_STATUS),
         Some((id, end)) if end <= now => Check::failed(
             stage,
-            format!("that of {} expired at {end}", id.service),
+            format!("the certificate of {} expired at {end}", id.service),
             "Envoy gets a new one when it is connected to its agent, and the cluster has a leader: run 'agent status'.",
         ),
         Some((id, end)) => Check::passed(
             stage,
-            format!("that of {} is valid until {end}", id.service),
+            format!("the certificate of {} is valid until {end}", id.service),
         ),
     }
 }

@@ -70,8 +70,8 @@ impl Membership {
         if let Some(address) = unreachable.iter().find_map(|one| one.replacement) {
             tracing::warn!(
                 target: "agent",
-                "(WAN) not joining {address}: it is a new primary datacenter {primary}, which has restored no snapshot of the former. \
-                 Restore one there, or run `agent join -wan -accept-primary {address}` to replace the replicated ACLs and config entries by its own"
+                "(WAN) not joining {address}: the primary datacenter {primary} is a new cluster that was not restored from a snapshot of the previous primary. \
+                 Restore a snapshot in {primary}, or run `agent join -wan -accept-primary {address}` to replace this datacenter's replicated ACLs and config entries with those of the new cluster"
             );
         }
     }
