@@ -25,6 +25,8 @@ ADVISORIES = cargo-deny --offline check advisories
 # Features of shared dependencies follow from the packages that a command names. All commands for tests name the whole workspace,
 # or cargo would compile the agent and the operator again for some of them.
 PROGRAMS := --workspace --locked --bin agent --bin operator
+# Enables the binaries `bench` and `compare`.
+TOOLS := --features tests/tools
 
 # Release programs are compiled without the features that tests need; those of images for what `make profile` has counted, if
 # it has. Their command names nothing else, or the profile would not fit (deploy/release/profile).
@@ -144,12 +146,12 @@ profile:
 
 # The programs as `cargo install` builds them. BENCH=kube makes a Kubernetes of its own.
 ## Measures beside etcd, and writes the tables of docs/reference/benchmarks.md
-## CONSUL=PATH: also beside that Consul binary; CONSUL_NOTE=TEXT: how it differs from a release
-## BENCH=cluster, core, watchers, million, dns, catalog or secure: prints one part
-## BENCH=health, large, production, huge, instructions, mesh, agents, hollow, gossip or kube: writes a table of its own
+## CONSUL=PATH: also beside that Consul binary; CONSUL_NOTE=TEXT: how it was built
+## BENCH=cluster, secure, kv, watchers, dns or catalog: prints one part of the summary
+## BENCH=health, large, production, mesh, hollow, agents, kube or instructions: writes a table of its own
 bench: prepare
 	$(RELEASE) $(RELEASE_PROGRAMS) $(if $(filter instructions,$(BENCH)),--features rustix/use-libc-auxv)
-	$(RELEASE) -p tests --bin bench --bin bench-limit
+	$(RELEASE) -p tests $(TOOLS) --bin bench
 	@if [ "$(BENCH)" != kube ]; then CONSUL="$(CONSUL)" target/release/bench; exit; fi; \
 	tests/scripts/setup kube && tests/kube/testbed up && tests/kube/testbed images target/release && \
 	    tests/kube/testbed run target/release/bench; \
@@ -166,7 +168,7 @@ screenshots:
 ## Sends the same requests to the agent and to CONSUL=PATH, and prints the differences
 ## GROUP="kv acl": only these files of tests/compare/requests; GROUP=random or random-agent, SEED=N: one seed again
 compare:
-	$(CARGO) build $(PROGRAMS) --bin compare
+	$(CARGO) build $(PROGRAMS) $(TOOLS) --bin compare
 	CONSUL="$(CONSUL)" target/debug/compare $(GROUP)
 
 ## Copies a cluster of CONSUL=PATH with `agent migrate`, and prints the times
@@ -200,9 +202,9 @@ lint: prepare
 	$(CARGO) fmt --all --check
 	tests/scripts/lint-scripts
 	tests/simulation/bugs/run check
-	$(TIMED) step "clippy" $(CARGO) clippy --workspace --all-targets --locked -- -D warnings
+	$(TIMED) step "clippy" $(CARGO) clippy --workspace $(TOOLS) --all-targets --locked -- -D warnings
 	@# --all-targets leaves out the targets with `test = false`.
-	$(CARGO) clippy --workspace --test '*' --locked -- -D warnings
+	$(CARGO) clippy --workspace $(TOOLS) --test '*' --locked -- -D warnings
 	@# Together with the tests that follow, no core idles while one large crate is compiled.
 	$(TIMED) step "build" $(CARGO) build $(PROGRAMS) $(if $(filter basic local,$(PARTS)),--tests)
 	@for crd in $(CRDS); do \
@@ -216,7 +218,7 @@ lint: prepare
 
 ## Builds the API documentation, and fails on warnings
 docs: prepare
-	RUSTDOCFLAGS="-D warnings" $(TIMED) step "docs" $(CARGO) doc --workspace --no-deps --locked
+	RUSTDOCFLAGS="-D warnings" $(TIMED) step "docs" $(CARGO) doc --workspace $(TOOLS) --no-deps --locked
 
 ## `lint` and `docs`, and checks dependencies and workflows; changes no file
 verify: lint docs
@@ -228,8 +230,8 @@ verify: lint docs
 ## Corrects what `lint` finds, where that is possible
 fix:
 	$(CARGO) fmt --all
-	$(CARGO) clippy --workspace --all-targets --locked --fix --allow-dirty --allow-staged
-	$(CARGO) clippy --workspace --test '*' --locked --fix --allow-dirty --allow-staged
+	$(CARGO) clippy --workspace $(TOOLS) --all-targets --locked --fix --allow-dirty --allow-staged
+	$(CARGO) clippy --workspace $(TOOLS) --test '*' --locked --fix --allow-dirty --allow-staged
 	$(CARGO) build $(PROGRAMS)
 	for crd in $(CRDS); do target/debug/operator crd $$(basename $$crd .yaml) > $$crd && cp $$crd $(CHART_CRD) || exit 1; done
 	target/debug/operator crd --reference > $(CRD_REFERENCE)

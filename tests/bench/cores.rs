@@ -52,9 +52,9 @@ pub(crate) fn take_those_of_servers() {
     stay_on(&cores().servers);
 }
 
-/// The numbers of the cores that servers run on.
-pub(crate) fn of_servers() -> &'static [usize] {
-    &cores().servers
+/// Whether servers that use so many cores have no CPU to spare. Under a fixed load, such servers are overloaded.
+pub(crate) fn are_saturated(used_cores: f64) -> bool {
+    used_cores >= 0.9 * cores().servers.len() as f64
 }
 
 /// How many there are.
@@ -155,6 +155,13 @@ mod tests {
             };
             assert_eq!(Cores::divide(all), wanted);
         }
+    }
+
+    #[test]
+    fn servers_are_saturated_when_they_use_nearly_all_their_cores() {
+        let available = cores().servers.len() as f64;
+        assert!(are_saturated(available * 0.99));
+        assert!(!are_saturated(available * 0.73));
     }
 
     #[test]

@@ -8,9 +8,8 @@ use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{Name, RecordType};
 use tests::Agent;
 
-use crate::servers::{consul_servers, servers};
-use crate::table::{Figure, Goal, Row, Who, row};
-use crate::usage::Usage;
+use crate::servers::System;
+use crate::table::{Figure, Row, row};
 use crate::{cores, setting};
 
 const CLIENTS: usize = 8;
@@ -27,58 +26,26 @@ const ROUNDS: usize = 3;
 /// After this without an answer a client asks anew: datagrams get lost.
 const LOST_AFTER: Duration = Duration::from_millis(500);
 
-/// What a load reached.
-struct Sample {
-    per_second: f64,
-    /// Microseconds on a processor for each answer.
-    cpu_each: f64,
-    /// Share of the load generator.
-    generator: f64,
-}
-
 pub(crate) fn measure() -> Vec<Row> {
     let time = Duration::from_secs(setting("BENCH_DNS_SECONDS", 3).max(1));
-    let (ours, consul) = (servers(), consul_servers());
-    for cluster in [Some(&ours), consul.as_ref()].into_iter().flatten() {
-        register(&cluster["A"]);
+    let systems = System::start_all();
+    for system in &systems {
+        register(&system.cluster["A"]);
         // Consul's servers answer from their own copy.
-        cluster.wait_until_equal(&["A", "B", "C"]);
+        system.cluster.wait_until_equal(&tests::SERVERS);
     }
-    let kinds = [
-        (
-            "A",
-            RecordType::A,
-            Some(Goal::TimesAtLeast(5.0, Who::Consul)),
-        ),
-        ("SRV, with addresses", RecordType::SRV, None),
-    ];
-    let rows = kinds.into_iter().flat_map(|(what, kind, goal)| {
-        let (mut own, mut consuls) = (Vec::new(), Vec::<Sample>::new());
-        for _ in 0..ROUNDS {
-            own.push(sample(&ours["A"], kind, time));
-            consuls.extend(
-                consul
-                    .as_ref()
-                    .map(|consul| sample(&consul["A"], kind, time)),
-            );
+
+    let rows = [RecordType::A, RecordType::SRV].map(|kind| {
+        let label = format!("DNS lookups ({kind}) of a service with {INSTANCES} instances");
+        let mut row = row(label, "/s");
+        for system in (0..ROUNDS).flat_map(|_| &systems) {
+            let server = SocketAddr::from((system.cluster["A"].ip, 8600));
+            let rate = cores::generate(CLIENTS, || load(server, kind, time));
+            row = system.record(row, Figure::under_load([rate]));
         }
-        let rates = |samples: &[Sample]| {
-            Figure::under_load(samples.iter().map(|one| (one.per_second, one.generator)))
-        };
-        let costs =
-            |samples: &[Sample]| -> Vec<f64> { samples.iter().map(|one| one.cpu_each).collect() };
-        let mut answers = row(what, "/s")
-            .ours(rates(&own))
-            .with(Who::Consul, rates(&consuls));
-        if let Some(goal) = goal {
-            answers = answers.goal(goal);
-        }
-        let cost = row(format!("{what}: CPU of the server per request"), "us")
-            .ours(costs(&own))
-            .with(Who::Consul, costs(&consuls));
-        [answers, cost]
+        row
     });
-    rows.collect()
+    rows.into()
 }
 
 /// Registers the instances of the service.
@@ -90,18 +57,6 @@ pub(crate) fn register(agent: &Agent) {
             "Service": {"Service": "web", "Port": 80},
         });
         agent.put("/v1/catalog/register", &node.to_string());
-    }
-}
-
-fn sample(agent: &Agent, kind: RecordType, time: Duration) -> Sample {
-    let server = SocketAddr::from((agent.ip, 8600));
-    let before = Usage::of(agent.pid());
-    let (per_second, generator) = cores::generate(CLIENTS, || load(server, kind, time));
-    let cpu = (Usage::of(agent.pid()) - &before).cpu();
-    Sample {
-        per_second,
-        cpu_each: cpu.as_secs_f64() * 1e6 / (per_second * time.as_secs_f64()).max(1.0),
-        generator,
     }
 }
 

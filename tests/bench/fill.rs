@@ -19,17 +19,6 @@ const WRITERS: usize = 8;
 /// Writes keys that consist of `prefix` and seven digits. `path` is that of the transactions of an agent: `/v1/txn`, behind
 /// whatever leads to it.
 pub(crate) fn fill(server: SocketAddr, path: &str, prefix: &str, keys: Range<usize>) {
-    fill_with(server, path, prefix, keys, &VALUE);
-}
-
-/// As [`fill`], with another value.
-pub(crate) fn fill_with(
-    server: SocketAddr,
-    path: &str,
-    prefix: &str,
-    keys: Range<usize>,
-    value: &[u8],
-) {
     let next = AtomicUsize::new(keys.start);
     std::thread::scope(|scope| {
         for _ in 0..WRITERS {
@@ -40,7 +29,7 @@ pub(crate) fn fill_with(
                     if from >= keys.end {
                         break;
                     }
-                    let body = transaction(prefix, from..keys.end.min(from + BATCH), value);
+                    let body = transaction(prefix, from..keys.end.min(from + BATCH), &VALUE);
                     let reply = connection.request("PUT", path, body.as_bytes());
                     let reply = reply.expect("an answer");
                     assert_eq!(reply.status, 200, "{}", reply.text());

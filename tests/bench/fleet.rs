@@ -4,7 +4,6 @@
 
 use std::fs;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use tests::{AddressBlock, Agent, Cluster, Http, SERVERS, eventually};
@@ -12,7 +11,6 @@ use tests::{AddressBlock, Agent, Cluster, Http, SERVERS, eventually};
 use crate::cores;
 use crate::servers::servers_with;
 use crate::table::Row;
-use crate::usage::Usage;
 
 /// Agents of one block of addresses.
 const HOSTS: usize = 250;
@@ -125,21 +123,6 @@ impl Fleet {
     pub(crate) fn servers(&self) -> impl Iterator<Item = &Agent> {
         SERVERS.into_iter().map(|name| &self.cluster[name])
     }
-
-    /// The CPU time that everybody has used so far.
-    pub(crate) fn used(&self) -> Used {
-        let cpu = |agent: &Agent| Usage::of(agent.pid()).cpu();
-        Used {
-            clients: self.agents.iter().map(cpu).sum(),
-            servers: self.servers().map(cpu).sum(),
-        }
-    }
-}
-
-/// Sums of CPU time.
-pub(crate) struct Used {
-    pub(crate) clients: Duration,
-    pub(crate) servers: Duration,
 }
 
 /// How many rows an answer has. Two cores that start many agents at once may not have the time for it.

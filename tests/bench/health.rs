@@ -1,10 +1,9 @@
-//! The services and checks of a client: how soon a failure is known elsewhere, and how the client's work grows with them.
+//! The services and checks of a client: how soon a failure is known elsewhere.
 //!
-//! `BENCH_SERVICES` (default 200) is the number of services on a client. The large client has ten times as many.
+//! `BENCH_SERVICES` (default 200) is the number of services on a client.
 
 mod dead_leader;
 mod failure;
-mod growth;
 
 use std::time::Duration;
 
@@ -16,13 +15,12 @@ use crate::table::Row;
 use crate::{REQUEST_LIMIT, setting};
 
 /// The setting for the number of services.
-pub(crate) const SIZE: &str = "BENCH_SERVICES";
+const SIZE: &str = "BENCH_SERVICES";
 
 pub(crate) fn measure() -> Vec<Row> {
     let services = setting(SIZE, 200).max(2) as usize;
     let mut rows = failure::measure(services);
     rows.extend(dead_leader::measure());
-    rows.extend(growth::measure(services));
     rows
 }
 

@@ -2,6 +2,9 @@
 //!
 //! `BENCH_AGENTS=NAME=PATH,...` names other binaries of the agent to compare with. `BENCH_REQUESTS` (default 1,000) is the
 //! number of requests of each kind in a round, and a fifth of the queries for A records.
+//!
+//! Build other binaries with `--release --features rustix/use-libc-auxv`. Without that feature, rustix reads the vDSO, which
+//! valgrind has unmapped.
 
 use std::fs;
 use std::net::UdpSocket;
@@ -13,12 +16,12 @@ use hickory_proto::rr::RecordType;
 use serde_json::json;
 use tests::{Cluster, Connection, DEADLINE, binary, write_until_accepted};
 
-use crate::table::{Goal, Row, median, row};
+use crate::table::{Row, median, row};
 use crate::value::{VALUE, changed};
 use crate::{dns, setting};
 
 /// The environment variable with the number of requests.
-pub(crate) const SIZE: &str = "BENCH_REQUESTS";
+const SIZE: &str = "BENCH_REQUESTS";
 
 const ROUNDS: usize = 5;
 
@@ -39,11 +42,11 @@ enum Request {
 
 /// The PUT is first, because it creates the key.
 const REQUESTS: [(&str, Request); 6] = [
-    ("PUT", Request::Put),
-    ("GET", Request::Get("/v1/kv/key")),
-    ("GET `stale`", Request::Get("/v1/kv/key?stale")),
-    ("DNS query, A", Request::Dns(RecordType::A)),
-    ("DNS query, SRV", Request::Dns(RecordType::SRV)),
+    ("KV write", Request::Put),
+    ("KV read", Request::Get("/v1/kv/key")),
+    ("stale KV read", Request::Get("/v1/kv/key?stale")),
+    ("DNS lookup (A)", Request::Dns(RecordType::A)),
+    ("DNS lookup (SRV)", Request::Dns(RecordType::SRV)),
     ("registration with a check", Request::Registration),
 ];
 
@@ -56,11 +59,10 @@ pub(crate) fn measure() -> Vec<Row> {
     let others: Vec<_> = others.collect();
     let mut rows = Vec::new();
     for (position, ours) in count(&binary("agent")).into_iter().enumerate() {
-        rows.push(row(REQUESTS[position].0, "").ours(ours.round()));
+        let label = format!("instructions per {}", REQUESTS[position].0);
+        rows.push(row(&label, "").ours(ours.round()));
         rows.extend(others.iter().map(|(name, theirs)| {
-            row(format!("the same, relative to {name}"), "times")
-                .ours(ours / theirs[position])
-                .goal(Goal::AtMost(1.0))
+            row(format!("{label}, relative to {name}"), "times").ours(ours / theirs[position])
         }));
     }
     rows

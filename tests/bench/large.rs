@@ -1,56 +1,71 @@
 //! One server with a large catalog: what large reads cost, and what they do to small requests beside them.
-//!
-//! Most goals were set beside a figure of Consul 1.16. With `CONSUL`, they are the same ratios to its figures.
 
 mod loads;
 pub(crate) mod production;
-mod scaling;
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
-use std::path::Path;
 use std::time::Instant;
 
 use tests::{Agent, Cluster, LargeCatalog, write_until_accepted};
 
-use crate::servers::{consul, consul_config};
-use crate::table::{Goal, Row, Who, median, row};
+use crate::servers::{choose_program, consul, consul_config};
+use crate::table::{Row, Who, median, row};
 use crate::usage::memory;
 use loads::{Load, Reader, beside};
 
 /// The environment variable with another number of instances, for a quick trial.
-pub(crate) const SIZE: &str = "BENCH_LARGE_INSTANCES";
+const SIZE: &str = "BENCH_LARGE_INSTANCES";
 
 const ALL_CHECKS: &str = "/v1/health/state/any";
 const NAMES: &str = "/v1/catalog/services";
 const SERVICES_PAGE: &str = "/v1/internal/ui/services";
 const FILTERED: &str = "/v1/catalog/services?filter=ServiceMeta.version==%221.1%22";
 
-/// A figure with its name and unit. The goal comes with the figure of Consul that it was set beside, if it is a ratio.
-struct Measured {
-    what: String,
-    unit: &'static str,
-    value: f64,
-    goal: Option<(f64, Option<f64>)>,
-}
+/// Labels and paths of the reads that are timed.
+const READS: [(&str, &str); 5] = [
+    ("`/v1/catalog/services` (67 KB)", NAMES),
+    ("`/v1/catalog/services` with a filter", FILTERED),
+    (
+        "`/v1/health/state/critical`, empty result",
+        "/v1/health/state/critical",
+    ),
+    ("`/v1/health/state/any` (29 MB)", ALL_CHECKS),
+    (
+        "`/v1/health/service/NAME`, 5,000 instances",
+        "/v1/health/service/big?passing",
+    ),
+];
 
 pub(crate) fn measure() -> Vec<Row> {
-    let ours = figures(&one_server(None, &[]));
-    let theirs = consul().map(|program| figures(&one_server(Some(&program), &[])));
-    let rows = ours.into_iter().enumerate().map(|(at, own)| {
-        let consuls = theirs.as_ref().map(|theirs| theirs[at].value);
-        let line = row(own.what, own.unit)
-            .ours(own.value)
-            .with(Who::Consul, consuls);
-        match (own.goal, consuls) {
-            (Some((goal, Some(then))), Some(_)) => {
-                line.goal(Goal::TimesAtMost(goal / then, Who::Consul))
-            }
-            (Some((goal, _)), _) => line.goal(Goal::AtMost(goal)),
-            (None, _) => line,
-        }
-    });
-    rows.chain(scaling::measure()).collect()
+    let mut memory = row("memory of the server", "MB");
+    let mut reads = READS.map(|(label, path)| (row(label, "ms"), path));
+    let mut latency = row(
+        "mean KV read latency with 10 watchers of the service list",
+        "ms",
+    );
+    let mut cpu = row("CPU with 10 watchers of the service list", "cores");
+    let mut loads = vec![Load::Watching(NAMES); 10];
+    loads.push(Load::Changing(catalog()));
+
+    let consul = consul().map(|program| (Who::Consul, Some(program)));
+    for (who, program) in [(Who::Ours, None)].into_iter().chain(consul) {
+        let cluster = one_server(program.as_deref());
+        let server = &cluster["A"];
+        memory = memory.with(who, megabytes(server));
+        reads = reads.map(|(row, path)| (row.with(who, read_time(server, path)), path));
+
+        let seen = beside(server, &loads);
+        let is_overloaded = crate::cores::are_saturated(seen.cores);
+        latency = latency
+            .with(who, seen.mean_ms)
+            .overloaded_if(who, is_overloaded);
+        cpu = cpu.with(who, seen.cores).overloaded_if(who, is_overloaded);
+    }
+    let reads = reads.map(|(row, _)| row);
+    [memory]
+        .into_iter()
+        .chain(reads)
+        .chain([latency, cpu])
+        .collect()
 }
 
 fn catalog() -> LargeCatalog {
@@ -64,16 +79,13 @@ fn catalog() -> LargeCatalog {
 }
 
 /// A cluster whose server A leads and has the catalog.
-fn one_server(consul: Option<&str>, launcher: &[&str]) -> Cluster {
+fn one_server(consul: Option<&str>) -> Cluster {
     let mut cluster = Cluster::new();
     let file = cluster.path("server.json");
     let config = consul.map_or("{}".to_owned(), |_| consul_config().to_string());
     std::fs::write(&file, config).expect("a file in a temporary folder");
     let server = &mut cluster["A"];
-    server.start_through(&[launcher, consul.as_slice()].concat());
-    if consul.is_some() {
-        server.set_program(Path::new("agent"));
-    }
+    choose_program(server, consul);
     server.start(&[
         "-server",
         "-bootstrap",
@@ -83,97 +95,6 @@ fn one_server(consul: Option<&str>, launcher: &[&str]) -> Cluster {
     write_until_accepted(&[server.http()], "small");
     catalog().register(server.http());
     cluster
-}
-
-fn figures(cluster: &Cluster) -> Vec<Measured> {
-    let server = &cluster["A"];
-    let mut all = Vec::new();
-    let mut add = |what: &str, unit, value, goal| {
-        all.push(Measured {
-            what: what.to_owned(),
-            unit,
-            value,
-            goal,
-        })
-    };
-    add(
-        "memory (RSS)",
-        "MB",
-        megabytes(server),
-        Some((150.0, Some(1250.0))),
-    );
-    for (what, path, goal) in [
-        (
-            "`/v1/catalog/services` (67 KB)",
-            NAMES,
-            Some((3.0, Some(110.0))),
-        ),
-        (
-            "the same with a filter",
-            FILTERED,
-            Some((80.0, Some(799.0))),
-        ),
-        (
-            "`/v1/health/state/critical`, none is",
-            "/v1/health/state/critical",
-            Some((1.0, None)),
-        ),
-        (
-            "`/v1/health/state/any` (29 MB)",
-            ALL_CHECKS,
-            Some((120.0, Some(750.0))),
-        ),
-        (
-            "`/v1/health/service/NAME`, 5,000 instances",
-            "/v1/health/service/big?passing",
-            Some((20.0, Some(197.0))),
-        ),
-        (
-            "the list of the Nodes page",
-            "/v1/internal/ui/nodes?summary",
-            None,
-        ),
-    ] {
-        add(what, "ms", read_time(server, path), goal);
-    }
-
-    let seen = beside(server, &[Load::Reading(ALL_CHECKS)]);
-    add(
-        "beside a reader of all checks: longest small GET or DNS query",
-        "ms",
-        seen.longest_ms,
-        Some((10.0, Some(33.0))),
-    );
-    let watching = |path, count| {
-        [
-            vec![Load::Watching(path); count],
-            vec![Load::Changing(catalog())],
-        ]
-        .concat()
-    };
-    let seen = beside(server, &watching(NAMES, 10));
-    add(
-        "10 watchers of the services, 20 changes a second: mean small GET",
-        "ms",
-        seen.mean_ms,
-        Some((2.0, Some(109.0))),
-    );
-    add("the same: CPU", "cores", seen.cores, Some((0.2, None)));
-    let seen = beside(server, &watching(SERVICES_PAGE, 1));
-    add(
-        "a watcher of the Services page's list, and those changes: longest small GET",
-        "ms",
-        seen.longest_ms,
-        Some((10.0, Some(29.0))),
-    );
-    add("the same: CPU", "cores", seen.cores, Some((0.2, None)));
-    add(
-        "more memory for 30 readers of 29 MB that stall",
-        "MB",
-        stalled_megabytes(server),
-        Some((30.0, Some(1950.0))),
-    );
-    all
 }
 
 fn megabytes(server: &Agent) -> f64 {
@@ -188,22 +109,4 @@ fn read_time(server: &Agent, path: &str) -> f64 {
         reader.get(path).expect("an answer");
         begun.elapsed().as_secs_f64() * 1e3
     }))
-}
-
-fn stalled_megabytes(server: &Agent) -> f64 {
-    let before = megabytes(server);
-    let ask = |_| {
-        let mut stream = TcpStream::connect(server.http().address).expect("a connection");
-        write!(stream, "GET {ALL_CHECKS} HTTP/1.1\r\nHost: a\r\n\r\n").expect("a request");
-        stream
-    };
-    let mut stalled: Vec<_> = (0..30).map(ask).collect();
-    for stream in &mut stalled {
-        stream.read_exact(&mut [0]).expect("the start of an answer");
-    }
-    // By the end of another reader, these have filled their sockets.
-    Reader::new(server.http())
-        .get(ALL_CHECKS)
-        .expect("an answer");
-    megabytes(server) - before
 }

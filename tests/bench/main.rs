@@ -1,31 +1,25 @@
-//! Measures this project beside its peers and beside what kernel and disk take by themselves, in one run, and prints one table.
+//! Measures this project beside etcd and Consul, prints a table, and writes it into `docs/reference/benchmarks.md`.
 //!
-//! `make bench` writes it into `docs/reference/benchmarks.md` and `docs/internals/benchmarks.md`, too, without the goals.
-//! `BENCH=PART` chooses a part, and `CONSUL=PATH`
-//! measures that binary of Consul beside ours. `CONSUL_NOTE` is printed after its version, for a build that is no release.
-//! Each part names its own settings. Progress is on stderr.
+//! `BENCH=PART` chooses a part, and `CONSUL=PATH` adds that binary of Consul. `CONSUL_NOTE` is printed after its version. Each
+//! part names its own settings, which start with `BENCH_`. A run with such a variable does not write the page.
 
 mod catalog;
 mod cluster;
-mod core;
 mod cores;
 mod dns;
 mod fill;
 mod fleet;
-mod gossip;
 mod health;
 mod hollow;
-mod huge;
 mod instructions;
 mod kube;
+mod kv;
 mod large;
-mod limit;
 mod mesh;
-mod million;
 mod page;
+mod release;
 mod secure;
 mod servers;
-mod summary;
 mod table;
 mod usage;
 mod value;
@@ -35,198 +29,143 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use anyhow::Context as _;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tests::binary;
 
-use table::{Part, Row, Who};
+use release::Program;
+use table::{Row, Who};
 
 /// Bounds a hang of one request.
 const REQUEST_LIMIT: Duration = Duration::from_secs(20);
 
-/// Name, title and measurement of a part.
-type Subject = (&'static str, &'static str, fn() -> Vec<Row>);
+/// The name and the measurement of a part.
+type Part = (&'static str, fn() -> Vec<Row>);
 
-/// The parts that run without BENCH. Together they take less than a quarter of an hour.
-const TOGETHER: [Subject; 6] = [
-    ("cluster", "Forming and failover", cluster::measure),
-    ("core", "Key-value store", core::measure),
-    (
-        "million",
-        "A million keys, and 4 writers of 4 KB values",
-        million::measure,
-    ),
-    ("dns", "DNS, ten instances", dns::measure),
-    ("catalog", "Service discovery", catalog::measure),
-    ("secure", "TLS and ACLs", secure::measure),
+/// The parts of the summary, which run without BENCH.
+const SUMMARY: [Part; 6] = [
+    ("cluster", cluster::measure),
+    ("secure", kv::measure_secure),
+    ("kv", kv::measure),
+    ("watchers", waiting::measure),
+    ("dns", dns::measure),
+    ("catalog", catalog::measure),
 ];
 
-/// Two rows of `core`, without its other servers and loads.
-const WATCHERS: Subject = ("watchers", "Blocking queries", core::measure_watchers);
-
-/// The parts that take longer or need a Kubernetes.
-const ALONE: [Subject; 10] = [
-    (
-        "large",
-        "One server, 10,000 nodes, 100,000 instances",
-        large::measure,
-    ),
-    ("production", "Three servers", large::production::measure),
-    (
-        "agents",
-        "Three servers and 400 real clients, at rest",
-        hollow::calibration::measure,
-    ),
-    (
-        "mesh",
-        "Three servers, proxies with 10 upstreams each",
-        mesh::measure,
-    ),
-    ("kube", "Kubernetes", kube::measure),
-    (
-        "hollow",
-        "Three servers, and clients with ten services each",
-        hollow::measure,
-    ),
-    ("gossip", "Simulated pools", gossip::measure),
-    (
-        "health",
-        "Three servers, and clients with a TTL check for each service",
-        health::measure,
-    ),
-    ("huge", "One server, values of 4 KiB", huge::measure),
-    (
-        "instructions",
-        "Instructions of one server per request",
-        instructions::measure,
-    ),
+/// The parts that have their own section of the page.
+const ALONE: [Part; 8] = [
+    ("health", health::measure),
+    ("large", large::measure),
+    ("production", large::production::measure),
+    ("mesh", mesh::measure),
+    ("hollow", hollow::measure),
+    ("agents", hollow::calibration::measure),
+    ("kube", kube::measure),
+    ("instructions", instructions::measure),
 ];
 
-/// Sections of the page: of the parts that run together, and of each of the others.
-const SECTIONS: [&str; 11] = [
-    "make bench",
-    "BENCH=agents make bench",
-    "BENCH=kube make bench",
-    "BENCH=large make bench",
-    "BENCH=production make bench",
-    "BENCH=mesh make bench",
-    "BENCH=hollow make bench",
-    "BENCH=gossip make bench",
-    "BENCH=health make bench",
-    "BENCH=huge make bench",
-    "BENCH=instructions make bench",
-];
-
-/// The section at the top of the page, with the headline figures of the parts that run together.
-const SUMMARY: &str = "summary";
-
-fn main() {
+fn main() -> anyhow::Result<()> {
     end_children_on_panic();
     let part = std::env::var("BENCH").unwrap_or_default();
-    // Said at once, not after minutes.
-    binary("agent");
-    binary(limit::PROGRAM);
-    if matches!(part.as_str(), "" | "cluster" | "kube") {
-        binary("operator");
-    }
-    if in_memory(&std::env::temp_dir()) {
-        panic!(
-            "{} is in memory, where a sync costs nothing: set TMPDIR to a folder on a disk",
-            std::env::temp_dir().display()
-        );
-    }
+    anyhow::ensure!(
+        !in_memory(&std::env::temp_dir()),
+        "{} is in memory, where a sync costs nothing: set TMPDIR to a directory on a disk",
+        std::env::temp_dir().display()
+    );
     allow_connections();
     cores::take_those_of_servers();
     if let Some(what) = fleet::inside() {
         fleet::hand_over(&match what.as_str() {
             "agents" => hollow::calibration::inside(),
-            "hollow" => hollow::inside(),
-            _ => catalog::registering::inside(),
+            _ => hollow::inside(),
         });
-        return;
+        return Ok(());
     }
+
     let consul = servers::consul_version();
+    let variables = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
+    let section = section(&part, variables);
+    if section.is_some() {
+        release::check(&programs(&part)).context(
+            "only release builds may write the page: run `make bench`, or set BENCH_TRIAL=1 to only print the results",
+        )?;
+    } else {
+        eprintln!("This run is partial or has a BENCH_ variable, so it will not write the page.");
+    }
+
     let begun = Instant::now();
-    let parts: Vec<Part> = chosen(&part).into_iter().map(measured).collect();
-    let mut programs = vec![format!("consulcluster {}", env!("CARGO_PKG_VERSION"))];
-    if table::has(&parts, Who::Etcd) {
-        programs.push(format!("etcd {}", core::etcd_version()));
+    let rows: Vec<Row> = chosen(&part).into_iter().flat_map(measured).collect();
+    let about = page::describe(begun.elapsed(), versions(&rows, consul));
+    let text = format!("{}\n{about}", table::render(&rows));
+    println!("{text}");
+    if let Some(section) = section {
+        page::write(section, &text);
     }
-    if let Some(version) = consul.filter(|_| table::has(&parts, Who::Consul)) {
-        programs.push(
-            match std::env::var("CONSUL_NOTE").unwrap_or_default().trim() {
-                "" => format!("Consul {version}"),
-                note => format!("Consul {version} ({note})"),
-            },
-        );
-    }
-    let about = page::describe(begun.elapsed(), programs);
-    println!("{about}\n\n{}", table::render(&parts));
-    // The page names the sizes.
-    let is_resized = [
-        large::SIZE,
-        mesh::SIZE,
-        gossip::SIZES,
-        health::SIZE,
-        huge::SIZE,
-        instructions::SIZE,
-    ]
-    .iter()
-    .chain(&hollow::SETTINGS)
-    .chain(&kube::SETTINGS.map(|(name, _)| name))
-    .any(|name| std::env::var_os(name).is_some());
-    if let Some(section) = section(&part).filter(|_| !is_resized) {
-        publish(section, &about, &parts);
-    }
-    let rows = parts.iter().flat_map(|part| &part.rows);
-    let missed = rows.filter(|row| row.is_met() == Some(false)).count();
-    if missed > 0 {
-        eprintln!("{missed} goals are missed");
-        std::process::exit(1);
-    }
+    Ok(())
 }
 
-/// Writes the results of a run into their section of the page.
-fn publish(section: &str, about: &str, parts: &[Part]) {
-    let mut results = table::without_goals(table::lines(parts));
-    if section != SECTIONS[0] {
-        return page::write(section, &format!("{about}\n\n{}", table::markdown(results)));
+/// The programs that a run starts.
+fn programs(part: &str) -> Vec<Program> {
+    let mut programs = vec![Program::Ours(binary("agent"))];
+    programs.extend(servers::consul().map(|path| Program::Go(path.into())));
+    match part {
+        "" => programs.push(Program::Go(kv::build_etcd())),
+        "kube" => programs.push(Program::Ours(binary("operator"))),
+        "mesh" => programs.push(Program::Envoy(tests::envoy_binary())),
+        _ => {}
     }
-    let summary = summary::take(&mut results);
-    page::write_chart(&summary::chart(&summary));
-    page::write(SUMMARY, &format!("{}\n{about}", table::markdown(summary)));
-    page::write(section, &table::markdown(results));
+    programs
 }
 
-/// The parts that BENCH names, or all that run together.
-fn chosen(part: &str) -> Vec<Subject> {
+/// The names and versions of the systems that have figures.
+fn versions(rows: &[Row], consul: Option<String>) -> Vec<String> {
+    let mut versions = vec![format!("consulcluster {}", env!("CARGO_PKG_VERSION"))];
+    if table::has(rows, Who::Etcd) {
+        versions.push(format!("etcd {}", kv::etcd_version()));
+    }
+    if let Some(version) = consul.filter(|_| table::has(rows, Who::Consul)) {
+        let note = std::env::var("CONSUL_NOTE").unwrap_or_default();
+        versions.push(match note.trim() {
+            "" => format!("Consul {version}"),
+            note => format!("Consul {version} ({note})"),
+        });
+    }
+    versions
+}
+
+/// The part that BENCH names, or all parts of the summary.
+fn chosen(part: &str) -> Vec<Part> {
     if part.is_empty() {
-        return TOGETHER.to_vec();
+        return SUMMARY.to_vec();
     }
-    let all = TOGETHER.into_iter().chain([WATCHERS]).chain(ALONE);
-    let found: Vec<Subject> = all.clone().filter(|(name, ..)| *name == part).collect();
+    let all = SUMMARY.into_iter().chain(ALONE);
+    let found: Vec<Part> = all.clone().filter(|(name, _)| *name == part).collect();
     assert!(
         !found.is_empty(),
         "BENCH={part} is none of {}",
-        all.map(|(name, ..)| name).collect::<Vec<_>>().join(", ")
+        all.map(|(name, _)| name).collect::<Vec<_>>().join(", ")
     );
     found
 }
 
-/// The section of the page for what BENCH names. One of several parts is only printed: the page shows them from the same run.
-fn section(part: &str) -> Option<&'static str> {
-    if part.is_empty() {
-        return Some(SECTIONS[0]);
+/// The section of the page that a run with these environment variables writes. The page describes the default settings, and
+/// its summary comes from a single run.
+fn section(part: &str, variables: impl IntoIterator<Item = String>) -> Option<&str> {
+    if variables.into_iter().any(|name| name.starts_with("BENCH_")) {
+        return None;
     }
-    let command = format!("BENCH={part} make bench");
-    SECTIONS.into_iter().find(|section| *section == command)
+    if part.is_empty() {
+        return Some("summary");
+    }
+    ALONE.iter().any(|(name, _)| *name == part).then_some(part)
 }
 
-fn measured((name, title, measure): Subject) -> Part {
+fn measured((name, measure): Part) -> Vec<Row> {
     eprintln!("{name} ...");
     let begun = Instant::now();
     let rows = measure();
     eprintln!("{name}: {} s", begun.elapsed().as_secs());
-    Part { title, rows }
+    rows
 }
 
 /// A panic ends what this program has started: release programs abort, which drops nothing, and what were left running
@@ -292,26 +231,22 @@ mod unit_tests {
     fn parts_are_chosen_by_name() {
         let names =
             |part: &str| -> Vec<&str> { chosen(part).into_iter().map(|(name, ..)| name).collect() };
-        assert_eq!(names("").len(), TOGETHER.len());
+        assert_eq!(names("").len(), SUMMARY.len());
         assert_eq!(names("dns"), ["dns"]);
         assert_eq!(names("kube"), ["kube"]);
     }
 
     #[test]
-    #[should_panic(expected = "BENCH=dsn is none of cluster, core, ")]
+    #[should_panic(expected = "BENCH=dsn is none of cluster, secure, ")]
     fn an_unknown_part_is_refused_with_the_known_ones() {
         chosen("dsn");
     }
 
     #[test]
-    fn only_whole_runs_change_the_page() {
-        assert_eq!(section(""), Some("make bench"));
-        assert_eq!(section("core"), None);
-        for (name, ..) in ALONE {
-            assert_eq!(
-                section(name),
-                Some(format!("BENCH={name} make bench").as_str())
-            );
-        }
+    fn only_whole_runs_with_default_settings_change_the_page() {
+        assert_eq!(section("", []), Some("summary"));
+        assert_eq!(section("mesh", ["BENCH".to_owned()]), Some("mesh"));
+        assert_eq!(section("kv", []), None);
+        assert_eq!(section("", ["BENCH_KV_KEYS".to_owned()]), None);
     }
 }

@@ -1,33 +1,14 @@
-//! The sections of the two pages on benchmarks that this program writes: a sentence about programs and machine, and the table.
+//! The sections of the page on benchmarks that this program writes: a sentence about programs and machine, and the table.
 
 use std::fs;
 use std::time::Duration;
 
 use crate::cores;
 
-/// The page for users.
-const USERS_PAGE: &str = concat!(
+const PAGE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../docs/reference/benchmarks.md"
 );
-
-/// The page with the method and the long tables.
-const DETAILS_PAGE: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../docs/internals/benchmarks.md"
-);
-
-/// The sections of the page for users: the summary, and the comparisons with Consul.
-const USERS_SECTIONS: [&str; 4] = [
-    crate::SUMMARY,
-    "BENCH=health make bench",
-    "BENCH=large make bench",
-    "BENCH=mesh make bench",
-];
-
-/// The chart that the page for users shows.
-pub(crate) const CHART: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/images/benchmarks.svg");
 
 /// What a run was made with.
 struct Run {
@@ -42,8 +23,6 @@ struct Run {
     generator_cores: usize,
     memory_bytes: u64,
     kernel: String,
-    /// Whether this program is a release build, as with `make bench`.
-    is_release: bool,
 }
 
 /// Describes a run that took so long on this machine.
@@ -65,7 +44,6 @@ pub(crate) fn describe(took: Duration, programs: Vec<String>) -> String {
             .release()
             .to_string_lossy()
             .into_owned(),
-        is_release: !cfg!(debug_assertions),
     })
 }
 
@@ -85,13 +63,8 @@ fn sentence(run: &Run) -> String {
         1 => "1 minute".to_owned(),
         minutes => format!("{minutes} minutes"),
     };
-    let build = if run.is_release {
-        ""
-    } else {
-        "\nThe load generator was not a release build."
-    };
     format!(
-        "{}, in {duration}: {}.\n{}, {} cores, {use_of_cores}; {} GB of memory, Linux {}.{build}",
+        "{}, in {duration}: {}.\n{}, {} cores, {use_of_cores}; {} GB of memory, Linux {}.",
         run.date,
         run.programs.join(", "),
         run.processor,
@@ -102,31 +75,16 @@ fn sentence(run: &Run) -> String {
     )
 }
 
-/// The path of the page that has a section.
-pub(crate) fn path_of(section: &str) -> &'static str {
-    if USERS_SECTIONS.contains(&section) {
-        USERS_PAGE
-    } else {
-        DETAILS_PAGE
-    }
-}
-
-/// Writes a section into its page.
+/// Writes a section into the page.
 pub(crate) fn write(section: &str, text: &str) {
-    let path = path_of(section);
-    let written = fs::read_to_string(path)
+    let written = fs::read_to_string(PAGE)
         .map_err(|error| error.to_string())
         .and_then(|page| replace(&page, section, text))
-        .and_then(|page| fs::write(path, page).map_err(|error| error.to_string()));
+        .and_then(|page| fs::write(PAGE, page).map_err(|error| error.to_string()));
     match written {
-        Ok(()) => eprintln!("written to {path}"),
-        Err(why) => panic!("{path} was not changed: {why}"),
+        Ok(()) => eprintln!("written to {PAGE}"),
+        Err(why) => panic!("{PAGE} was not changed: {why}"),
     }
-}
-
-/// Writes the chart of the page.
-pub(crate) fn write_chart(svg: &str) {
-    fs::write(CHART, svg).unwrap_or_else(|error| panic!("{CHART} was not changed: {error}"));
 }
 
 /// Replaces what stands between the marks of a section. All else stays as it is.
@@ -184,9 +142,13 @@ mod tests {
     }
 
     #[test]
-    fn the_pages_have_the_sections_that_are_written() {
-        for section in crate::SECTIONS.into_iter().chain([crate::SUMMARY]) {
-            let page = fs::read_to_string(path_of(section)).expect("the page");
+    fn the_page_has_the_sections_that_are_written() {
+        for section in crate::ALONE
+            .iter()
+            .map(|(name, _)| *name)
+            .chain(["summary"])
+        {
+            let page = fs::read_to_string(PAGE).expect("the page");
             replace(&page, section, "new").expect(section);
         }
     }
@@ -202,7 +164,6 @@ mod tests {
             generator_cores: 0,
             memory_bytes: 24_000_000_000,
             kernel: "6.1.0".to_owned(),
-            is_release: true,
         };
         assert_eq!(
             sentence(&run),
@@ -211,8 +172,6 @@ mod tests {
         );
         run.generator_cores = 1;
         assert!(sentence(&run).contains("1 of them for the load generator alone"));
-        run.is_release = false;
-        assert!(sentence(&run).ends_with("not a release build."));
     }
 
     #[test]

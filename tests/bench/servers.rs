@@ -5,10 +5,46 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use tests::{Agent, Cluster, SERVERS, write_until_accepted};
+use tests::{Agent, Cluster, SERVERS, eventually, write_until_accepted};
+
+use crate::table::{Figure, Row, Who};
 
 /// More connections than any part opens to a server.
 const CONNECTIONS_MAX: u32 = 15_000;
+
+/// The management token of servers with ACLs.
+const MANAGER: &str = "00000000-0000-4000-8000-100000000000";
+
+/// The servers of one system, among several that are compared.
+pub(crate) struct System {
+    pub(crate) who: Who,
+    pub(crate) cluster: Cluster,
+    first_term: u64,
+}
+
+impl System {
+    /// Starts this project's servers, and Consul's if there is a binary.
+    pub(crate) fn start_all() -> Vec<Self> {
+        let new = |who, cluster| Self {
+            who,
+            first_term: term(&cluster),
+            cluster,
+        };
+        let mut all = vec![new(Who::Ours, servers())];
+        all.extend(consul_servers().map(|cluster| new(Who::Consul, cluster)));
+        all
+    }
+
+    pub(crate) fn leader(&self) -> &Agent {
+        &self.cluster[&self.cluster.leader_among(&SERVERS)]
+    }
+
+    /// Adds a figure of this system to `row`, marked as overloaded if there has been an election.
+    pub(crate) fn record(&self, row: Row, figure: impl Into<Figure>) -> Row {
+        row.with(self.who, figure)
+            .overloaded_if(self.who, term(&self.cluster) != self.first_term)
+    }
+}
 
 /// Three servers that take any number of connections.
 pub(crate) fn servers() -> Cluster {
@@ -84,6 +120,24 @@ pub(crate) fn consul_config() -> Value {
         "disable_anonymous_signature": true,
         "performance": {"raft_multiplier": 1},
     })
+}
+
+/// ACLs that deny by default. Requests without a token, with which the benchmark sets up a cluster, may do everything.
+pub(crate) fn acl_config() -> Value {
+    json!({
+        "enabled": true,
+        "default_policy": "deny",
+        "tokens": {"initial_management": MANAGER, "agent": MANAGER, "default": MANAGER},
+    })
+}
+
+/// The highest Raft term. If it rises without a fault, the servers are overloaded.
+pub(crate) fn term(cluster: &Cluster) -> u64 {
+    let terms = SERVERS.map(|name| {
+        let term = eventually("the term", || cluster[name].info("raft", "term"));
+        term.parse().expect("a number")
+    });
+    terms.into_iter().max().unwrap_or_default()
 }
 
 /// Version of the program that CONSUL names.

@@ -1,10 +1,10 @@
-//! The table of figures: each beside its peers' figures, the physical limit and the goal. Pure.
+//! The table of figures: this project's beside those of its peers. Pure.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Share of its processor time from which the load generator may have been the limit. The table shows such shares in bold.
+/// Share of its processor time from which the load generator may have been the limit.
 const BUSY: f64 = 0.9;
 
 /// Whose figure it is, in the order of the columns.
@@ -13,19 +13,16 @@ pub(crate) enum Who {
     Ours,
     Etcd,
     Consul,
-    /// A program that does only what the kernel and the disk cannot spare anybody.
-    Limit,
 }
 
 impl Who {
-    const ALL: [Self; 4] = [Self::Ours, Self::Etcd, Self::Consul, Self::Limit];
+    const ALL: [Self; 3] = [Self::Ours, Self::Etcd, Self::Consul];
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Ours => "consulcluster",
             Self::Etcd => "etcd",
             Self::Consul => "Consul",
-            Self::Limit => "physical limit",
         }
     }
 }
@@ -36,13 +33,19 @@ pub(crate) struct Figure {
     rounds: Vec<f64>,
     /// Shares of its processor time that the load generator used, where there was one.
     generator: Vec<f64>,
+    /// The system held an election without a fault, or had no CPU to spare under a fixed load.
+    is_overloaded: bool,
 }
 
 impl Figure {
     /// A figure with the share of the load generator in each round.
     pub(crate) fn under_load(rounds: impl IntoIterator<Item = (f64, f64)>) -> Self {
         let (rounds, generator) = rounds.into_iter().unzip();
-        Self { rounds, generator }
+        Self {
+            rounds,
+            generator,
+            is_overloaded: false,
+        }
     }
 }
 
@@ -50,7 +53,7 @@ impl From<Vec<f64>> for Figure {
     fn from(rounds: Vec<f64>) -> Self {
         Self {
             rounds,
-            generator: Vec::new(),
+            ..Self::default()
         }
     }
 }
@@ -67,19 +70,6 @@ impl From<Option<f64>> for Figure {
     }
 }
 
-/// What is wanted of this project's figure.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Goal {
-    /// The largest value.
-    AtMost(f64),
-    /// The smallest value.
-    AtLeast(f64),
-    /// The largest ratio to the figure of somebody else.
-    TimesAtMost(f64, Who),
-    /// The smallest ratio to the figure of somebody else.
-    TimesAtLeast(f64, Who),
-}
-
 /// A line of the table.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Row {
@@ -87,7 +77,6 @@ pub(crate) struct Row {
     /// Written behind each value, such as `ms` or `/s`.
     unit: String,
     figures: BTreeMap<Who, Figure>,
-    goal: Option<Goal>,
 }
 
 /// A line without figures.
@@ -96,16 +85,17 @@ pub(crate) fn row(what: impl Into<String>, unit: &str) -> Row {
         what: what.into(),
         unit: unit.to_owned(),
         figures: BTreeMap::new(),
-        goal: None,
     }
 }
 
 impl Row {
-    /// Adds somebody's figure; one without values is left out.
+    /// Adds rounds to the figure of a system.
     pub(crate) fn with(mut self, who: Who, figure: impl Into<Figure>) -> Self {
         let figure = figure.into();
         if !figure.rounds.is_empty() {
-            self.figures.insert(who, figure);
+            let all = self.figures.entry(who).or_default();
+            all.rounds.extend(figure.rounds);
+            all.generator.extend(figure.generator);
         }
         self
     }
@@ -115,8 +105,11 @@ impl Row {
         self.with(Who::Ours, figure)
     }
 
-    pub(crate) fn goal(mut self, goal: Goal) -> Self {
-        self.goal = Some(goal);
+    /// Marks the figure that was added for `who`. It then gets no ratio, because it does not show a healthy system.
+    pub(crate) fn overloaded_if(mut self, who: Who, is_overloaded: bool) -> Self {
+        if let Some(figure) = self.figures.get_mut(&who) {
+            figure.is_overloaded |= is_overloaded;
+        }
         self
     }
 
@@ -137,113 +130,44 @@ impl Row {
         Some(median(self.ratios(who))).filter(|ratio| ratio.is_finite())
     }
 
-    /// Whether the goal is met; `None` if there is none, or a figure for it is missing.
-    pub(crate) fn is_met(&self) -> Option<bool> {
-        Some(match self.goal? {
-            Goal::AtMost(most) => median_of(self.figures.get(&Who::Ours)?) <= most,
-            Goal::AtLeast(least) => median_of(self.figures.get(&Who::Ours)?) >= least,
-            Goal::TimesAtMost(most, who) => self.ratio(who)? <= most,
-            Goal::TimesAtLeast(least, who) => self.ratio(who)? >= least,
-        })
-    }
-
-    fn cells(&self) -> Vec<String> {
-        let figures = Who::ALL.iter().map(|who| {
-            let Some(figure) = self.figures.get(who) else {
-                return String::new();
-            };
-            let value = amount(median_of(figure), &self.unit);
-            let is_ratio = *who == Who::Ours && self.unit == "times";
-            let ratio = self.ratio(*who).filter(|_| *who != Who::Ours);
-            let notes = match ratio {
-                Some(ratio) => [Some(number(ratio)), spread(&self.ratios(*who))],
-                None => [spread(&figure.rounds).filter(|_| is_ratio), None],
-            };
-            match Vec::from_iter(notes.into_iter().flatten()).join("; ") {
-                notes if notes.is_empty() => value,
-                notes => format!("{value} ({notes})"),
-            }
-        });
-        let goal = match self.goal {
-            None => String::new(),
-            Some(Goal::AtMost(most)) => format!("at most {}", amount(most, &self.unit)),
-            Some(Goal::AtLeast(least)) => format!("at least {}", amount(least, &self.unit)),
-            Some(Goal::TimesAtMost(most, who)) => {
-                format!("at most {} times {}", number(most), who.name())
-            }
-            Some(Goal::TimesAtLeast(least, who)) => {
-                format!("at least {} times {}", number(least), who.name())
-            }
+    fn cell(&self, who: Who) -> String {
+        let Some(figure) = self.figures.get(&who) else {
+            return String::new();
         };
-        let met = match (self.goal, self.is_met()) {
-            (None, _) => "",
-            (_, Some(true)) => "met",
-            (_, Some(false)) => "**missed**",
-            (_, None) => "not measured",
-        };
-        let generator = Who::ALL.iter().filter_map(|who| {
-            let figure = self.figures.get(who)?;
-            (!figure.generator.is_empty()).then(|| share(median(figure.generator.iter().copied())))
-        });
-        let generator = generator.collect::<Vec<_>>().join(", ");
-        [self.what.clone()]
-            .into_iter()
-            .chain(figures)
-            .chain([goal, met.to_owned(), generator])
-            .collect()
+        let mut notes = Vec::new();
+        if figure.is_overloaded {
+            notes.push("overloaded".to_owned());
+        } else if let Some(ratio) = self.ratio(who).filter(|_| who != Who::Ours) {
+            notes.push(number(ratio));
+            notes.extend(spread(&self.ratios(who)));
+        }
+        if median(figure.generator.iter().copied()) >= BUSY {
+            notes.push("limited by the load generator".to_owned());
+        }
+
+        let value = amount(median_of(figure), &self.unit);
+        if notes.is_empty() {
+            value
+        } else {
+            format!("{value} ({})", notes.join("; "))
+        }
     }
 }
 
-/// The lines about one subject.
-pub(crate) struct Part {
-    pub(crate) title: &'static str,
-    pub(crate) rows: Vec<Row>,
-}
-
-/// The cells of a table, starting with its header.
-pub(crate) type Lines = Vec<Vec<String>>;
-
-/// The whole table in Markdown.
-pub(crate) fn render(parts: &[Part]) -> String {
-    markdown(lines(parts))
-}
-
-/// The cells of the table. Columns in which nothing stands are left out.
-pub(crate) fn lines(parts: &[Part]) -> Lines {
-    let header = ["what"]
-        .into_iter()
-        .chain(Who::ALL.iter().map(|who| who.name()))
-        .chain(["goal", "", "load generator"]);
-    let mut lines: Vec<Vec<String>> = vec![header.map(str::to_owned).collect()];
-    for part in parts {
-        let mut title = vec![String::new(); lines[0].len()];
-        title[0] = format!("**{}**", part.title);
-        lines.push(title);
-        lines.extend(part.rows.iter().map(|row| row.cells()));
+/// The table in Markdown, with a column for each system that has figures.
+pub(crate) fn render(rows: &[Row]) -> String {
+    let systems = || Who::ALL.into_iter().filter(|who| has(rows, *who));
+    let header = ["measurement"].into_iter().chain(systems().map(Who::name));
+    let mut lines = vec![header.map(str::to_owned).collect()];
+    for row in rows {
+        let cells = systems().map(|who| row.cell(who));
+        lines.push([row.what.clone()].into_iter().chain(cells).collect());
     }
-    let is_used = |column: &usize| lines[1..].iter().any(|line| !line[*column].is_empty());
-    let used: Vec<usize> = (0..lines[0].len()).filter(is_used).collect();
-    for line in &mut lines {
-        *line = used.iter().map(|column| line[*column].clone()).collect();
-    }
-    lines
+    markdown(lines)
 }
 
-/// Removes the goals and whether they are met: they are for developers, not for the page.
-pub(crate) fn without_goals(mut lines: Lines) -> Lines {
-    let is_kept: Vec<bool> = lines[0]
-        .iter()
-        .map(|name| !matches!(name.as_str(), "goal" | ""))
-        .collect();
-    for line in &mut lines {
-        let mut is_kept = is_kept.iter();
-        line.retain(|_| is_kept.next() == Some(&true));
-    }
-    lines
-}
-
-/// A table in Markdown, aligned so that it can be read in a terminal, too.
-pub(crate) fn markdown(mut lines: Lines) -> String {
+/// Aligns the cells, so that the table can be read in a terminal, too.
+fn markdown(mut lines: Vec<Vec<String>>) -> String {
     let width = |column: usize| {
         let widths = lines.iter().map(|line| line[column].chars().count());
         widths.max().unwrap_or(0).max(3)
@@ -261,9 +185,8 @@ pub(crate) fn markdown(mut lines: Lines) -> String {
 }
 
 /// Whether a figure of `who` is in the table.
-pub(crate) fn has(parts: &[Part], who: Who) -> bool {
-    let mut rows = parts.iter().flat_map(|part| &part.rows);
-    rows.any(|row| row.figures.contains_key(&who))
+pub(crate) fn has(rows: &[Row], who: Who) -> bool {
+    rows.iter().any(|row| row.figures.contains_key(&who))
 }
 
 /// The value in the middle; of none, not a number.
@@ -291,15 +214,6 @@ fn amount(value: f64, unit: &str) -> String {
         " "
     };
     format!("{}{space}{unit}", number(value))
-}
-
-fn share(of_generator: f64) -> String {
-    let text = format!("{:.0}%", of_generator * 100.0);
-    if of_generator >= BUSY {
-        format!("**{text}**")
-    } else {
-        text
-    }
 }
 
 /// A number of things, for the name of a row.

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Bytes of a value, as in the goals.
+/// The value of a key.
 pub(crate) const VALUE: [u8; 128] = [b'x'; 128];
 
 /// Ends `value` with a number that no other had. Agents and Consul skip a write that changes nothing, etcd does not.

@@ -1,22 +1,22 @@
-//! Many clients that wait for the same news: what one costs its server, and how soon all have it.
+//! Many blocking queries on one key: their memory, and how soon all return after a write.
+//!
+//! `BENCH_WATCHERS` (default 10,000) is their number.
 
 use std::io::ErrorKind;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use tests::{Agent, Reply};
+use tests::Agent;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::cores;
-use crate::limit::Waker;
-use crate::table::{Goal, Who};
-use crate::usage::{Usage, memory};
+use crate::servers::System;
+use crate::table::{Figure, Row, count, row};
+use crate::usage::{CpuMark, memory};
+use crate::{cores, setting};
 
-/// Time until the last one has its answer.
-pub(crate) const GOAL: Goal = Goal::TimesAtMost(1.2, Who::Limit);
+const ROUNDS: usize = 3;
 
 /// A server that used less of a processor than this in [`LOOK`] has dealt with what it was sent.
 const QUIET: Duration = Duration::from_millis(10);
@@ -29,15 +29,34 @@ const LOOKS_MAX: usize = 20;
 const ANSWER_MAX: usize = 64 * 1024;
 
 /// What the clients cost.
-pub(crate) struct Waited {
+struct Waited {
     /// Bytes of the server's memory for each, its connection included.
-    pub(crate) bytes_each: f64,
+    bytes_each: f64,
     /// Milliseconds from sending the news until the last one had its answer, and the share of the load generator.
-    pub(crate) awake: (f64, f64),
+    awake: (f64, f64),
+}
+
+pub(crate) fn measure() -> Vec<Row> {
+    let watchers = setting("BENCH_WATCHERS", 10_000) as usize;
+    let queries = format!("{} blocking queries on one key", count(watchers));
+    let mut memory = row(format!("{queries}: memory per query"), "KB");
+    let mut time = row(format!("{queries}: from a write until all return"), "ms");
+    let systems = System::start_all();
+    for round in 0..ROUNDS {
+        for system in &systems {
+            let waited = for_a_key(system.leader(), watchers);
+            time = system.record(time, Figure::under_load([waited.awake]));
+            // Later rounds reuse the memory that the first round has freed.
+            if round == 0 {
+                memory = system.record(memory, waited.bytes_each / 1e3);
+            }
+        }
+    }
+    vec![memory, time]
 }
 
 /// Lets `count` clients wait for a key at a server, and writes it.
-pub(crate) fn for_a_key(server: &Agent, count: usize) -> Waited {
+fn for_a_key(server: &Agent, count: usize) -> Waited {
     let http = server.http();
     let put = |value: &str| {
         let reply = http.put("/v1/kv/watched", value).expect("an answer");
@@ -49,61 +68,32 @@ pub(crate) fn for_a_key(server: &Agent, count: usize) -> Waited {
         "GET /v1/kv/watched?index={index}&wait=10m HTTP/1.1\r\nHost: {}\r\n\r\n",
         http.address
     );
-    wait((http.address, server.pid()), count, &request, || {
-        put("after");
-    })
-}
 
-/// The same for the physical limit: it sends all of them an answer as long as `reply`.
-pub(crate) fn limit(reply: &Reply, count: usize) -> Waited {
-    let waker = Waker::start();
-    let answer = bytes(reply);
-    wait((waker.address, waker.pid()), count, "GET", || {
-        waker.wake(&answer);
-    })
-}
-
-/// A reply as it was sent.
-fn bytes(reply: &Reply) -> Vec<u8> {
-    let mut bytes = format!("HTTP/1.1 {} OK\r\n", reply.status).into_bytes();
-    for (name, value) in &reply.headers {
-        bytes.extend(format!("{name}: {value}\r\n").into_bytes());
-    }
-    bytes.extend(b"\r\n");
-    bytes.extend(&reply.body);
-    bytes
-}
-
-fn wait(
-    (server, pid): (SocketAddr, u32),
-    count: usize,
-    request: &str,
-    news: impl FnOnce() + Send,
-) -> Waited {
+    let pid = server.pid();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .expect("a runtime");
-    settle(&[pid]);
+    settle(pid);
     let before = memory(pid);
     let mut waiting = JoinSet::new();
     let buffer = Arc::new(Mutex::new(vec![0; ANSWER_MAX]));
     cores::generate(1, || {
         runtime.block_on(async {
             for _ in 0..count {
-                let mut stream = TcpStream::connect(server).await.expect("a server");
+                let mut stream = TcpStream::connect(http.address).await.expect("a server");
                 let sent = stream.write_all(request.as_bytes()).await;
                 sent.expect("a server");
                 waiting.spawn(answered(stream, Arc::clone(&buffer)));
             }
         });
     });
-    settle(&[pid]);
+    settle(pid);
     let after = memory(pid);
     let ((millis, _still_open), generator) = cores::generate(1, || {
         let start = Instant::now();
         let awake = std::thread::scope(|scope| {
-            scope.spawn(news);
+            scope.spawn(|| put("after"));
             runtime.block_on(waiting.join_all())
         });
         let last = awake.iter().map(|(at, _)| *at).max().unwrap_or(start);
@@ -116,7 +106,7 @@ fn wait(
 }
 
 /// Reads one answer into a buffer that all clients share, so that they do little beside the server. Returns its time,
-/// and the connection: a watcher keeps that, and closing it would be work for a server, but not for the physical limit.
+/// and the connection: a watcher keeps that, and closing it would be work for a server.
 async fn answered(stream: TcpStream, buffer: Arc<Mutex<Vec<u8>>>) -> (Instant, TcpStream) {
     loop {
         stream.readable().await.expect("a server");
@@ -133,16 +123,13 @@ async fn answered(stream: TcpStream, buffer: Arc<Mutex<Vec<u8>>>) -> (Instant, T
     }
 }
 
-/// Waits until these servers have nothing to do.
-pub(crate) fn settle(servers: &[u32]) {
-    let used = || -> Duration { servers.iter().map(|pid| Usage::of(*pid).cpu()).sum() };
-    let mut before = used();
+/// Waits until a server has nothing to do.
+fn settle(pid: u32) {
     for _ in 0..LOOKS_MAX {
+        let mark = CpuMark::of(pid);
         std::thread::sleep(LOOK);
-        let after = used();
-        if after.saturating_sub(before) < QUIET * servers.len() as u32 {
+        if mark.used_since() < QUIET {
             return;
         }
-        before = after;
     }
 }

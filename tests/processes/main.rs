@@ -7,7 +7,6 @@ mod accidents;
 mod api;
 mod bootstrap;
 mod diagnosis;
-mod hollow_clients;
 mod security;
 mod situations;
 mod storage;

@@ -23,7 +23,6 @@ type result struct {
 	Errors   int     `json:"errors"`
 	Seconds  float64 `json:"seconds"`
 	Median   int64   `json:"p50"`
-	P99      int64   `json:"p99"`
 }
 
 func key(n int) string { return fmt.Sprintf("bench/%07d", n) }
@@ -120,7 +119,7 @@ func report(took time.Duration, taken [][]int64, failed []int) {
 		}
 		return all[min(int(float64(len(all))*part), len(all)-1)]
 	}
-	out, err := json.Marshal(result{len(all), errors, took.Seconds(), at(0.5), at(0.99)})
+	out, err := json.Marshal(result{len(all), errors, took.Seconds(), at(0.5)})
 	if err != nil {
 		fail(err)
 	}

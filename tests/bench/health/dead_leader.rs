@@ -7,7 +7,7 @@ use tests::{Cluster, Http, SERVERS, Signal, eventually};
 
 use super::start_client;
 use crate::servers::{consul, consul_servers, servers};
-use crate::table::{Goal, Row, Who, row};
+use crate::table::{Row, Who, row};
 
 const ROUNDS: u32 = 3;
 
@@ -26,15 +26,17 @@ pub(super) fn measure() -> Vec<Row> {
         consuls.extend(consul_servers().map(|cluster| round(cluster, consul().as_deref(), pause)));
     }
 
-    let rows = ["a client takes a write", "a client's watcher sees a change"]
-        .into_iter()
-        .enumerate();
+    let rows = [
+        "a client's write succeeds",
+        "a client's watcher sees a change",
+    ]
+    .into_iter()
+    .enumerate();
     rows.map(|(at, what)| {
         let times = |rounds: &[[f64; 2]]| rounds.iter().map(|round| round[at]).collect::<Vec<_>>();
         row(format!("the leader's machine dies, until {what}"), "s")
             .ours(times(&ours))
             .with(Who::Consul, times(&consuls))
-            .goal(Goal::AtMost(3.0))
     })
     .collect()
 }

@@ -7,16 +7,14 @@ use tests::Cluster;
 
 use super::{Watcher, call, connect, millis, name, register, start_client};
 use crate::cores;
-use crate::servers::{consul, consul_servers, servers};
-use crate::table::{Figure, Goal, Row, Who, count, median, row};
+use crate::servers::{consul, consul_servers, servers, term};
+use crate::table::{Figure, Row, Who, median, row};
 
 const ROUNDS: usize = 5;
 const FAILURES_PER_ROUND: usize = 60;
 
 /// Time for the watcher's query to reach a server before the report is sent.
 const PAUSE: Duration = Duration::from_millis(10);
-
-const GOAL: Goal = Goal::TimesAtMost(1.0 / 3.0, Who::Consul);
 
 /// The times of a round in milliseconds, and the share of the load generator.
 type Round = (Vec<f64>, f64);
@@ -35,6 +33,7 @@ pub(super) fn measure(services: usize) -> Vec<Row> {
         register(&cluster["D"], services);
         cluster
     });
+    let first_term = consuls.as_ref().map(term);
     let (mut own, mut streaming, mut querying) = (Vec::new(), Vec::new(), Vec::new());
     for number in 0..ROUNDS {
         let service = name("D", number * services / ROUNDS);
@@ -44,26 +43,23 @@ pub(super) fn measure(services: usize) -> Vec<Row> {
             querying.push(round(cluster, "F", &service));
         }
     }
-    let rows = |what: &str, consul: &[Round]| {
-        [
-            row(format!("{what}: median"), "ms")
-                .ours(medians(&own))
-                .with(Who::Consul, medians(consul)),
-            row("the same: p99", "ms")
-                .ours(p99(&own))
-                .with(Who::Consul, p99(consul)),
-        ]
+    let is_overloaded = consuls.as_ref().map(term) != first_term;
+    let row = |detail: &str, ours: Figure, consul: Figure| {
+        row(format!("failed check reaches a watcher, {detail}"), "ms")
+            .ours(ours)
+            .with(Who::Consul, consul)
+            .overloaded_if(Who::Consul, is_overloaded)
     };
-    let what = format!(
-        "one of {} checks fails, until a watcher at another client knows",
-        count(services)
-    );
-    let mut all = Vec::from(rows(&what, &streaming).map(|row| row.goal(GOAL)));
+    let mut rows = vec![
+        row("median", medians(&own), medians(&streaming)),
+        row("p99", p99(&own).into(), p99(&streaming).into()),
+    ];
     if consuls.is_some() {
         // A stream may come from a follower, which learns of a commit only with the leader's next message.
-        all.extend(rows("the same, Consul without streaming", &querying));
+        let detail = "median, Consul without streaming";
+        rows.push(row(detail, medians(&own), medians(&querying)));
     }
-    all
+    rows
 }
 
 /// Lets the check of a service fail and recover again and again, with a watcher at this client.

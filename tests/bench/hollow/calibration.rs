@@ -25,17 +25,18 @@ pub(crate) fn inside() -> Vec<Row> {
     let hollow = Rest::measure(&datacenter.real, CLIENTS);
     let rows = |what: &str, unit: &str, of: fn(Rest) -> f64| {
         [
-            row(what, unit).ours(of(real)),
-            row("the same among hollow clients, relative to that", "times")
-                .ours(of(hollow) / of(real)),
+            row(format!("{what}, with real clients"), unit).ours(of(real)),
+            row(format!("{what}, simulated relative to real"), "times").ours(of(hollow) / of(real)),
         ]
     };
     [
-        rows("CPU of a server in a minute", "ms", |of| {
+        rows("CPU time of a server per minute", "ms", |of| {
             of.server_cores * 60e3
         }),
         rows("memory of a server", "MB", |of| of.server_megabytes),
-        rows("CPU of a client in a minute", "ms", |of| of.client_millis),
+        rows("CPU time of a client per minute", "ms", |of| {
+            of.client_millis
+        }),
         rows("memory of a client", "MB", |of| of.client_megabytes),
     ]
     .concat()

@@ -4,19 +4,18 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tests::{Agent, SERVERS, write_until_accepted};
+use tests::{Agent, SERVERS};
 
 use super::clients::{Clients, SERVICES};
 use super::megabytes;
 use crate::fleet::Fleet;
-use crate::table::{self, Goal, Row, row};
 use crate::usage::peak_memory;
 
 pub(super) const REAL_CLIENTS: usize = 2;
 
 /// Longest wait for the catalog, and time between two looks at it.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(900);
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Datacenter {
     // Before the servers, so that it stops first.
@@ -24,8 +23,6 @@ pub(super) struct Datacenter {
     pub(super) real: Fleet,
     /// Number of hollow clients.
     pub(super) size: usize,
-    /// Time until the first write after a restart of all servers, before there were clients.
-    pub(super) restart_alone: Duration,
 }
 
 /// What the start of all clients took.
@@ -33,10 +30,6 @@ pub(super) struct Datacenter {
 pub(super) struct Start {
     /// Until the catalog had their services.
     pub(super) registered: Duration,
-    /// Until every real agent listed them.
-    pub(super) listed: Duration,
-    /// CPU time of all servers until then.
-    pub(super) server_cpu: Duration,
     /// Of the largest server.
     pub(super) peak_megabytes: f64,
 }
@@ -50,21 +43,19 @@ impl Datacenter {
     /// Starts the real agents, and then `size` hollow clients at once.
     pub(super) fn start(size: usize) -> (Self, Start) {
         let mut real = Fleet::new(config());
-        let restart_alone = restart_servers(&mut real);
         real.grow(REAL_CLIENTS, SERVICES);
         let servers = SERVERS.map(|name| format!("{}:8301", real.cluster.address(name)));
         let mut datacenter = Self {
             hollow: Clients::new(&config(), &servers),
             real,
             size,
-            restart_alone,
         };
         let start = datacenter.start_hollow_clients();
         (datacenter, start)
     }
 
     fn start_hollow_clients(&mut self) -> Start {
-        let (begun, cpu_before) = (Instant::now(), self.real.used().servers);
+        let begun = Instant::now();
         self.hollow.start(1..=self.size);
         let instances = (self.size + REAL_CLIENTS) * SERVICES + SERVERS.len();
         wait("all services", || {
@@ -76,21 +67,8 @@ impl Datacenter {
         let peak = self.real.servers().map(|one| peak_memory(one.pid())).max();
         Start {
             registered,
-            listed: begun.elapsed(),
-            server_cpu: self.real.used().servers.saturating_sub(cpu_before),
             peak_megabytes: megabytes(peak.unwrap_or(0)),
         }
-    }
-
-    pub(super) fn row(&self, what: &str, unit: &str) -> Row {
-        row(format!("{} clients: {what}", table::count(self.size)), unit)
-    }
-
-    /// The row for the running clients that were declared failed, of which there were `before` when it began.
-    pub(super) fn failures(&self, when: &str, before: u64) -> Row {
-        let row = self.row(&format!("{when}: running clients declared failed"), "");
-        let count = self.hollow.false_failures() - before;
-        row.ours(count as f64).goal(Goal::AtMost(0.0))
     }
 
     /// Waits until every real agent lists all members, and so many as failed, and the catalog agrees.
@@ -126,15 +104,6 @@ impl Datacenter {
     }
 }
 
-/// Kills and starts all servers. Returns the time until they accept a write.
-pub(super) fn restart_servers(fleet: &mut Fleet) -> Duration {
-    SERVERS.iter().for_each(|name| fleet.cluster[*name].kill());
-    SERVERS
-        .iter()
-        .for_each(|name| fleet.cluster[*name].start(&[]));
-    write_until_accepted(&fleet.cluster.http_clients(&SERVERS), "first")
-}
-
 /// Waits for a condition that may take minutes, and reports its state now and then.
 fn wait(what: &str, condition: impl Fn() -> Result<(), String>) {
     let begun = Instant::now();
@@ -161,6 +130,6 @@ fn equal(found: &Value, wanted: usize) -> Result<(), String> {
 }
 
 /// A number about an agent's member list.
-pub(super) fn count(agent: &Agent, key: &str) -> Result<usize, String> {
+fn count(agent: &Agent, key: &str) -> Result<usize, String> {
     Ok(agent.info("serf_lan", key)?.parse().expect("a number"))
 }

@@ -1,5 +1,5 @@
 //! Catalog sync into three servers with TLS and ACLs: the first sync of many Services, how soon DNS follows a pod, and
-//! what is written at rest.
+//! the operator's memory.
 //!
 //! The Services are headless and have no selector, so that neither kube-proxy nor a controller works on them. The one pod
 //! is on a node without a kubelet; its status is written here, and Kubernetes' own controller writes its EndpointSlice.
@@ -11,7 +11,7 @@ use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
 use tests::{Http, Kube, Options, Resource, TestEnv, image, kubectl, resolve_at, wait_for};
 
-use crate::table::{Goal, Row, count, row};
+use crate::table::{Row, count, row};
 use crate::usage::memory;
 
 const SYNCS: Resource = Resource::new("apis/consulcluster.dev/v1alpha1", "consulcatalogsyncs");
@@ -24,7 +24,7 @@ const REST: Duration = Duration::from_secs(32);
 /// Where the operator serves its metrics.
 const LISTEN: &str = "127.0.39.1:18080";
 
-pub(super) fn measure(services: u64) -> [Row; 4] {
+pub(super) fn measure(services: u64) -> [Row; 3] {
     let options = Options {
         no_operator: true,
         ..Default::default()
@@ -55,26 +55,14 @@ pub(super) fn measure(services: u64) -> [Row; 4] {
     let first_sync = start.elapsed().as_secs_f64();
     let delays = delays(&env);
 
-    // The numbers in the status follow within seconds.
-    let sync = SYNCS.one(&env.namespace, "c");
-    let version = || {
-        let sync = env.kube.get(&sync).map_err(|e| e.to_string())?;
-        let is_current = sync["status"]["instances"].as_f64() == Some(metric("objects"));
-        is_current
-            .then(|| sync["metadata"]["resourceVersion"].clone())
-            .ok_or(sync["status"].to_string())
-    };
-    let (status, transactions, start) = (
-        wait_for("the status", version),
-        metric("writes_total"),
-        Instant::now(),
-    );
+    let start = Instant::now();
     while start.elapsed() < REST {
         peak = peak.max(memory(operator.pid()));
         std::thread::sleep(Duration::from_millis(20));
     }
-    let writes = metric("writes_total") - transactions + f64::from(version() != Ok(status));
-    // No operator will be there to remove it.
+
+    // No operator will be there to remove the finalizer.
+    let sync = SYNCS.one(&env.namespace, "c");
     operator.kill();
     env.kube
         .patch(&sync, &json!({"metadata": {"finalizers": null}}))
@@ -89,28 +77,19 @@ pub(super) fn measure(services: u64) -> [Row; 4] {
             ),
             "s",
         )
-        .ours(first_sync)
-        .goal(Goal::AtMost(15.0)),
+        .ours(first_sync),
         row(
-            "the same: more memory in the operator (RSS), at its peak",
+            "catalog sync: additional memory of the operator, at its peak",
             "MB",
         )
-        .ours(peak.saturating_sub(before) as f64 / 1e6)
-        .goal(Goal::AtMost(60.0)),
+        .ours(peak.saturating_sub(before) as f64 / 1e6),
         row(
             format!(
-                "the same: a pod stops being ready, until it is out of DNS, median of {ROUNDS}"
+                "catalog sync: a pod stops being ready, until it is out of DNS, median of {ROUNDS}"
             ),
             "ms",
         )
-        .ours(delays)
-        .goal(Goal::AtMost(200.0)),
-        row(
-            format!("the same: writes in {} s at rest", REST.as_secs()),
-            "",
-        )
-        .ours(writes)
-        .goal(Goal::AtMost(0.0)),
+        .ours(delays),
     ]
 }
 

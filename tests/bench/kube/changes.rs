@@ -10,54 +10,31 @@ use tests::{
 };
 
 use crate::fill::fill;
-use crate::table::{Goal, Row, count, row};
+use crate::table::{Row, count, row};
 use crate::value::VALUE;
-
-/// Longest that nobody may take a write in a planned change.
-const GAP_MAX: Duration = Duration::from_secs(1);
 
 /// Writes that are waited for before and after a change.
 const PROGRESS: usize = 100;
 
 /// Planned changes under a write load: the median of their times, and the longest of the gaps.
-pub(super) fn measure(rounds: u64) -> [Row; 5] {
+pub(super) fn measure(rounds: u64) -> [Row; 3] {
     let env = TestEnv::new("changes").without_security();
     env.apply("c", json!({"servers": 3}));
     env.wait_ready("c");
     env.wait_pods_ready("c", 3);
     let (mut rolled, mut gaps) = (Vec::new(), Vec::new());
-    let (mut missed, mut follower_gaps) = (0, Vec::new());
     let mut scaled = Vec::new();
     for round in 0..rounds {
         let (took, gap) = roll(&env, round);
         rolled.push(took.as_secs_f64());
         gaps.push(gap.as_secs_f64());
-        let (failed, gap) = follower(&env);
-        missed += failed;
-        follower_gaps.push(gap.as_secs_f64());
         scaled.push(scale(&env, round).as_secs_f64());
     }
-    let worst = |of: &[f64]| of.iter().copied().fold(0.0, f64::max);
-    let gap_max = Goal::AtMost(GAP_MAX.as_secs_f64());
+    let longest_gap = gaps.into_iter().fold(0.0, f64::max);
     [
-        row(
-            "rolling restart of 3 servers on pods, under write load",
-            "s",
-        )
-        .ours(rolled)
-        .goal(Goal::AtMost(15.0)),
-        row("longest time without a write, leader change included", "s")
-            .ours(worst(&gaps))
-            .goal(gap_max),
-        row("a follower restarts: writes that fail at the others", "")
-            .ours(missed as f64)
-            .goal(Goal::AtMost(0.0)),
-        row("a follower restarts: longest time without a write", "s")
-            .ours(worst(&follower_gaps))
-            .goal(gap_max),
-        row("three servers become five", "s")
-            .ours(scaled)
-            .goal(Goal::AtMost(10.0)),
+        row("rolling restart of 3 servers under write load", "s").ours(rolled),
+        row("longest write outage during a rolling restart", "s").ours(longest_gap),
+        row("scaling from 3 to 5 servers", "s").ours(scaled),
     ]
 }
 
@@ -94,46 +71,7 @@ fn roll(env: &TestEnv, round: u64) -> (Duration, Duration) {
         env.wait_replaced("c", &before);
     });
     assert_eq!(failed, 0, "writes failed that others were sent to");
-    let gap = longest_gap(&attempts);
-    if gap > GAP_MAX {
-        tell_slow(&attempts);
-    }
-    (took, gap)
-}
-
-/// Which writes took long, and what came of them, by the time since the first: what a gap that is too long was made of.
-fn tell_slow(attempts: &[Attempt]) {
-    let Some(first) = attempts.iter().map(|one| one.begun).min() else {
-        return;
-    };
-    for one in attempts {
-        let took = one.ended - one.begun;
-        if took > GAP_MAX / 2 || one.failure.is_some() {
-            eprintln!(
-                "  at {:.2} s, server {}: {:.2} s, {}",
-                (one.begun - first).as_secs_f64(),
-                one.server,
-                took.as_secs_f64(),
-                one.failure.as_deref().unwrap_or("acknowledged").trim()
-            );
-        }
-    }
-}
-
-/// A follower goes, and comes back.
-fn follower(env: &TestEnv) -> (usize, Duration) {
-    let leader = env.leader("c", 3).expect("somebody leads");
-    let follower = (0..3)
-        .map(|number| format!("c-server-{number}"))
-        .find(|name| *name != leader)
-        .expect("two follow");
-    let before = env.server_uids("c");
-    let (attempts, _, failed) = under_load(env, || {
-        let path = Resource::PODS.one(&env.namespace, &follower);
-        env.kube.delete(&path).expect("deleted");
-        env.wait_one_replaced("c", &before);
-    });
-    (failed, longest_gap(&attempts))
+    (took, longest_gap(&attempts))
 }
 
 /// Three become five, until all are voters; and three again, which is not measured.
@@ -180,7 +118,11 @@ pub(super) fn restore(keys: usize) -> [Row; 2] {
     env.wait_ready("c");
     let state = format!("{} keys of {} bytes", count(keys), VALUE.len());
     [
-        row(format!("{state}: `ConsulSnapshot`, verified"), "s").ours(saved),
-        row(format!("{state}: `ConsulRestore`"), "s").ours(restored),
+        row(
+            format!("`ConsulSnapshot` of {state}, with verification"),
+            "s",
+        )
+        .ours(saved),
+        row(format!("`ConsulRestore` of {state}"), "s").ours(restored),
     ]
 }

@@ -71,8 +71,6 @@ impl Reader {
 /// What one client does. It goes on after errors, as during a failover.
 #[derive(Clone, Copy)]
 pub(super) enum Load<'a> {
-    /// Reads a path again and again.
-    Reading(&'a str),
     /// Repeats a blocking query without a pause.
     Watching(&'a str),
     /// Makes 20 changes a second.
@@ -85,7 +83,6 @@ impl Load<'_> {
         let (mut reader, mut index, mut answers) = (None, 0, 0);
         while !stop.load(Ordering::Relaxed) {
             let path = match self {
-                Load::Reading(path) => path.to_owned(),
                 Load::Watching(path) => format!("{path}?wait=2s&index={index}"),
                 Load::Changing(catalog) => {
                     std::thread::sleep(CHANGE_INTERVAL);

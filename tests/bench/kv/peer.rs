@@ -4,24 +4,27 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 
 use tempfile::TempDir;
 use tests::{AddressBlock, Agent, Cluster, Http, Process, SERVERS, eventually};
+use tokio_rustls::rustls::ClientConfig;
 
 use super::load::{self, Plan, Reached};
 use crate::fill::fill;
-use crate::servers::{consul_servers, servers};
-use crate::table::Who;
+use crate::secure::{self, Certificates, HTTPS_PORT};
+use crate::servers::term;
 
 /// Where the sources of the etcd side are, from the root of the workspace.
 const ETCD_SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/bench/etcd");
 
 /// A cluster under load.
 pub(super) trait Peer {
-    /// The processes, the leader's first.
-    fn pids(&self) -> [u32; 3];
-    /// Puts a load on the leader, or on a follower.
-    fn load(&self, at_leader: bool, plan: &Plan) -> Reached;
+    fn leader_pid(&self) -> u32;
+    /// Whether the first leader has lost its leadership, which is a sign of overload.
+    fn has_lost_leader(&self) -> bool;
+    /// Runs a load. Returns `None` if the system does not have the operation.
+    fn load(&self, plan: &Plan) -> Option<Reached>;
     /// Puts a range of keys.
     fn fill(&self, from: usize, to: usize);
     /// Kills a follower and starts it again, and returns once it answers reads from its own state. The last of that many keys
@@ -29,63 +32,56 @@ pub(super) trait Peer {
     fn restart(&mut self, keys: usize);
 }
 
-/// All of them.
-pub(super) struct Peers {
-    pub(super) ours: Agents,
-    pub(super) etcd: Etcd,
-    pub(super) consul: Option<Agents>,
-}
-
-impl Peers {
-    pub(super) fn start() -> Self {
-        Self {
-            etcd: Etcd::start(),
-            ours: Agents::new(servers()),
-            consul: consul_servers().map(Agents::new),
-        }
-    }
-
-    /// In the order in which they take turns.
-    pub(super) fn all(&self) -> Vec<(Who, &dyn Peer)> {
-        let consul = self.consul.iter();
-        [
-            (Who::Etcd, &self.etcd as &dyn Peer),
-            (Who::Ours, &self.ours as &dyn Peer),
-        ]
-        .into_iter()
-        .chain(consul.map(|consul| (Who::Consul, consul as &dyn Peer)))
-        .collect()
-    }
-}
-
 /// Three agents, of this project or of Consul.
 pub(super) struct Agents {
     cluster: Cluster,
     /// The leader first.
     names: Vec<&'static str>,
+    first_term: u64,
+    /// Set if the servers have TLS and ACLs.
+    tls: Option<Arc<ClientConfig>>,
 }
 
 impl Agents {
-    fn new(cluster: Cluster) -> Self {
+    pub(super) fn new(cluster: Cluster) -> Self {
         let leader = cluster.leader_among(&SERVERS);
         let mut names = SERVERS.to_vec();
         names.sort_by_key(|name| *name != leader);
-        Self { cluster, names }
+        Self {
+            first_term: term(&cluster),
+            cluster,
+            names,
+            tls: None,
+        }
     }
 
-    pub(super) fn leader(&self) -> &Agent {
+    pub(super) fn secure(consul: Option<&str>, certificates: &Certificates) -> Self {
+        Self {
+            tls: Some(Arc::clone(&certificates.client)),
+            ..Self::new(secure::start(consul, certificates))
+        }
+    }
+
+    fn leader(&self) -> &Agent {
         &self.cluster[self.names[0]]
     }
 }
 
 impl Peer for Agents {
-    fn pids(&self) -> [u32; 3] {
-        [0, 1, 2].map(|n| self.cluster[self.names[n]].pid())
+    fn leader_pid(&self) -> u32 {
+        self.leader().pid()
     }
 
-    fn load(&self, at_leader: bool, plan: &Plan) -> Reached {
-        let agent = &self.cluster[self.names[usize::from(!at_leader)]];
-        load::agent(agent.http().address, plan)
+    fn has_lost_leader(&self) -> bool {
+        term(&self.cluster) != self.first_term
+    }
+
+    fn load(&self, plan: &Plan) -> Option<Reached> {
+        let mut address = self.cluster[self.names[plan.op.server()]].http().address;
+        if self.tls.is_some() {
+            address.set_port(HTTPS_PORT);
+        }
+        Some(load::agent(address, self.tls.as_ref(), plan))
     }
 
     fn fill(&self, from: usize, to: usize) {
@@ -113,8 +109,8 @@ pub(super) struct Etcd {
 }
 
 impl Etcd {
-    fn start() -> Self {
-        let (program, block) = (build(), AddressBlock::take());
+    pub(super) fn start() -> Self {
+        let (program, block) = (build_etcd(), AddressBlock::take());
         let folder = tempfile::Builder::new().prefix("etcd-").tempdir();
         let folder = folder.expect("a temporary folder");
         let mut hosts = vec![1, 2, 3];
@@ -139,12 +135,16 @@ impl Etcd {
 }
 
 impl Peer for Etcd {
-    fn pids(&self) -> [u32; 3] {
-        [0, 1, 2].map(|n: usize| self.processes[n].pid())
+    fn leader_pid(&self) -> u32 {
+        self.processes[0].pid()
     }
 
-    fn load(&self, at_leader: bool, plan: &Plan) -> Reached {
-        let host = self.hosts[usize::from(!at_leader)];
+    fn has_lost_leader(&self) -> bool {
+        !leads(&self.program, &url(&self.block, self.hosts[0], 2379))
+    }
+
+    fn load(&self, plan: &Plan) -> Option<Reached> {
+        let host = self.hosts[plan.op.server()];
         load::etcd(&self.program, &url(&self.block, host, 2379), plan)
     }
 
@@ -204,7 +204,7 @@ pub(crate) fn etcd_version() -> &'static str {
 }
 
 /// Builds etcd and its load tool, beside the other programs.
-fn build() -> PathBuf {
+pub(crate) fn build_etcd() -> PathBuf {
     let here = std::env::current_exe().expect("the running program has a path");
     let program = here.with_file_name("etcd-bench");
     // Where Go's own package puts it, which not everybody has in PATH.

@@ -10,21 +10,30 @@ use serde::Deserialize;
 use tokio_rustls::rustls::ClientConfig;
 
 use super::requests::{Answers, Load};
-use crate::cores;
+use crate::{cores, secure};
 
-/// Bytes of a value, as in the figures of the goals.
-pub(crate) const VALUE_BYTES: usize = 128;
+/// Size of a value.
+pub(crate) const VALUE_BYTES: usize = crate::value::VALUE.len();
 
 /// What is asked for over and over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Op {
     Put,
-    /// From the leader under its lease; etcd has no such read, its linearizable one stands against it.
+    /// A write that a follower forwards to the leader.
+    ForwardedPut,
+    /// From the leader under its lease. etcd has no such read.
     Default,
     /// Linearizable, by asking a quorum.
     Consistent,
-    /// From whoever is asked; etcd calls it serializable.
+    /// From a follower; etcd calls it serializable.
     Stale,
+}
+
+impl Op {
+    /// The position of the server that gets the requests. The leader is first.
+    pub(crate) fn server(self) -> usize {
+        usize::from(matches!(self, Self::ForwardedPut | Self::Stale))
+    }
 }
 
 /// Who asks, for how long, for which keys.
@@ -34,7 +43,6 @@ pub(crate) struct Plan {
     pub(crate) connections: usize,
     pub(crate) seconds: u64,
     pub(crate) keys: usize,
-    pub(crate) value_bytes: usize,
 }
 
 /// What came of it; times in microseconds.
@@ -44,7 +52,6 @@ pub(crate) struct Reached {
     pub(crate) errors: u64,
     pub(crate) seconds: f64,
     pub(crate) p50: f64,
-    pub(crate) p99: f64,
     /// Share of its processor time that the load generator used.
     #[serde(skip)]
     pub(crate) generator: f64,
@@ -56,31 +63,25 @@ impl Reached {
     }
 }
 
-/// Puts the load on an agent's API.
-pub(crate) fn agent(address: SocketAddr, plan: &Plan) -> Reached {
+/// Puts the load on an agent's API. With TLS, requests also carry a token.
+pub(crate) fn agent(address: SocketAddr, tls: Option<&Arc<ClientConfig>>, plan: &Plan) -> Reached {
     let query = match plan.op {
-        Op::Put | Op::Default => "",
+        Op::Put | Op::ForwardedPut | Op::Default => "",
         Op::Consistent => "?consistent",
         Op::Stale => "?stale",
     };
-    agent_as(address, None, plan, |_| query.to_owned())
-}
-
-/// The same with connections of another kind, and a query of its own for each key.
-pub(crate) fn agent_as(
-    address: SocketAddr,
-    tls: Option<&Arc<ClientConfig>>,
-    plan: &Plan,
-    query: impl Fn(usize) -> String,
-) -> Reached {
+    // In a header, because Consul logs a warning for each token in a query.
+    let token = tls.map_or_else(String::new, |_| {
+        format!("X-Consul-Token: {}\r\n", secure::TOKEN)
+    });
     let (method, body) = match plan.op {
-        Op::Put => ("PUT", "x".repeat(plan.value_bytes)),
+        Op::Put | Op::ForwardedPut => ("PUT", "x".repeat(VALUE_BYTES)),
         Op::Default | Op::Consistent | Op::Stale => ("GET", String::new()),
     };
     let requests = (0..plan.keys).map(|key| {
-        let (query, length) = (query(key), body.len());
+        let length = body.len();
         let head = format!(
-            "{method} /v1/kv/bench/{key:07}{query} HTTP/1.1\r\nHost: {address}\r\nContent-Length: {length}\r\n\r\n"
+            "{method} /v1/kv/bench/{key:07}{query} HTTP/1.1\r\nHost: {address}\r\n{token}Content-Length: {length}\r\n\r\n"
         );
         (head + &body).into_bytes()
     });
@@ -102,16 +103,16 @@ pub(crate) fn agent_as(
         errors: 0,
         seconds: time.as_secs_f64(),
         p50: at_most(50),
-        p99: at_most(99),
         generator,
     }
 }
 
-/// Runs etcd's client against an etcd server.
-pub(crate) fn etcd(program: &Path, address: &str, plan: &Plan) -> Reached {
+/// Runs etcd's client against an etcd server, if etcd has the operation.
+pub(crate) fn etcd(program: &Path, address: &str, plan: &Plan) -> Option<Reached> {
     let op = match plan.op {
-        Op::Put => "put",
-        Op::Default | Op::Consistent => "get",
+        Op::Put | Op::ForwardedPut => "put",
+        Op::Default => return None,
+        Op::Consistent => "get",
         Op::Stale => "serializable",
     };
     let mut command = Command::new(program);
@@ -120,9 +121,9 @@ pub(crate) fn etcd(program: &Path, address: &str, plan: &Plan) -> Reached {
         .args(["-connections", &plan.connections.to_string()])
         .args(["-seconds", &plan.seconds.to_string()])
         .args(["-keys", &plan.keys.to_string()])
-        .args(["-size", &plan.value_bytes.to_string()]);
+        .args(["-size", &VALUE_BYTES.to_string()]);
     // It has a thread for each core.
-    reached(&mut command, usize::MAX)
+    Some(reached(&mut command, usize::MAX))
 }
 
 /// The figures are the last line of the output, as JSON.
