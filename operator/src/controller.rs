@@ -321,6 +321,3 @@ async fn publish(recorder: &Recorder, reference: &ObjectReference, event: &Clust
 /// Time limit for completing the current reconciliations at shutdown. The pod's grace period has to
 /// cover this and the release of the Lease.
 pub const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(20);
-
-#[cfg(test)]
-mod tests;

@@ -32,6 +32,7 @@ mod safety_snapshot;
 mod scaling;
 mod security;
 mod services;
+mod shutdown;
 mod simulation;
 mod spec;
 mod timeline;

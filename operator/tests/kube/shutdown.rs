@@ -1,13 +1,16 @@
 //! How the controllers end.
 
 use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
 
 use http::{Request, Response};
+use kube::Client;
 use kube::client::Body;
+use operator::controller::{Options, SHUTDOWN_TIME_MAX, run};
+use operator::driver::kube::agents::Reach;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
-
-use super::*;
 
 const SIGNAL: Duration = Duration::from_secs(1);
 
@@ -27,7 +30,7 @@ async fn shutdown_time(answer: fn(&http::Uri) -> Option<serde_json::Value>) -> D
         reach: Reach::Direct,
         identity: "a".to_owned(),
         leads: Arc::new(|| true),
-        catalog_sync: Policy::default(),
+        catalog_sync: Default::default(),
     };
     let (client, began) = (Client::new(service, "default"), Instant::now());
     let all = run(client, options, Arc::default(), sleep(SIGNAL));
