@@ -48,8 +48,8 @@ spec:
             properties:
               adoptExisting:
                 description: |-
-                  Take over the node and the Services that the catalog sync of consul-k8s has left. Stop that
-                  one first. Default: false.
+                  Take over the node and the Services created by the consul-k8s catalog sync. Stop the consul-k8s sync
+                  first. Default: false.
                 type: boolean
               cluster:
                 description: Name of a ConsulCluster in this namespace. Cannot change.
@@ -66,13 +66,13 @@ spec:
                 - Retain
                 type: string
               external:
-                description: A Consul cluster that runs elsewhere. It needs a namespace that the operator trusts.
+                description: A Consul cluster that runs elsewhere. The operator must trust this resource's namespace.
                 nullable: true
                 properties:
                   address:
                     description: |-
-                      URL of an agent or of a load balancer for several, for example
-                      `https://consul.example.com:8501`. The operator's pod must reach it.
+                      URL of an agent or load balancer, for example `https://consul.example.com:8501`. The operator's pod
+                      must reach it.
                     maxLength: 512
                     minLength: 8
                     type: string
@@ -139,9 +139,8 @@ spec:
                       rule: self.all(n, n.matches('^[a-z0-9-]+$'))
                   failAfterSeconds:
                     description: |-
-                      Let all instances turn critical when the sync has not worked for this long: 20 to 86400
-                      seconds. Choose more than a restart of the operator takes, for example 120. Default: they
-                      keep their last status.
+                      Mark all instances critical when the sync has been down for this long: 20 to 86400 seconds. Allow
+                      time for an operator restart, for example 120. Default: instances keep their last status.
                     format: int32
                     maximum: 86400.0
                     minimum: 20.0
@@ -150,8 +149,8 @@ spec:
                   ingress:
                     default: Disabled
                     description: |-
-                      Register an Ingress instead of the pods of the Service that it names for the path `/`.
-                      Default: `Disabled`.
+                      If an Ingress routes `/` to a Service, register the Ingress instead of the Service's pods. Default:
+                      `Disabled`.
                     enum:
                     - Disabled
                     - Host
@@ -166,8 +165,8 @@ spec:
                     type: boolean
                   namespaces:
                     description: |-
-                      Namespaces whose Services are registered, or `["*"]` for all. At most 256. Default: the
-                      namespace of this resource. Others need a namespace that the operator trusts.
+                      Namespaces whose Services are registered, or `["*"]` for all. At most 256. Default: the namespace of
+                      this resource. For other namespaces, the operator must trust this resource's namespace.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -180,7 +179,7 @@ spec:
                   nodeName:
                     default: k8s-sync
                     description: |-
-                      Node in the catalog that has the instances. Each sync into a catalog needs its own. Default:
+                      Catalog node on which the instances are registered. Each sync needs its own node. Default:
                       `k8s-sync`. A change removes all instances before it registers them again.
                     maxLength: 63
                     type: string
@@ -189,14 +188,14 @@ spec:
                       rule: self.matches('^[a-zA-Z0-9-]+$')
                   nodePortAddress:
                     default: ExternalFirst
-                    description: 'Address of a Kubernetes node that instances of NodePort Services get. Default: `ExternalFirst`.'
+                    description: 'Which Kubernetes node address is registered for NodePort Services. Default: `ExternalFirst`.'
                     enum:
                     - ExternalFirst
                     - ExternalOnly
                     - InternalOnly
                     type: string
                   prefix:
-                    description: 'Text before each name in the catalog, at most 63 characters. Default: none.'
+                    description: 'Prefix of each name in the catalog, at most 63 characters. Default: none.'
                     maxLength: 63
                     nullable: true
                     type: string
@@ -249,7 +248,7 @@ spec:
                     type: object
                   syncByDefault:
                     default: true
-                    description: 'Register Services without the annotation `consul.hashicorp.com/service-sync`. Default: true.'
+                    description: 'Also register Services that lack the annotation `consul.hashicorp.com/service-sync`. Default: true.'
                     type: boolean
                   tag:
                     default: k8s
@@ -267,8 +266,8 @@ spec:
                 properties:
                   namespace:
                     description: |-
-                      Namespace that gets the Services. Default: that of this resource. Another one needs a
-                      namespace that the operator trusts.
+                      Namespace that gets the Services. Default: this resource's namespace. For another namespace, the
+                      operator must trust this resource's namespace.
                     maxLength: 63
                     nullable: true
                     type: string
@@ -285,7 +284,7 @@ spec:
                     nullable: true
                     type: integer
                   prefix:
-                    description: 'Text before the name of each Service, at most 40 characters. Default: none.'
+                    description: 'Prefix of each Service name, at most 40 characters. Default: none.'
                     maxLength: 40
                     nullable: true
                     type: string
@@ -295,14 +294,14 @@ spec:
                   serviceType:
                     default: ExternalName
                     description: |-
-                      Type of the Services. Default: `ExternalName`. `ClusterIP` needs a namespace that the operator
-                      trusts.
+                      Type of the Services. Default: `ExternalName`. For `ClusterIP`, the operator must trust this
+                      resource's namespace.
                     enum:
                     - ExternalName
                     - ClusterIP
                     type: string
                   services:
-                    description: 'Only the services with these names. At most 1024. Default: all.'
+                    description: 'Sync only services with these names. At most 1024. Default: all.'
                     items:
                       maxLength: 255
                       minLength: 1
@@ -310,7 +309,7 @@ spec:
                     maxItems: 1024
                     type: array
                   tag:
-                    description: 'Only services of which an instance has this tag. Default: all.'
+                    description: 'Sync only services that have an instance with this tag. Default: all.'
                     maxLength: 255
                     minLength: 1
                     nullable: true
@@ -337,14 +336,14 @@ spec:
             nullable: true
             properties:
               behindSince:
-                description: Since when the sync has not been up to date. Absent for a lag of a few seconds.
+                description: Time when the sync fell behind. Absent for a lag of a few seconds.
                 format: date-time
                 nullable: true
                 type: string
               conditions:
                 description: |-
-                  `Ready`: the sync works and is up to date. `Synced`: also, no service has failed. `Reconciling`
-                  and `Stalled`: it waits, or needs an administrator.
+                  `Ready`: the sync works and is up to date. `Synced`: the sync is ready and no service has failed.
+                  `Reconciling`: the sync is waiting. `Stalled`: an administrator must act.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -378,11 +377,11 @@ spec:
                 type: array
               failed:
                 default: 0
-                description: Number of services that are not synced as they ask for, in both directions.
+                description: Number of services that could not be fully synced, in either direction.
                 format: int64
                 type: integer
               failures:
-                description: The first ten of them, with the reasons.
+                description: The first ten failed services, with the reasons.
                 items:
                   type: string
                 type: array
@@ -392,7 +391,7 @@ spec:
                 format: int64
                 type: integer
               nodeName:
-                description: Node in the catalog that may have instances of this sync.
+                description: Catalog node on which this sync registers instances.
                 nullable: true
                 type: string
               observedGeneration:
@@ -402,12 +401,12 @@ spec:
                 type: integer
               owner:
                 description: |-
-                  Identity in the metadata of the sync's node: UID of the namespace `kube-system`, and namespace
-                  and name of this resource.
+                  Owner recorded in the catalog node's metadata. It combines the UID of `kube-system` with this
+                  resource's namespace and name.
                 nullable: true
                 type: string
               serviceNamespace:
-                description: Namespace that may have Services of this sync.
+                description: Namespace in which this sync creates Services.
                 nullable: true
                 type: string
               services:

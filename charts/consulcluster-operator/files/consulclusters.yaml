@@ -605,7 +605,7 @@ spec:
                     type: object
                 type: object
               bootstrap:
-                description: Initial data of a new cluster, from a source other than a snapshot.
+                description: Initial data of a new cluster. For a snapshot, use `restoreFrom`.
                 nullable: true
                 properties:
                   from:
@@ -674,14 +674,14 @@ spec:
                 type: object
               catalogSync:
                 description: |-
-                  Sync between the Services of Kubernetes and the catalog. The operator carries it out through a
-                  ConsulCatalogSync with the name of this cluster. Default: none. A change restarts nothing.
+                  Sync between the Services of Kubernetes and the catalog. The operator creates a ConsulCatalogSync
+                  named after this cluster. Default: none. A change restarts nothing.
                 nullable: true
                 properties:
                   adoptExisting:
                     description: |-
-                      Take over the node and the Services that the catalog sync of consul-k8s has left. Stop that
-                      one first. Default: false.
+                      Take over the node and the Services created by the consul-k8s catalog sync. Stop the consul-k8s sync
+                      first. Default: false.
                     type: boolean
                   deletionPolicy:
                     default: Delete
@@ -714,9 +714,8 @@ spec:
                           rule: self.all(n, n.matches('^[a-z0-9-]+$'))
                       failAfterSeconds:
                         description: |-
-                          Let all instances turn critical when the sync has not worked for this long: 20 to 86400
-                          seconds. Choose more than a restart of the operator takes, for example 120. Default: they
-                          keep their last status.
+                          Mark all instances critical when the sync has been down for this long: 20 to 86400 seconds. Allow
+                          time for an operator restart, for example 120. Default: instances keep their last status.
                         format: int32
                         maximum: 86400.0
                         minimum: 20.0
@@ -725,8 +724,8 @@ spec:
                       ingress:
                         default: Disabled
                         description: |-
-                          Register an Ingress instead of the pods of the Service that it names for the path `/`.
-                          Default: `Disabled`.
+                          If an Ingress routes `/` to a Service, register the Ingress instead of the Service's pods. Default:
+                          `Disabled`.
                         enum:
                         - Disabled
                         - Host
@@ -741,8 +740,8 @@ spec:
                         type: boolean
                       namespaces:
                         description: |-
-                          Namespaces whose Services are registered, or `["*"]` for all. At most 256. Default: the
-                          namespace of this resource. Others need a namespace that the operator trusts.
+                          Namespaces whose Services are registered, or `["*"]` for all. At most 256. Default: the namespace of
+                          this resource. For other namespaces, the operator must trust this resource's namespace.
                         items:
                           maxLength: 63
                           minLength: 1
@@ -755,7 +754,7 @@ spec:
                       nodeName:
                         default: k8s-sync
                         description: |-
-                          Node in the catalog that has the instances. Each sync into a catalog needs its own. Default:
+                          Catalog node on which the instances are registered. Each sync needs its own node. Default:
                           `k8s-sync`. A change removes all instances before it registers them again.
                         maxLength: 63
                         type: string
@@ -764,14 +763,14 @@ spec:
                           rule: self.matches('^[a-zA-Z0-9-]+$')
                       nodePortAddress:
                         default: ExternalFirst
-                        description: 'Address of a Kubernetes node that instances of NodePort Services get. Default: `ExternalFirst`.'
+                        description: 'Which Kubernetes node address is registered for NodePort Services. Default: `ExternalFirst`.'
                         enum:
                         - ExternalFirst
                         - ExternalOnly
                         - InternalOnly
                         type: string
                       prefix:
-                        description: 'Text before each name in the catalog, at most 63 characters. Default: none.'
+                        description: 'Prefix of each name in the catalog, at most 63 characters. Default: none.'
                         maxLength: 63
                         nullable: true
                         type: string
@@ -824,7 +823,7 @@ spec:
                         type: object
                       syncByDefault:
                         default: true
-                        description: 'Register Services without the annotation `consul.hashicorp.com/service-sync`. Default: true.'
+                        description: 'Also register Services that lack the annotation `consul.hashicorp.com/service-sync`. Default: true.'
                         type: boolean
                       tag:
                         default: k8s
@@ -842,8 +841,8 @@ spec:
                     properties:
                       namespace:
                         description: |-
-                          Namespace that gets the Services. Default: that of this resource. Another one needs a
-                          namespace that the operator trusts.
+                          Namespace that gets the Services. Default: this resource's namespace. For another namespace, the
+                          operator must trust this resource's namespace.
                         maxLength: 63
                         nullable: true
                         type: string
@@ -860,7 +859,7 @@ spec:
                         nullable: true
                         type: integer
                       prefix:
-                        description: 'Text before the name of each Service, at most 40 characters. Default: none.'
+                        description: 'Prefix of each Service name, at most 40 characters. Default: none.'
                         maxLength: 40
                         nullable: true
                         type: string
@@ -870,14 +869,14 @@ spec:
                       serviceType:
                         default: ExternalName
                         description: |-
-                          Type of the Services. Default: `ExternalName`. `ClusterIP` needs a namespace that the operator
-                          trusts.
+                          Type of the Services. Default: `ExternalName`. For `ClusterIP`, the operator must trust this
+                          resource's namespace.
                         enum:
                         - ExternalName
                         - ClusterIP
                         type: string
                       services:
-                        description: 'Only the services with these names. At most 1024. Default: all.'
+                        description: 'Sync only services with these names. At most 1024. Default: all.'
                         items:
                           maxLength: 255
                           minLength: 1
@@ -885,7 +884,7 @@ spec:
                         maxItems: 1024
                         type: array
                       tag:
-                        description: 'Only services of which an instance has this tag. Default: all.'
+                        description: 'Sync only services that have an instance with this tag. Default: all.'
                         maxLength: 255
                         minLength: 1
                         nullable: true
@@ -1289,8 +1288,8 @@ spec:
                 type: boolean
               expandExtraArgs:
                 description: |-
-                  Replace `$(NAME)` in `extraArgs` with that variable of `env`, for a setting from a Secret or with the
-                  address of the node. Default: false.
+                  Replace `$(NAME)` in `extraArgs` with the variable `NAME` from `env`, for example to pass a value
+                  from a Secret. Default: false.
                 type: boolean
               externalAccess:
                 description: |-
@@ -1314,9 +1313,9 @@ spec:
                     type: object
                   certificateNames:
                     description: |-
-                      Additional DNS names and IP addresses in the servers' certificate, for HTTPS clients outside of
-                      the Kubernetes cluster. At most 16. Agents need none: they expect `server.DATACENTER.DOMAIN`.
-                      A new name replaces the certificates that the operator issues, without a restart.
+                      Additional DNS names and IP addresses in the servers' certificate, for HTTPS clients outside of the
+                      Kubernetes cluster. At most 16. Agents only verify the name `server.DATACENTER.DOMAIN`. A new name
+                      replaces the certificates that the operator issues, without a restart.
                     items:
                       maxLength: 253
                       pattern: ^(([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\.)*[a-z]([-a-z0-9]{0,61}[a-z0-9])?|((25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])\.){3}(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])|([0-9a-f]{0,4}:){2,7}[0-9a-f]{0,4})$
@@ -1388,14 +1387,14 @@ spec:
                   rule: self.all(a, !a.matches('^--?(bootstrap|server|data-dir|join|retry-join|rejoin|node|bind|client|advertise|datacenter|config|http-port|https-port|serf-|pid-file|dev)'))
               federation:
                 description: |-
-                  Federation with other datacenters. Default: none. It needs `externalAccess`. A running cluster
-                  can become the primary datacenter; a secondary one is created as that.
+                  Federation with other datacenters. Default: none. Requires `externalAccess`. An existing cluster can
+                  become the primary datacenter, but only a new cluster can be a secondary.
                 nullable: true
                 properties:
                   primaryDatacenter:
                     description: |-
-                      Name of the primary datacenter, in lower case, which has the ACLs, config entries and gossip key of
-                      all. This cluster is the primary if that is its `datacenter`.
+                      Name of the primary datacenter, in lower case. The primary owns the ACLs, config entries and gossip
+                      key. This cluster is the primary if the name equals `datacenter`.
                     maxLength: 63
                     minLength: 1
                     pattern: ^[a-z0-9_-]+$
@@ -1455,10 +1454,10 @@ spec:
                 type: object
               hibernate:
                 description: |-
-                  Stop all agents and keep the volumes, for example to save the cost of the pods. Default:
-                  false. It waits until all servers are healthy and no snapshot or restore is running. `false`
-                  starts the same cluster with all its data; other spec changes are applied after that. Not
-                  allowed with `ephemeral`. `paused` takes precedence.
+                  Stop all agents and keep the volumes, for example to save the cost of the pods. Default: false.
+                  Hibernation waits until all servers are healthy and no snapshot or restore is running. `false`
+                  starts the same cluster with all its data; other spec changes are applied after that. Not allowed
+                  with `ephemeral`. `paused` takes precedence.
                 type: boolean
               image:
                 description: |-
@@ -1567,9 +1566,9 @@ spec:
                 type: object
               mesh:
                 description: |-
-                  Control plane of the service mesh: all agents serve Envoy and consul-dataplane by gRPC on port
-                  8502, which accepts only TLS if the cluster has TLS. Default: none. It needs an agent image of
-                  release 0.3.0 or later. A change restarts the agents one at a time.
+                  Control plane of the service mesh: all agents serve Envoy and consul-dataplane by gRPC on port 8502,
+                  which accepts only TLS if the cluster has TLS. Default: none. A change restarts the agents one at a
+                  time.
                 nullable: true
                 properties:
                   enabled:
@@ -1666,9 +1665,9 @@ spec:
                     type: boolean
                   survivor:
                     description: |-
-                      Node name of the server that must be the survivor of the recovery. If the condition
-                      `Stalled` names another server, nothing is done. Default: any server. For a clone: the server
-                      whose data it starts with. Default: the first one with a volume.
+                      Node name of the server whose data a quorum recovery must keep. If the condition `Stalled` names
+                      another server, nothing is done. Default: any server. A clone starts from this server's data, or by
+                      default from the first server with a volume.
                     maxLength: 253
                     nullable: true
                     type: string
@@ -1684,9 +1683,9 @@ spec:
                 type: object
               resources:
                 description: |-
-                  CPU and memory requests and limits of each server. Default: requests of 100m and 128Mi, or none
-                  for a cluster that was created before release 0.4.0; `{}` requests nothing. Running servers are
-                  resized in place where Kubernetes supports it. Otherwise they restart one at a time.
+                  CPU and memory requests and limits of each server. New clusters request 100m and 128Mi by default;
+                  `{}` requests nothing. Running servers are resized in place where Kubernetes supports it. Otherwise
+                  they restart one at a time.
                 nullable: true
                 properties:
                   claims:
@@ -1741,8 +1740,8 @@ spec:
                         properties:
                           claimName:
                             description: |-
-                              Name of the PersistentVolumeClaim. It must be writable for group 65532, which is set as
-                              `fsGroup`; with `openshift: true` in the cluster's spec, for the group that OpenShift sets.
+                              Name of the PersistentVolumeClaim. The volume must be writable by the pod's `fsGroup`. That group is
+                              65532, unless the cluster sets `openshift: true`.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -1931,8 +1930,8 @@ spec:
                   rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
               serviceAccountName:
                 description: |-
-                  Existing ServiceAccount of all pods. Default: one without any permissions, which the
-                  operator creates. Its token is not mounted. A change restarts the agents one at a time.
+                  Existing ServiceAccount of all pods. Default: the operator creates a ServiceAccount without
+                  permissions. Its token is not mounted. A change restarts the agents one at a time.
                 maxLength: 253
                 minLength: 1
                 nullable: true
@@ -1964,10 +1963,9 @@ spec:
                   rule: self.all(c, c.name != 'agent')
               stateQuota:
                 description: |-
-                  Size of the state at which the servers refuse writes that add data: a size such as `512Mi`,
-                  `auto` for a share of the smallest server's memory, or `warn` for warnings only. Default: `auto`
-                  for a cluster that was formed by agents of 0.4.0 or later, otherwise `warn`. Needs agents of
-                  0.4.0 or later. A change restarts no agent.
+                  Size of the state at which the servers refuse writes that add data: a size such as `512Mi`, `auto`
+                  for a share of the smallest server's memory, or `warn` for warnings only. Default: `auto` for new
+                  clusters, `warn` for clones. A change restarts no agent.
                 nullable: true
                 pattern: ^(auto|warn|[1-9][0-9]{0,5}(Mi|Gi|Ti))$
                 type: string
@@ -2134,8 +2132,7 @@ spec:
               topologySpreadConstraints:
                 description: |-
                   Topology spread constraints of the server pods. At most 8. Default: without
-                  `affinity.podAntiAffinity`, servers prefer different zones, unless the cluster was created before
-                  release 0.4.0.
+                  `affinity.podAntiAffinity`, the servers of new clusters prefer different zones.
                 items:
                   description: TopologySpreadConstraint specifies how to spread matching pods among the given topology.
                   properties:
@@ -2241,8 +2238,8 @@ spec:
                   minReadySeconds:
                     default: 2
                     description: |-
-                      Time in seconds for which a server must be ready with a change, without a break, before the next one
-                      gets it: 0 to 3600. Default: 2. The first server always needs at least 15.
+                      Seconds that an updated server must stay ready before the next server is updated: 0 to 3600.
+                      Default: 2. The first server always waits at least 15 seconds.
                     format: int32
                     maximum: 3600.0
                     minimum: 0.0
@@ -2257,8 +2254,8 @@ spec:
                     type: string
                   progressDeadlineSeconds:
                     description: |-
-                      Time in seconds after which a change is rolled back if a pod is not ready with it, for example because it
-                      waits for a node or an image: 10 to 86400. Default: 600.
+                      Seconds that an updated pod may take to become ready before the change is rolled back: 10 to 86400.
+                      Default: 600.
                     format: int32
                     maximum: 86400.0
                     minimum: 10.0
@@ -2267,8 +2264,8 @@ spec:
                   snapshotBeforeChange:
                     description: |-
                       Take a snapshot before the servers change to another image, and before they are scaled down.
-                      Only if the cluster has a ConsulSnapshotSchedule that is not suspended, whose destination it
-                      uses. Default: true, or false for a cluster that was created before release 0.4.0.
+                      Requires a ConsulSnapshotSchedule that is not suspended, and uses that schedule's destination.
+                      Default: true for new clusters.
                     nullable: true
                     type: boolean
                 type: object
@@ -2390,7 +2387,7 @@ spec:
                       maxLength: 2048
                       type: string
                     node:
-                      description: Name of the node that it is about.
+                      description: Name of the affected node.
                       maxLength: 253
                       type: string
                     reason:
@@ -2428,14 +2425,14 @@ spec:
                 - name
                 type: object
               catalogSync:
-                description: State of `spec.catalogSync`. The ConsulCatalogSync with the name of this cluster has more.
+                description: State of `spec.catalogSync`. For details, see the ConsulCatalogSync named after this cluster.
                 nullable: true
                 properties:
                   message:
-                    description: The same as a sentence, with the remedy.
+                    description: Explanation of `reason`, with the remedy.
                     type: string
                   reason:
-                    description: '`Synced`, or why not.'
+                    description: '`Synced`, or the reason why the sync is incomplete.'
                     type: string
                 required:
                 - message
@@ -2453,9 +2450,9 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster`, `Available`
-                  and `Consistent`, whose status is `Unknown` while no agent responds, and `ObjectsApplied`,
-                  which lists objects that cannot be applied.
+                  Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster`, `Available` and
+                  `Consistent` are `Unknown` while no agent responds. `ObjectsApplied` lists objects that cannot be
+                  applied.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -2516,17 +2513,17 @@ spec:
                           type: string
                         leftOut:
                           default: 0
-                          description: Number that was skipped intentionally.
+                          description: Number of objects skipped intentionally.
                           format: int64
                           type: integer
                         total:
                           default: 0
-                          description: Number in the other cluster.
+                          description: Number of objects in the source cluster.
                           format: int64
                           type: integer
                         written:
                           default: 0
-                          description: Number that was written to this cluster.
+                          description: Number of objects written to this cluster.
                           format: int64
                           type: integer
                       required:
@@ -2631,7 +2628,7 @@ spec:
                   description: One server of this cluster.
                   properties:
                     address:
-                      description: Address that other agents use to reach it.
+                      description: Advertised address of the server.
                       maxLength: 253
                       nullable: true
                       type: string
@@ -2758,7 +2755,7 @@ spec:
                       maxLength: 32768
                       type: string
                     moveAside:
-                      description: Value for `spec.recovery.moveAside.server`. Any new value will do as its `token`.
+                      description: Value for `spec.recovery.moveAside.server`. Set `moveAside.token` to any new value.
                       maxLength: 253
                       nullable: true
                       type: string
@@ -2767,7 +2764,7 @@ spec:
                       maxLength: 32768
                       type: string
                     reason:
-                      description: Reason of the condition `Stalled` or of the alarm that it ends.
+                      description: Reason of the `Stalled` condition or alarm that this remedy resolves.
                       maxLength: 64
                       type: string
                     token:

@@ -95,8 +95,8 @@ spec:
                         properties:
                           claimName:
                             description: |-
-                              Name of the PersistentVolumeClaim. It must be writable for group 65532, which is set as
-                              `fsGroup`; with `openshift: true` in the cluster's spec, for the group that OpenShift sets.
+                              Name of the PersistentVolumeClaim. The volume must be writable by the pod's `fsGroup`. That group is
+                              65532, unless the cluster sets `openshift: true`.
                             maxLength: 253
                             minLength: 1
                             type: string

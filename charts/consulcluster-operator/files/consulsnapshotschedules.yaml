@@ -58,8 +58,8 @@ spec:
                     properties:
                       claimName:
                         description: |-
-                          Name of the PersistentVolumeClaim. It must be writable for group 65532, which is set as
-                          `fsGroup`; with `openshift: true` in the cluster's spec, for the group that OpenShift sets.
+                          Name of the PersistentVolumeClaim. The volume must be writable by the pod's `fsGroup`. That group is
+                          65532, unless the cluster sets `openshift: true`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -392,7 +392,7 @@ spec:
                 properties:
                   failures:
                     default: 0
-                    description: Number of failed tests since then.
+                    description: Number of failed tests since the last successful test.
                     format: int32
                     type: integer
                   lastSuccess:
@@ -401,7 +401,7 @@ spec:
                     nullable: true
                     type: string
                   lastSuccessTime:
-                    description: Time when it was restored.
+                    description: Time of the last successful test.
                     format: date-time
                     nullable: true
                     type: string
