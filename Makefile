@@ -85,7 +85,8 @@ endif
 
 # The parts of tests/scripts/run that the goals ask for. One run has all of them, so that they overlap.
 needs = $(if $(filter $(1),$(MAKECMDGOALS)),$(2))
-PARTS := $(call needs,test test-local test-all,basic) $(call needs,test-e2e test-local test-all,local) \
+# With TEST_OPTIONS, `make test` takes all basic tests, so that a filter finds any of them.
+PARTS := $(call needs,test,$(if $(TEST_OPTIONS),basic,quick)) $(call needs,test-e2e test-local test-all,basic local) \
     $(call needs,test-e2e test-kube test-all,kube)
 E2E_PARTS := $(filter local kube,$(PARTS))
 
@@ -103,10 +104,10 @@ run-tests: prepare
 test test-e2e test-local test-kube:
 	@:
 
-## The tests that need only Rust and a C compiler: units, simulations, real processes
+## Unit tests, a few simulations, and the main paths on real processes; needs only Rust and a C compiler
 test: run-tests
 
-## The tests that need more, which it installs: Kubernetes, browser, Envoy, foreign clients, namespaces, the last release
+## All tests of CI; installs what they need: Kubernetes, a browser, Envoy, third-party clients, the last release
 test-e2e: run-tests
 
 ifneq ($(filter test-all,$(MAKECMDGOALS)),)
@@ -118,11 +119,11 @@ export KUBE_NODES := 3
 export SEEDS := 5
 export KILLS := 200
 endif
-## `lint`, `docs`, `test` and `test-e2e`, with the variants: ignored tests, more seeds, three nodes
+## `lint`, `docs` and `test-e2e`, with the variants: ignored tests, more seeds, three nodes
 ## PARTS=basic, local or kube: one part of the tests
 test-all: lint docs run-tests
 
-## `test` and `test-e2e`, without Kubernetes
+## `test-e2e` without Kubernetes
 test-local: run-tests
 
 ## The tests on Kubernetes: on kind or, without Docker, on tests/kube/bare
@@ -206,7 +207,7 @@ lint: prepare
 	@# --all-targets leaves out the targets with `test = false`.
 	$(CARGO) clippy --workspace $(TOOLS) --test '*' --locked -- -D warnings
 	@# Together with the tests that follow, no core idles while one large crate is compiled.
-	$(TIMED) step "build" $(CARGO) build $(PROGRAMS) $(if $(filter basic local,$(PARTS)),--tests)
+	$(TIMED) step "build" $(CARGO) build $(PROGRAMS) $(if $(filter quick basic local,$(PARTS)),--tests)
 	@for crd in $(CRDS); do \
 	    target/debug/operator crd $$(basename $$crd .yaml) | diff -u $$crd - || exit 1; \
 	    diff -u $(CHART_CRD) $$crd || exit 1; \

@@ -42,15 +42,6 @@ pub(crate) struct TestPlan {
 /// Runs the scenarios that the environment and the arguments select.
 pub(crate) fn main(plan: &TestPlan) -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    if arguments.iter().any(|a| a == "--list") {
-        // As libtest does: none of them is ignored.
-        if !arguments.iter().any(|a| a == "--ignored") {
-            for (name, _) in plan.scenarios {
-                println!("{name}: test");
-            }
-        }
-        return ExitCode::SUCCESS;
-    }
     let filters: Vec<&str> = arguments
         .iter()
         .map(String::as_str)
@@ -65,6 +56,15 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
     };
     let is_selected =
         |name: &str| filters.is_empty() || filters.iter().any(|part| matches(name, part));
+    if arguments.iter().any(|a| a == "--list") {
+        // As libtest does: none of them is ignored.
+        if !arguments.iter().any(|a| a == "--ignored") {
+            for (name, _) in plan.scenarios.iter().filter(|(name, _)| is_selected(name)) {
+                println!("{name}: test");
+            }
+        }
+        return ExitCode::SUCCESS;
+    }
     if let Some(seed) = number("SEED") {
         if arguments.iter().any(|a| a == "--plan") {
             swarm::print_plan(seed);
