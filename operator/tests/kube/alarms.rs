@@ -5,13 +5,13 @@ use serde_json::Value;
 
 use super::three;
 use crate::fake_kube::FakeKube;
+use crate::image_check::settled;
 
 const LISTS: &[&str] = &["alarms", "remedies"];
 
 async fn steady() -> (FakeKube, Worker) {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     let operator = platform.operator();
-    assert!(platform.settle(&operator).await);
     observe(&platform, &operator).await;
     (platform, operator)
 }

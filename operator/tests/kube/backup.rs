@@ -11,6 +11,7 @@ use operator::controller::backup::Worker;
 use serde_json::{Value, json};
 
 use crate::fake_kube::{FakeKube, PLACE};
+use crate::image_check::settled;
 
 const NOON: &str = "2026-11-23T12:00:00Z";
 
@@ -31,10 +32,7 @@ enum End<'a> {
 
 impl Scene {
     async fn new(spec: Value) -> Self {
-        let platform = FakeKube::new(spec);
-        let operator = platform.operator();
-        assert!(platform.settle(&operator).await, "{}", platform.why());
-        Self::of(platform)
+        Self::of(settled(spec).await)
     }
 
     fn of(platform: FakeKube) -> Self {

@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use crate::fake_kube::{FakeKube, PLACE};
+use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
 use crate::security::{cluster_secret, full, pods, rest, security, unprotected};
 use operator::plan::Step;
@@ -41,7 +42,7 @@ async fn stalls(platform: &FakeKube, expected: &[&str]) {
 
 #[tokio::test]
 async fn a_lost_secret_is_rebuilt_without_disconnecting_agents() {
-    let platform = FakeKube::new(json!({"servers": 3, "clients": 1}));
+    let platform = settled(json!({"servers": 3, "clients": 1})).await;
     rest(&platform).await;
     let (before, running) = (cluster_secret(&platform), pods(&platform));
     lose(&platform, &[SECRET]);
@@ -91,7 +92,7 @@ async fn a_lost_secret_is_rebuilt_without_disconnecting_agents() {
 /// Secrets are not watched, and a steady cluster only gets a quick check.
 #[tokio::test]
 async fn the_quick_check_detects_a_lost_or_changed_secret() {
-    let platform = FakeKube::new(json!({"servers": 3}));
+    let platform = settled(json!({"servers": 3})).await;
     rest(&platform).await;
     let operator = platform.operator();
     let looks = async |count: usize| {
@@ -126,7 +127,7 @@ async fn the_quick_check_detects_a_lost_or_changed_secret() {
 
 #[tokio::test]
 async fn a_secret_lost_with_its_sources_stalls_the_operator() {
-    let platform = FakeKube::new(json!({"servers": 3}));
+    let platform = settled(json!({"servers": 3})).await;
     rest(&platform).await;
     for rendered in RENDERED {
         let before = (cluster_secret(&platform), pods(&platform));
@@ -152,7 +153,7 @@ async fn a_secret_lost_with_its_sources_stalls_the_operator() {
 
 #[tokio::test]
 async fn a_damaged_secret_stalls_the_operator_with_the_reason() {
-    let platform = FakeKube::new(json!({"servers": 3}));
+    let platform = settled(json!({"servers": 3})).await;
     rest(&platform).await;
     let before = (cluster_secret(&platform), pods(&platform));
     let wrong = STANDARD.encode("a typing error");
@@ -203,7 +204,7 @@ async fn a_damaged_secret_stalls_the_operator_with_the_reason() {
 
 #[tokio::test]
 async fn different_stages_in_template_and_status_stall_the_operator() {
-    let platform = FakeKube::new(json!({"servers": 3}));
+    let platform = settled(json!({"servers": 3})).await;
     rest(&platform).await;
     let kept = lose(&platform, &[SECRET]);
     let set = platform
@@ -232,7 +233,7 @@ async fn different_stages_in_template_and_status_stall_the_operator() {
 
 #[tokio::test]
 async fn a_recreated_resource_does_not_start_protected_volumes_without_their_secret() {
-    let platform = FakeKube::new(json!({"servers": 3}));
+    let platform = settled(json!({"servers": 3})).await;
     rest(&platform).await;
     platform.world().delete_cluster();
     let kept = lose(&platform, &[SECRET]);
@@ -252,7 +253,7 @@ async fn a_recreated_resource_does_not_start_protected_volumes_without_their_sec
 
 #[tokio::test]
 async fn a_lost_secret_is_rebuilt_after_a_pause() {
-    let platform = FakeKube::new(json!({"servers": 3}));
+    let platform = settled(json!({"servers": 3})).await;
     rest(&platform).await;
     platform.world().change("paused", json!(true));
     lose(&platform, &[SECRET]);
@@ -268,7 +269,7 @@ async fn a_lost_secret_is_rebuilt_after_a_pause() {
 
 #[tokio::test]
 async fn a_cluster_without_security_has_no_secret_to_rebuild() {
-    let platform = FakeKube::new(unprotected(3));
+    let platform = settled(unprotected(3)).await;
     rest(&platform).await;
     assert!(platform.world().list("secrets").next().is_none());
     assert!(
@@ -282,7 +283,7 @@ async fn a_cluster_without_security_has_no_secret_to_rebuild() {
 #[tokio::test]
 #[ignore = "make test-all"]
 async fn a_rebuild_completes_despite_a_fault_in_any_request() {
-    let start = FakeKube::new(json!({"servers": 3}));
+    let start = settled(json!({"servers": 3})).await;
     rest(&start).await;
     let before = cluster_secret(&start);
     lose(&start, &[SECRET]);

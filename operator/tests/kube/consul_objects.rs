@@ -9,6 +9,7 @@ use operator::controller::consul_objects::{ObjectKind, Worker};
 use serde_json::{Value, json};
 
 use crate::fake_kube::{Cut, FakeKube, PLACE};
+use crate::image_check::settled;
 use crate::security::{rest, unprotected};
 
 const NOON: &str = "2026-11-23T12:00:00Z";
@@ -45,7 +46,7 @@ impl Scene {
     }
 
     async fn with(spec: Value) -> Self {
-        let platform = FakeKube::new(spec);
+        let platform = settled(spec).await;
         rest(&platform).await;
         let now = Arc::new(Mutex::new(NOON.parse::<Timestamp>().unwrap()));
         let mut scene = Scene {

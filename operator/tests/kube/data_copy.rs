@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::{ended, three};
 use crate::fake_kube::FakeKube;
+use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
 
 const REPORT: &str = r#"{"phase": "done", "message": "everything was copied", "left_out": [],
@@ -189,8 +190,7 @@ async fn servers_that_had_data_get_none_from_another_cluster() {
 
 #[tokio::test]
 async fn data_is_copied_once_despite_a_fault_in_any_request() {
-    let start = FakeKube::new(three());
-    assert!(start.settle(&start.operator()).await, "{}", start.why());
+    let start = settled(three()).await;
     end_copies(&start, 0, REPORT);
     // As if the field had been there from the beginning. The API server of Kubernetes refuses this.
     let source = from("http://old:8500");

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::{ended, three};
 use crate::fake_kube::FakeKube;
+use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
 
 const OWNER: &str = "consulcluster.dev/owner";
@@ -16,8 +17,7 @@ fn owner(platform: &FakeKube, number: usize) -> Value {
 
 /// A running cluster whose claims name that owner, or none.
 async fn running_with_owner(owner: Option<&str>) -> FakeKube {
-    let platform = FakeKube::new(three());
-    assert!(platform.settle(&platform.operator()).await);
+    let platform = settled(three()).await;
     for number in 0..3 {
         let (mut world, name) = (platform.world(), format!("data-demo-server-{number}"));
         let notes = &mut world.edit("persistentvolumeclaims", &name)["metadata"]["annotations"];

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::{ended, three};
 use crate::fake_kube::{BAD_LEVEL, FakeKube, World};
+use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
 use crate::security::unprotected;
 
@@ -56,9 +57,8 @@ async fn volumes_outlive_a_hibernation_with_a_fault_in_any_request() {
 
 #[tokio::test]
 async fn a_cluster_wakes_as_it_was_before_it_takes_up_changes() {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     let operator = platform.operator();
-    assert!(platform.settle(&operator).await);
     assert!(platform.hibernate(&operator).await, "{}", platform.why());
     let config = |world: &World| {
         let config = world.get("configmaps", "demo-config").unwrap();
@@ -107,9 +107,8 @@ async fn a_cluster_wakes_as_it_was_before_it_takes_up_changes() {
 /// Agents that refuse a setting go on with the former one, but none of them would start again.
 #[tokio::test]
 async fn a_cluster_with_a_refused_setting_does_not_hibernate() {
-    let platform = FakeKube::new(unprotected(3));
+    let platform = settled(unprotected(3)).await;
     let operator = platform.operator();
-    assert!(platform.settle(&operator).await, "{}", platform.why());
     let config = json!({"log_level": BAD_LEVEL});
     platform.world().change("config", config);
     platform.world().change("hibernate", json!(true));
@@ -147,9 +146,8 @@ async fn a_hibernated_cluster_reports_what_is_impossible_and_keeps_off_the_objec
 
 #[tokio::test]
 async fn a_running_snapshot_is_completed_before_the_cluster_hibernates() {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     let operator = platform.operator();
-    assert!(platform.settle(&operator).await);
     let snapshot = json!({
         "apiVersion": "consulcluster.dev/v1alpha1", "kind": "ConsulSnapshot", "metadata": {"name": "now"},
         "spec": {"cluster": "demo", "destination": {"pvc": {"claimName": "keep"}}}, "status": {"phase": "Running"},

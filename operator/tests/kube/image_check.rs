@@ -1,7 +1,11 @@
 //! Another image is checked before the first server changes to it.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
 use operator::plan::{Stall, Step};
 use serde_json::{Value, json};
+use tokio::sync::OnceCell;
 
 use super::{ended, three};
 use crate::fake_kube::FakeKube;
@@ -38,10 +42,17 @@ fn checks(platform: &FakeKube) -> usize {
     writes.filter(|write| *write == "POST jobs").count()
 }
 
+/// A steady cluster. Each spec is formed once per process, and every caller gets its own fork.
 pub(crate) async fn settled(spec: Value) -> FakeKube {
-    let platform = FakeKube::new(spec);
-    assert!(platform.settle(&platform.operator()).await);
-    platform
+    static FORMED: Mutex<BTreeMap<String, Arc<OnceCell<FakeKube>>>> = Mutex::new(BTreeMap::new());
+    let cell = Arc::clone(FORMED.lock().unwrap().entry(spec.to_string()).or_default());
+    let form = Box::pin(async move {
+        let platform = FakeKube::new(spec);
+        let operator = platform.operator();
+        assert!(platform.settle(&operator).await, "{}", platform.why());
+        platform
+    });
+    cell.get_or_init(|| form).await.fork()
 }
 
 /// Runs until the cluster is steady, and some rounds more.

@@ -41,6 +41,7 @@ mod watches;
 use std::cell::Cell;
 
 use fake_kube::{Cut, FakeKube, PLACE};
+use image_check::settled;
 use operator::plan::{Stall, Step};
 use serde_json::{Value, json};
 
@@ -260,8 +261,7 @@ async fn pod_0_deleted_with_its_volume_never_leads_to_a_second_cluster_beside_th
 /// The same name with another UID and the old volumes.
 #[tokio::test]
 async fn a_resource_made_again_adopts_its_volumes_without_a_bootstrap() {
-    let platform = FakeKube::new(three());
-    assert!(platform.settle(&platform.operator()).await);
+    let platform = settled(three()).await;
     platform.world().delete_cluster();
     platform.world().events.clear();
     platform.world().make_cluster(three());
@@ -395,9 +395,8 @@ async fn servers_come_and_go_by_two() {
 /// up and down, with a drain of every pod in every round.
 #[tokio::test]
 async fn a_drain_while_servers_are_two_does_not_take_the_quorum() {
-    let platform = FakeKube::new(json!({"servers": 1}));
+    let platform = settled(json!({"servers": 1})).await;
     let operator = platform.operator();
-    assert!(platform.settle(&operator).await);
     for servers in [3, 1] {
         let mut refused = 0;
         platform.world().change("servers", json!(servers));
@@ -430,9 +429,8 @@ async fn a_drain_while_servers_are_two_does_not_take_the_quorum() {
 /// The second of three servers never responds and cannot be evicted with a budget of 0.
 #[tokio::test]
 async fn a_silent_server_is_replaced_while_there_are_two() {
-    let platform = FakeKube::new(json!({"servers": 1}));
+    let platform = settled(json!({"servers": 1})).await;
     let operator = platform.operator();
-    assert!(platform.settle(&operator).await);
     platform.world().change("servers", json!(3));
     while !platform.world().agents.runs("demo-server-1") {
         platform.round(&operator).await;
@@ -599,9 +597,8 @@ async fn supporting_objects_are_restored() {
 
 #[tokio::test]
 async fn the_budget_can_be_turned_off() {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     let operator = platform.operator();
-    assert!(platform.settle(&operator).await);
     platform.world().change("disruptionBudget", json!(false));
     assert!(platform.settle(&operator).await, "{}", platform.why());
     assert_eq!(platform.world().list("poddisruptionbudgets").count(), 0);
@@ -609,9 +606,8 @@ async fn the_budget_can_be_turned_off() {
 
 #[tokio::test]
 async fn volumes_grow_by_their_claims_and_nobody_is_restarted() {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     let operator = platform.operator();
-    assert!(platform.settle(&operator).await);
     platform.world().writes.clear();
     platform.world().change("storage", json!({"size": "20Gi"}));
     assert!(platform.settle(&operator).await, "{}", platform.why());

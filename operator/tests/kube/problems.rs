@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::{ended, security, three};
 use crate::fake_kube::{FakeKube, PLACE};
+use crate::image_check::settled;
 
 /// Runs until the cluster is steady, and some rounds more.
 async fn settle(platform: &FakeKube) {
@@ -53,7 +54,7 @@ fn content(platform: &FakeKube, plural: &str, name: &str) -> [Value; 3] {
 
 #[tokio::test]
 async fn a_volume_that_may_not_grow_holds_up_nothing_else() {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     settle(&platform).await;
     assert!(problems(&platform).starts_with("True AllApplied"));
     platform.world().volumes_grow = false;
@@ -233,7 +234,7 @@ async fn a_server_is_added_while_the_configuration_changes() {
 
 #[tokio::test]
 async fn a_new_server_does_not_get_the_volume_of_another_application() {
-    let platform = FakeKube::new(json!({"servers": 1}));
+    let platform = settled(json!({"servers": 1})).await;
     settle(&platform).await;
     store_foreign(&platform, "persistentvolumeclaims", "data-demo-server-1");
     platform.world().change("servers", json!(3));
@@ -253,7 +254,7 @@ async fn a_new_server_does_not_get_the_volume_of_another_application() {
 
 #[tokio::test]
 async fn an_object_that_a_policy_forbids_holds_up_nothing_else() {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     settle(&platform).await;
     platform.world().forbidden = "networkpolicies";
     platform.world().change("networkPolicy", json!(true));
@@ -297,7 +298,7 @@ async fn objects_of_an_earlier_resource_are_waited_for() {
 /// As after `kubectl delete --cascade=orphan`, or when a backup tool has restored them.
 #[tokio::test]
 async fn objects_that_lost_their_owner_are_adopted() {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     settle(&platform).await;
     let orphans = [("services", "demo"), ("configmaps", "demo-config")];
     for (plural, name) in orphans {
@@ -317,7 +318,7 @@ async fn objects_that_lost_their_owner_are_adopted() {
 /// An apply alone would leave the port from the creation of the Service.
 #[tokio::test]
 async fn a_port_that_is_no_longer_served_is_removed_from_the_services() {
-    let platform = FakeKube::new(security::unprotected(3));
+    let platform = settled(security::unprotected(3)).await;
     settle(&platform).await;
     let ports = |name: &str| {
         let [_, spec, _] = content(&platform, "services", name);

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::{ended, three};
 use crate::fake_kube::FakeKube;
+use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
 
 /// Sets the code that the condition shows.
@@ -82,9 +83,8 @@ async fn a_lost_quorum_is_recovered_once_with_the_code_in_the_condition() {
 
 #[tokio::test]
 async fn recovery_needs_the_expected_survivor() {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     let operator = platform.operator();
-    assert!(platform.settle(&operator).await);
     let (kept, lost) = platform.world().agents.lose_quorum().unwrap();
     lost.iter()
         .for_each(|pod| platform.world().delete_with_volume(pod));
@@ -115,9 +115,8 @@ async fn recovery_needs_the_expected_survivor() {
 #[tokio::test]
 #[ignore = "make test-all"]
 async fn a_recovery_completes_despite_a_fault_in_any_request() {
-    let start = FakeKube::new(three());
+    let start = settled(three()).await;
     let operator = start.operator();
-    assert!(start.settle(&operator).await);
     let (_, lost) = start.world().agents.lose_quorum().unwrap();
     lost.iter()
         .for_each(|pod| start.world().delete_with_volume(pod));
@@ -132,9 +131,8 @@ async fn a_recovery_completes_despite_a_fault_in_any_request() {
 
 #[tokio::test]
 async fn corrupt_data_is_moved_aside_once_per_token() {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     let operator = platform.operator();
-    assert!(platform.settle(&operator).await);
     for token in ["monday", "tuesday"] {
         platform.world().agents.corrupt("demo-server-1");
         assert!(until_stalled(&platform, &operator).await);
@@ -183,9 +181,8 @@ async fn data_of_another_cluster_is_only_moved_aside_on_request() {
 
 #[tokio::test]
 async fn data_in_use_is_not_moved_aside() {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     let operator = platform.operator();
-    assert!(platform.settle(&operator).await);
     for server in ["demo-server-1", "nobody"] {
         let asked = json!({"moveAside": {"server": server, "token": "t"}});
         platform.world().change("recovery", asked);

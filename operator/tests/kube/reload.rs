@@ -5,6 +5,7 @@ use operator::plan::Step;
 use serde_json::{Value, json};
 
 use crate::fake_kube::{BAD_LEVEL, FakeKube};
+use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
 use crate::rollback::is_rolled_back;
 use crate::security::{pods, unprotected};
@@ -15,9 +16,8 @@ async fn steady(config: Value) -> (FakeKube, Worker) {
     let mut spec = unprotected(3);
     spec["clients"] = json!(2);
     spec["config"] = config;
-    let platform = FakeKube::new(spec);
+    let platform = settled(spec).await;
     let operator = platform.operator();
-    assert!(platform.settle(&operator).await, "{}", platform.why());
     (platform, operator)
 }
 
@@ -95,8 +95,7 @@ async fn a_refused_setting_is_reported_and_the_former_one_stays_in_use() {
 #[tokio::test]
 #[ignore = "make test-all"]
 async fn a_reload_is_completed_despite_a_fault_in_any_request() {
-    let start = FakeKube::new(unprotected(1));
-    assert!(start.settle(&start.operator()).await, "{}", start.why());
+    let start = settled(unprotected(1)).await;
     let before = pods(&start);
     let config = json!({"log_level": "DEBUG"});
     start.world().change("config", config);

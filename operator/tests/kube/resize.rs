@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::ended;
 use crate::fake_kube::{FakeKube, Resizing};
+use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
 use crate::rollback::is_rolled_out;
 use crate::security::{pods, unprotected};
@@ -30,9 +31,8 @@ async fn steady(servers: usize) -> (FakeKube, Worker) {
 
 async fn steady_from(mut spec: Value) -> (FakeKube, Worker) {
     spec["resources"] = before();
-    let platform = FakeKube::new(spec);
+    let platform = settled(spec).await;
     let operator = platform.operator();
-    assert!(platform.settle(&operator).await, "{}", platform.why());
     (platform, operator)
 }
 

@@ -4,13 +4,13 @@ use operator::plan::{Stall, Step, Waiting};
 use serde_json::{Value, json};
 
 use crate::fake_kube::FakeKube;
+use crate::image_check::settled;
 
 const SNAPSHOTS: &str = "consulsnapshots";
 
 /// Three servers with a schedule.
 async fn scheduled() -> FakeKube {
-    let platform = FakeKube::new(json!({"servers": 3}));
-    settle(&platform).await;
+    let platform = settled(json!({"servers": 3})).await;
     for (name, cluster, suspend) in [
         ("a", "other", false),
         ("b", "demo", true),

@@ -4,6 +4,7 @@ use operator::plan::Step;
 use serde_json::{Value, json};
 
 use crate::fake_kube::{FakeKube, PLACE, TYPO};
+use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
 
 /// A spec with all security features disabled.
@@ -90,7 +91,7 @@ async fn a_new_cluster_is_protected_before_its_first_pod_exists() {
 
 #[tokio::test]
 async fn an_old_cluster_is_unchanged_until_the_spec_enables_security() {
-    let platform = FakeKube::new(unprotected(3));
+    let platform = settled(unprotected(3)).await;
     rest(&platform).await;
     assert!(platform.world().list("secrets").next().is_none());
     // A spec from before these fields existed.
@@ -117,7 +118,7 @@ async fn an_old_cluster_is_unchanged_until_the_spec_enables_security() {
 #[tokio::test]
 #[ignore = "make test-all"]
 async fn security_is_enabled_despite_a_fault_in_any_request() {
-    let start = FakeKube::new(unprotected(3));
+    let start = settled(unprotected(3)).await;
     rest(&start).await;
     turn_on(&start);
     with_a_fault_in_any_request(&start, async |platform, what| {
@@ -131,7 +132,7 @@ async fn security_is_enabled_despite_a_fault_in_any_request() {
 
 #[tokio::test]
 async fn keys_and_certificates_rotate_on_request_without_restarts() {
-    let platform = FakeKube::new(json!({"servers": 3, "clients": 1}));
+    let platform = settled(json!({"servers": 3, "clients": 1})).await;
     rest(&platform).await;
     let before = pods(&platform);
     for (annotation, keys) in [
@@ -156,7 +157,7 @@ async fn keys_and_certificates_rotate_on_request_without_restarts() {
 
 #[tokio::test]
 async fn a_replaced_management_token_stays_revoked_after_a_restore_and_an_edit() {
-    let platform = FakeKube::new(json!({"servers": 1}));
+    let platform = settled(json!({"servers": 1})).await;
     rest(&platform).await;
     let token = || platform.world().secret("demo-security", "token").unwrap();
     annotate(&platform, "consulcluster.dev/rotate-token", "1");
@@ -217,7 +218,7 @@ async fn a_restore_before_the_restarts_of_a_rotation_revives_no_token() {
 async fn a_token_with_a_final_newline_waits_for_a_refused_edit_and_then_replaces_the_old_one() {
     use base64::Engine as _;
     const NEW: &str = "8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11";
-    let platform = FakeKube::new(json!({"servers": 1}));
+    let platform = settled(json!({"servers": 1})).await;
     rest(&platform).await;
     platform.world().change("config", json!({TYPO: "DEBUG"}));
     let encoded = base64::engine::general_purpose::STANDARD.encode(format!("{NEW}\n"));
@@ -241,7 +242,7 @@ async fn a_token_with_a_final_newline_waits_for_a_refused_edit_and_then_replaces
 
 #[tokio::test]
 async fn a_recreated_resource_adopts_its_keys_with_its_volumes() {
-    let platform = FakeKube::new(json!({"servers": 3}));
+    let platform = settled(json!({"servers": 3})).await;
     rest(&platform).await;
     let before = cluster_secret(&platform);
     platform.world().delete_cluster();

@@ -4,6 +4,7 @@ use operator::controller::Worker;
 use serde_json::{Value, json};
 
 use crate::fake_kube::{FakeKube, PLACE};
+use crate::image_check::settled;
 use crate::{ended, three};
 
 /// Lets the cluster follow a new value of a field, and checks that it comes to rest then.
@@ -30,7 +31,7 @@ fn service(platform: &FakeKube, name: &str) -> Value {
 
 #[tokio::test]
 async fn a_service_loses_what_only_its_former_type_allows() {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     let operator = platform.operator();
     rest(&platform, &operator).await;
     let address = service(&platform, PLACE.1)["spec"]["clusterIP"].clone();
@@ -69,7 +70,7 @@ async fn a_service_loses_what_only_its_former_type_allows() {
 
 #[tokio::test]
 async fn the_service_for_dns_comes_and_goes_and_changes_its_address() {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     let operator = platform.operator();
     rest(&platform, &operator).await;
     change(&platform, &operator, "dns", json!({})).await;
@@ -89,7 +90,7 @@ async fn the_service_for_dns_comes_and_goes_and_changes_its_address() {
 /// A Service that the API server refuses stops no disruption budget from following the servers.
 #[tokio::test]
 async fn a_refused_service_holds_up_no_other_object() {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     let operator = platform.operator();
     rest(&platform, &operator).await;
     platform.world().edit("poddisruptionbudgets", "demo-server")["spec"]["maxUnavailable"] =
@@ -127,7 +128,7 @@ async fn servers_whose_sidecar_fails_are_formed_and_replaced() {
 
 #[tokio::test]
 async fn the_grpc_port_comes_and_goes_with_the_mesh() {
-    let platform = FakeKube::new(three());
+    let platform = settled(three()).await;
     let operator = platform.operator();
     rest(&platform, &operator).await;
     for (mesh, expected) in [(json!({}), true), (json!({"enabled": false}), false)] {

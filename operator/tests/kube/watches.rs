@@ -13,6 +13,7 @@ use tokio::time::sleep;
 
 use crate::fake_kube::FakeKube;
 use crate::fake_kube::watches::{Break, Watched};
+use crate::image_check::settled;
 use crate::security::unprotected;
 use crate::simulation::{Random, number};
 
@@ -55,9 +56,7 @@ struct Scene {
 }
 
 async fn formed() -> FakeKube {
-    let platform = FakeKube::new(unprotected(3));
-    assert!(platform.settle(&platform.operator()).await);
-    platform
+    settled(unprotected(3)).await
 }
 
 impl Scene {

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::{End, Scene, claim, condition};
 use crate::fake_kube::{Cut, FakeKube, PLACE};
+use crate::image_check::settled;
 use crate::security::{annotate, rest};
 
 #[tokio::test]
@@ -41,7 +42,7 @@ async fn agents_get_their_tokens_back_after_a_restore() {
 
 #[tokio::test]
 async fn a_restore_completes_only_when_former_tokens_are_revoked() {
-    let start = FakeKube::new(json!({"servers": 1}));
+    let start = settled(json!({"servers": 1})).await;
     rest(&start).await;
     annotate(&start, "consulcluster.dev/rotate-token", "1");
     rest(&start).await;
