@@ -287,14 +287,15 @@ mod tests {
     fn cache_stays_below_its_size_limit() {
         let request = request(None);
         let mut cache = AnswerCache::default();
+        let answer =
+            ShuffledAnswer::of(&head(&request), &addresses(100), limits(4096, 100, true)).unwrap();
         let cached = |index| CachedAnswer {
             service: None,
             basis: Basis {
                 query: Query::Noop,
                 index,
             },
-            answer: ShuffledAnswer::of(&head(&request), &addresses(100), limits(4096, 100, true))
-                .unwrap(),
+            answer: answer.clone(),
         };
         let mut max = 0;
         for n in 0..2000_u64 {
@@ -303,7 +304,7 @@ mod tests {
             let found = cache.get(&n.to_be_bytes()).expect("just put there");
             assert_eq!(found.basis.index, n + 1);
             max = max.max(cache.answers.len());
-            let size = 8 + ENTRY_OVERHEAD_BYTES + cached(0).answer.size();
+            let size = 8 + ENTRY_OVERHEAD_BYTES + answer.size();
             assert_eq!(cache.bytes, cache.answers.len() * size);
         }
         assert!(max > 100 && cache.bytes <= BYTES_MAX, "{max}");

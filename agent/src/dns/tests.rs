@@ -446,8 +446,8 @@ async fn answers_are_shuffled_and_limited() {
         );
     }
     let mut seen = std::collections::BTreeSet::new();
-    // The chance that one of 20 never appears among 3 in 2000 tries is 10^-141.
-    for _ in 0..2000 {
+    // The chance that one of 20 never appears among 3 in 200 tries is below 10^-12.
+    for _ in 0..200 {
         let got = dns.ask("web.service.consul.", RecordType::A).await;
         assert_eq!(got.answers.len(), 3);
         assert!(!got.metadata.truncation);

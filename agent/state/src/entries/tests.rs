@@ -379,8 +379,9 @@ proptest! {
         changes in proptest::collection::vec((0..20_usize, any::<u32>(), trees()), 0..12),
     ) {
         let mut raw = samples();
+        let count = raw.len();
         for (which, at, other) in changes {
-            let mut one = samples().swap_remove(which % samples().len());
+            let mut one = raw[which % count].clone();
             with_other_part(&mut one, at as usize, other);
             raw.push(one);
         }
