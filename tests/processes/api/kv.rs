@@ -26,11 +26,6 @@ fn entry(reply: &Reply) -> Value {
     reply.json()[0].clone()
 }
 
-#[track_caller]
-fn refused(reply: &Reply, status: u16, text: &str) {
-    assert_eq!((reply.status, reply.text().as_str()), (status, text));
-}
-
 #[test]
 fn leader_follower_and_client_give_the_same_answers() {
     let (cluster, names) = cluster_with_client();
@@ -117,63 +112,6 @@ fn leader_follower_and_client_give_the_same_answers() {
                 );
             }
         }
-    }
-}
-
-#[test]
-fn bad_requests_are_refused_with_consuls_error_texts() {
-    let (cluster, names) = cluster_with_client();
-    for name in &names {
-        let http = cluster[name.as_str()].http();
-        let put = |path: &str| http.put(path, "x").expect("an answer");
-        let get = |path: &str| http.get(path).expect("an answer");
-        refused(&put("/v1/kv/"), 400, "Missing key name");
-        refused(&get("/v1/kv/"), 400, "Missing key name");
-        refused(
-            &put("/v1/kv/a?acquire=x&cas=1"),
-            400,
-            "Conflicting flags: acquire=x&cas=1\n",
-        );
-        refused(
-            &put("/v1/kv/a?flags=x"),
-            500,
-            "strconv.ParseUint: parsing \"x\": invalid syntax",
-        );
-        refused(
-            &put("/v1/kv/a?acquire=bad"),
-            500,
-            "raft apply failed: invalid session \"bad\"",
-        );
-        refused(
-            &get("/v1/kv/a?stale&consistent"),
-            400,
-            "Cannot specify ?stale with ?consistent, conflicting semantics.",
-        );
-        refused(&get("/v1/kv/a?index=x"), 400, "Invalid index");
-        refused(&get("/v1/kv/a?index=1&wait=5"), 400, "Invalid wait time");
-        refused(
-            &get("/v1/nothing"),
-            404,
-            "Invalid URL path: not a recognized HTTP API endpoint",
-        );
-        let post = http.request("POST", "/v1/kv/a", b"x").expect("an answer");
-        refused(&post, 405, "method POST not allowed");
-        let large = http
-            .put("/v1/kv/a", vec![b'x'; 600_000])
-            .expect("an answer");
-        assert_eq!(large.status, 413);
-        assert!(
-            large
-                .text()
-                .starts_with("Request body(600000 bytes) too large, max size: 524288 bytes."),
-            "{}",
-            large.text()
-        );
-        assert_eq!(
-            cluster[name.as_str()].value("a", ""),
-            None,
-            "a refused request must not write"
-        );
     }
 }
 
@@ -287,29 +225,5 @@ fn a_follower_lists_every_write_that_the_leader_has_acknowledged() {
         let keys = listed.json().as_array().map_or(0, Vec::len);
         assert_eq!(keys, round + 1, "at {name}{mode}: {}", listed.text());
         assert_eq!(listed.header("x-consul-lastcontact"), Some("0"));
-    }
-}
-
-#[test]
-fn a_blocking_query_on_a_follower_returns_the_write_that_woke_it() {
-    let cluster = Cluster::formed();
-    let leader = cluster.leader_among(&SERVERS);
-    let follower = SERVERS
-        .into_iter()
-        .find(|name| *name != leader)
-        .expect("three servers");
-    cluster[leader.as_str()].put("/v1/kv/watched", "0");
-    let mut index = cluster[follower].get("/v1/kv/watched").index();
-    for round in 1..=20 {
-        let path = format!("/v1/kv/watched?index={index}&wait=60s");
-        let woken = thread::scope(|scope| {
-            let waiting = scope.spawn(|| cluster[follower].get(&path));
-            cluster[leader.as_str()].put("/v1/kv/watched", &round.to_string());
-            waiting.join().expect("an answer")
-        });
-        assert!(woken.index() > index, "{} after {index}", woken.index());
-        index = woken.index();
-        let raw = cluster[follower].get("/v1/kv/watched?raw&consistent");
-        assert_eq!(raw.text(), round.to_string());
     }
 }

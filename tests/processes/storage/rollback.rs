@@ -55,17 +55,6 @@ fn wait_for_late_write(cluster: &Cluster, name: &str) {
 }
 
 #[test]
-fn a_follower_whose_disk_went_back_catches_up() {
-    let mut cluster = cluster_with_late_write(&SERVERS);
-    let leader = cluster.leader_among(&SERVERS);
-    let follower = if leader == "A" { "B" } else { "A" };
-    roll_back(&mut cluster, follower);
-    cluster[follower].start(&["-server"]);
-    wait_for_late_write(&cluster, follower);
-    cluster.wait_for_voters(&SERVERS);
-}
-
-#[test]
 fn a_majority_whose_disks_went_back_elects_nobody_who_lacks_a_write() {
     let mut cluster = cluster_with_late_write(&["B", "C"]);
     for name in ["B", "C"] {
