@@ -37,7 +37,7 @@ impl Replicated {
 pub enum ReplicationProblem {
     /// The primary was rebuilt without its data. The address is that of a server in the WAN pool.
     #[error(
-        "the primary datacenter is a new cluster: restore a snapshot of the former there, or run `agent join -wan -accept-primary {0}` to replace the replicated data by its own"
+        "the primary datacenter is a new cluster: restore a snapshot of the previous primary there, or run `agent join -wan -accept-primary {0}` to replace the replicated data with the data of the new primary"
     )]
     NewPrimary(SocketAddr),
     /// ACLs filter the list of config entries.

@@ -33,7 +33,7 @@ pub(super) fn not_replicated(
     for (data, why) in &observed.replication {
         let step = Step::manual(match why {
             ReplicationProblem::NewPrimary(address) => {
-                let what = "Replication is paused: the primary datacenter is a new cluster, and has restored no snapshot of the former.";
+                let what = "Replication is paused: the primary datacenter is a new cluster, and has not restored a snapshot of the previous primary.";
                 // Only a server can join the WAN pool.
                 let is_server = servers.iter().any(|one| one.name == observed.node);
                 let leader = servers.iter().find(|one| one.leader && !is_server);
@@ -75,7 +75,7 @@ fn describe(datacenter: &UnreachableDatacenter, is_primary: bool) -> (String, Ve
     let UnreachableDatacenter { name, failed, .. } = datacenter;
     if let Some(address) = datacenter.replacement {
         let what = format!(
-            "The primary datacenter {name} is unreachable. A new cluster with its name runs at {address}, and has restored no snapshot of the former."
+            "The primary datacenter {name} is unreachable. A new cluster with its name runs at {address}, and has not restored a snapshot of the previous primary."
         );
         return (what, new_primary_steps(address, ""));
     }

@@ -383,7 +383,8 @@ impl Route<'_> {
             matches!(fetched, Fetched::Missing) || self.scope.caller.secret() == ANONYMOUS_SECRET;
         let server = self.server();
         if is_lost && server.is_some_and(|server| server.sees_new_primary(&server.shared.load())) {
-            let why = "it is a new cluster, which has restored no snapshot of the former";
+            let why =
+                "it is a new cluster, which has not restored a snapshot of the previous primary";
             return Fetched::Failed(Error::Refused(why.to_owned()));
         }
         fetched
