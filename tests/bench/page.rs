@@ -56,7 +56,7 @@ fn field(text: &str, name: &str) -> Option<String> {
 
 fn sentence(run: &Run) -> String {
     let use_of_cores = match run.generator_cores {
-        0 => "which servers and load generator share".to_owned(),
+        0 => "shared by the servers and the load generator".to_owned(),
         count => format!("{count} of them for the load generator alone"),
     };
     let duration = match run.took.as_secs().div_ceil(60) {
@@ -64,7 +64,7 @@ fn sentence(run: &Run) -> String {
         minutes => format!("{minutes} minutes"),
     };
     format!(
-        "{}, in {duration}: {}.\n{}, {} cores, {use_of_cores}; {} GB of memory, Linux {}.",
+        "Measured on {}. The run took {duration} and used {}.\nMachine: {}, {} cores, {use_of_cores}; {} GB of memory, Linux {}.",
         run.date,
         run.programs.join(", "),
         run.processor,
@@ -167,8 +167,8 @@ mod tests {
         };
         assert_eq!(
             sentence(&run),
-            "2026-07-01, in 13 minutes: consulcluster 0.2.0, etcd 3.6.4.\n\
-             Some CPU, 2 cores, which servers and load generator share; 23 GB of memory, Linux 6.1.0."
+            "Measured on 2026-07-01. The run took 13 minutes and used consulcluster 0.2.0, etcd 3.6.4.\n\
+             Machine: Some CPU, 2 cores, shared by the servers and the load generator; 23 GB of memory, Linux 6.1.0."
         );
         run.generator_cores = 1;
         assert!(sentence(&run).contains("1 of them for the load generator alone"));

@@ -193,8 +193,8 @@ pub const OPERATOR_KEYS: [&str; 20] = [
     validation = Rule::new("!has(self.bootstrap) || !has(self.bootstrap.from) || !has(self.restoreFrom)").message("bootstrap.from is not allowed with restoreFrom: set only one of them")
 )]
 pub struct ConsulClusterSpec {
-    /// Number of servers: 1, 3, 5 or 7. Default: 3. One server has no fault tolerance. It can
-    /// change by at most two at a time, for example from 3 to 5.
+    /// Number of servers: 1, 3, 5 or 7. Default: 3. A single server has no fault tolerance. The number
+    /// can change by at most two at a time, for example from 3 to 5.
     #[serde(default = "default_servers", deserialize_with = "validate::servers")]
     #[schemars(range(min = 1, max = 7))]
     #[x_kube(
@@ -216,9 +216,9 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub client_daemon_set: bool,
 
-    /// Create NetworkPolicies that allow only agents of this cluster to reach the agents' Raft and
-    /// gossip ports. Default: false. The HTTP, HTTPS and gRPC ports and the clients' DNS port stay
-    /// open to all sources, as does the servers' DNS port if `dns` is set.
+    /// Create NetworkPolicies that allow only agents of this cluster to reach the agents' Raft and gossip
+    /// ports. Default: false. The HTTP, HTTPS and gRPC ports and the clients' DNS port stay open to all
+    /// sources. If `dns` is set, the servers' DNS port is also open.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub network_policy: bool,
 
@@ -323,9 +323,9 @@ pub struct ConsulClusterSpec {
     #[schemars(schema_with = "config_schema")]
     pub config: serde_json::Map<String, serde_json::Value>,
 
-    /// Size of the state at which the servers refuse writes that add data: a size such as `512Mi`, `auto`
-    /// for a share of the smallest server's memory, or `warn` for warnings only. Default: `auto` for new
-    /// clusters, `warn` for clones. A change restarts no agent.
+    /// Size of the state at which the servers refuse writes that add data. Use a size such as `512Mi`,
+    /// `auto` for a share of the smallest server's memory, or `warn` for warnings only. Default: `auto`
+    /// for new clusters, `warn` for clusters cloned from volumes. A change restarts no agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^(auto|warn|[1-9][0-9]{0,5}(Mi|Gi|Ti))$"))]
     pub state_quota: Option<String>,
@@ -379,8 +379,8 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
 
-    /// Affinity rules of the server pods. Without `podAntiAffinity`, they prefer different Kubernetes
-    /// nodes; `podAntiAffinity: {}` turns that off.
+    /// Affinity rules of the server pods. Without `podAntiAffinity`, the pods prefer different Kubernetes
+    /// nodes. Set `podAntiAffinity: {}` to remove that preference.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub affinity: Option<Affinity>,
 
@@ -417,18 +417,18 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jobs: Option<JobPods>,
 
-    /// Gossip encryption. Default: enabled for new clusters, unchanged for clusters that were
-    /// created without it.
+    /// Gossip encryption. Default: enabled, except in existing clusters that were created without
+    /// encryption.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gossip: Option<Gossip>,
 
-    /// TLS for HTTP and for RPC between agents. Default: enabled for new clusters, with
-    /// certificates that the operator issues; unchanged for clusters that were created without it.
+    /// TLS for HTTP and for RPC between agents. Default: enabled for new clusters, with certificates that
+    /// the operator issues. An existing cluster without TLS stays without TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<Tls>,
 
-    /// Access control lists (ACLs). Default: enabled for new clusters, unchanged for clusters that
-    /// were created without them.
+    /// Access control lists (ACLs). Default: enabled, except in existing clusters that were created
+    /// without ACLs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acl: Option<Acl>,
 
@@ -461,9 +461,9 @@ pub struct ConsulClusterSpec {
     pub paused: bool,
 
     /// Stop all agents and keep the volumes, for example to save the cost of the pods. Default: false.
-    /// Hibernation waits until all servers are healthy and no snapshot or restore is running. `false`
-    /// starts the same cluster with all its data; other spec changes are applied after that. Not allowed
-    /// with `ephemeral`. `paused` takes precedence.
+    /// Hibernation waits until all servers are healthy and no snapshot or restore is running. Set `false`
+    /// to start the cluster again with all its data. Other spec changes wait until the cluster has
+    /// started. Not allowed with `ephemeral`. `paused` takes precedence.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hibernate: bool,
 }

@@ -43,7 +43,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "intention",
         Differs,
-        "`create -replace` prints what it has replaced; `create -deny -file` refuses a file that allows; times are those of the API",
+        "`create -replace` prints what it has replaced; `create -deny -file` refuses a file with an allow intention; printed times are those of the API",
     ),
     (
         "join",
@@ -56,11 +56,15 @@ const ROWS: &[(&str, Status, &str)] = &[
         Same,
         "`history` and `undo` are [ours](../operate/accidents.md)",
     ),
-    ("leave", Same, "also has `-node`, as a confirmation"),
+    (
+        "leave",
+        Same,
+        "also has `-node`, to confirm which agent should leave",
+    ),
     (
         "lock",
         Differs,
-        "also ends the command on SIGHUP and SIGQUIT, and after 15 s without a renewal",
+        "also stops the child command on SIGHUP and SIGQUIT, and after 15 s without a session renewal",
     ),
     ("maint", Same, ""),
     (
@@ -76,13 +80,13 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "takeover",
         Ours,
-        "[replaces Consul](../start/migration.md#snapshot-and-swap) in its own data directories",
+        "[replaces Consul](../start/migration.md#snapshot-and-swap), reusing Consul's data directories",
     ),
     ("monitor", Same, ""),
     (
         "operator",
         Differs,
-        "`raft`, `autopilot` and `usage`; `limit`, `usage state`, `raft verify`, `raft recover` and `raft set-aside` are ours; `area` and `utilization` are Enterprise features",
+        "supports `raft`, `autopilot` and `usage`; adds `limit`, `usage state`, `raft verify`, `raft recover` and `raft set-aside`; `area` and `utilization` are Enterprise features",
     ),
     ("reload", Same, "also names the changes that need a restart"),
     ("rtt", Same, ""),
@@ -164,7 +168,7 @@ pub(super) fn missing() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn table(page: &mut String) {
-    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. A flag without an effect gets a warning. A command finishes its work when its output is closed. Command lines run in `/bin/sh`, whatever `SHELL` is. `kv get -keys -recurse` obeys `-separator`, and `kv import` keeps every slash of a key. `consul` may be a link to `agent`. `HTTP_PROXY` and `HTTPS_PROXY` must be `http://` URLs.\n\n");
+    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. A flag without an effect gets a warning. A command finishes its work even if its standard output is closed. Child commands run in `/bin/sh`, whatever `SHELL` is. `kv get -keys -recurse` obeys `-separator`, and `kv import` keeps every slash of a key. `consul` may be a symbolic link to `agent`. `HTTP_PROXY` and `HTTPS_PROXY` must be `http://` URLs.\n\n");
     page.push_str("| verb | status | note |\n| --- | --- | --- |\n");
     for (verb, status, note) in ROWS {
         let _ = writeln!(page, "| `{verb}` | {} | {note} |", label(*status));

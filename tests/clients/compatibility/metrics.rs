@@ -7,7 +7,7 @@ use super::label;
 #[rustfmt::skip]
 const ROWS: &[(&str, Status, &str)] = &[
     ("`raft.commitTime`", Differs, "includes the time to apply the entry"),
-    ("`kvs.apply`, `txn.apply`, `session.apply`, `catalog.register`, `catalog.deregister`, `prepared-query.apply`", Differs, "a follower measures the HTTP requests that it forwards, and client agents have these timers, too: sum over the servers only"),
+    ("`kvs.apply`, `txn.apply`, `session.apply`, `catalog.register`, `catalog.deregister`, `prepared-query.apply`", Differs, "a follower measures the HTTP requests that it forwards. Client agents also report these timers, so sum over the servers only to avoid double counting"),
     ("`api.http`, `dns.*`, `leader.*` and the write timers", Differs, "quantiles cover the last 512 values (Consul: the last 10 s)"),
     ("`autopilot.*`, `mesh.*`", Differs, "reported only by the leader"),
     ("`client.rpc.failed`", Differs, "no label `server`"),

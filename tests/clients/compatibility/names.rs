@@ -80,14 +80,14 @@ const ROWS: &[(&str, &str, &str, Status, &str)] = &[
 
 /// Small differences, which `make compare` finds. Its tables refer to these sentences by a part of them.
 const DETAILS: &[&str] = &[
-    "Answers without records have the SOA record of the zone, with which resolvers cache them.",
-    "Queries are answered with records of their type only: no A for TXT, no PTR for A, and a CNAME for CNAME.",
-    "Unknown names below `addr` and `virtual` return NXDOMAIN, and the domain itself exists.",
+    "Answers without records have the SOA record of the zone, so that resolvers can cache the empty answer.",
+    "Queries are answered with records of their type only. For example, a TXT query gets no A record, an A query gets no PTR record, and a CNAME query gets a CNAME record.",
+    "Unknown names below `addr` and `virtual` return NXDOMAIN. The agent treats `consul.` as a zone, and the domain itself exists: a query for `consul.` returns NOERROR.",
     "Unknown reverse names are refused if there is no recursor (Consul: SERVFAIL).",
-    "`recursors` are IP addresses, not host names. Only queries of class IN are passed on.",
-    "At most 256 host names are resolved for one answer, fewer if that takes more than a second. Their records keep their own TTL. SRV answers have no TXT records.",
-    "`lan_ipv4` and `lan_ipv6` are used only if the main address is of the other IP family. `wan` takes precedence over `wan_ipv4` and `wan_ipv6`.",
-    "Names below `connect`, `ingress` and `virtual` have one label. Consul ignores further ones.",
+    "`recursors` are IP addresses, not host names. Only queries of class IN are forwarded to recursors.",
+    "If instances have host names as addresses, the agent resolves at most 256 names per answer, and stops after a second. The resolved records keep their own TTL. SRV answers have no TXT records.",
+    "`lan_ipv4` and `lan_ipv6` are used only if the main address is not of the requested IP family. `wan` takes precedence over `wan_ipv4` and `wan_ipv6`.",
+    "Only the service name may precede `.connect`, `.ingress` or `.virtual`. Consul also accepts extra labels, as in `v1.web.connect.consul`, and ignores them.",
 ];
 
 /// Compares every row with a server. `ask` returns the response code of an answer, and whether it has records.

@@ -29,7 +29,7 @@ const ROWS: &[(&str, &str, Status, &str)] = &[
         "1.22",
         "validation of key names (`disable_kv_key_validation`)",
         Differs,
-        "off by default; a response warns instead",
+        "off by default; an invalid key name causes only a warning in the response",
     ),
     (
         "1.22",
@@ -85,7 +85,7 @@ const ROWS: &[(&str, &str, Status, &str)] = &[
         "2.1",
         "`SERVICE.api-gateway` in DNS",
         Differs,
-        "also includes unbound routes",
+        "also considers routes that are not bound to the gateway",
     ),
     (
         "2.1",
@@ -97,7 +97,7 @@ const ROWS: &[(&str, &str, Status, &str)] = &[
         "2.1",
         "logout at the OIDC provider (`OIDCLogoutURL`)",
         Missing,
-        "a logout ends the token only",
+        "a logout only deletes the ACL token",
     ),
     (
         "2.1",

@@ -11,19 +11,19 @@ const HEAD: &str = "\
 # Configuration keys
 
 This page lists the effect of every configuration key since Consul 1.0. [configuration.md](../operate/configuration.md)
-explains files, defaults that differ, and this project's own keys.
+explains configuration files, the defaults that differ from Consul's, and the keys that only consulcluster has.
 
-Each row also covers nested keys. The agent rejects unlisted keys.
+The row for a block, such as `cache`, also covers all keys inside that block. The agent rejects unlisted keys.
 
 | effect | meaning |
 | --- | --- |
 | used | has Consul's meaning; a change needs a restart |
 | used, reloadable | has Consul's meaning; `agent reload` applies a change |
 | deprecated | works like the replacement key, and logs a warning |
-| no effect | the log warns if the key is enabled |
+| no effect | the agent ignores the key, and logs a warning if it is enabled |
 | accepted | has no effect and causes no warning, as in Consul |
-| always on | the log warns if the key is false |
-| refused | the agent does not start, because it would be less safe than requested |
+| always on | the agent behaves as if the key were true, and logs a warning if it is false |
+| refused | the agent does not start, because ignoring the key would be unsafe |
 
 | key | effect |
 | --- | --- |

@@ -22,7 +22,7 @@ const OWN_LOG: &str = "this version stores its log in its own format";
 const ONLY_GRPC: &str = "only gRPC uses it: set tls.grpc.use_auto_cert";
 const ONLY_RPC: &str = "hostnames are verified between agents only: use tls.internal_rpc";
 const NOT_CONFIGURABLE: &str = "Consul also accepts and ignores it";
-const NO_AUTO_CONFIG: &str = "this version cannot distribute configuration with a JWT: write it to the client's file, and use auto_encrypt { tls = true } for its certificate, which servers issue with auto_encrypt { allow_tls = true }";
+const NO_AUTO_CONFIG: &str = "this version cannot distribute configuration with a JWT: put the settings in each client's configuration file. For client certificates, use auto_encrypt { tls = true } on clients and auto_encrypt { allow_tls = true } on servers";
 const NO_SOCKET_MODE: &str = "this version cannot set the owner or mode of Unix sockets";
 const NO_RAFT_2: &str = "this version supports raft protocol 3 only";
 const NO_CLOUD: &str = "use provider=aws, provider=azure or provider=gce in retry_join";

@@ -20,11 +20,11 @@ const TLS_MESSAGE: &str = "caSecret and tlsServerName need an address that begin
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Bootstrap {
-    /// Another Consul cluster whose data is copied once, after the bootstrap and before this
-    /// cluster becomes `Ready`. Nothing is written to the other cluster. The copy is skipped if the
-    /// servers already have data. A failed copy is retried until it succeeds; the field can be
-    /// corrected meanwhile. After that, changes to the field have no effect. It can be removed, but
-    /// not added to an existing cluster.
+    /// Another Consul cluster whose data is copied once, after the bootstrap and before this cluster
+    /// becomes `Ready`. Nothing is written to the other cluster. The copy is skipped if the servers
+    /// already have data. A failed copy is retried until it succeeds; the field can be corrected
+    /// meanwhile. Once the copy has succeeded, changes have no effect. The field can be removed, but not
+    /// added to an existing cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<BootstrapSource>,
 }
@@ -41,9 +41,9 @@ pub struct BootstrapSource {
     /// this namespace must reach it.
     #[schemars(length(min = 8, max = 512))]
     pub address: String,
-    /// Secret in this namespace with a token of the other cluster, under `token`. It needs
-    /// permission to read everything that is copied; ACL tokens are only copied with `acl =
-    /// "write"`. Default: no token.
+    /// Secret in this namespace with a token of the other cluster, under `token`. The token must be able
+    /// to read everything that is copied. To copy ACL tokens, it also needs `acl = "write"`. Default: no
+    /// token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub token_secret: Option<String>,

@@ -47,12 +47,14 @@ pub struct CatalogSync {
 )]
 pub struct ToConsul {
     /// Namespaces whose Services are registered, or `["*"]` for all. At most 256. Default: the namespace of
-    /// this resource. For other namespaces, the operator must trust this resource's namespace.
+    /// this resource. To sync other namespaces, list this resource's namespace in the operator's
+    /// `--catalog-sync-trusted-namespaces`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(min = 1, max = 63)))]
     #[x_kube(validation = Rule::new("self.all(n, n.matches('^([*]|[a-z0-9-]+)$'))").message("namespaces must be exact names of namespaces, or \"*\": patterns are not supported"))]
     pub namespaces: Vec<String>,
-    /// Namespaces that `*` leaves out. At most 256. Default: `kube-system` and `kube-public`.
+    /// Namespaces to skip when `namespaces` is `["*"]`. At most 256. Default: `kube-system` and
+    /// `kube-public`.
     #[serde(default = "default_excluded")]
     #[schemars(length(max = 256), inner(length(min = 1, max = 63)))]
     #[x_kube(validation = Rule::new("self.all(n, n.matches('^[a-z0-9-]+$'))").message("excludeNamespaces must be exact names of namespaces: patterns are not supported"))]
@@ -89,7 +91,8 @@ pub struct ToConsul {
     #[schemars(length(min = 1, max = 255))]
     pub tag: String,
     /// Catalog node on which the instances are registered. Each sync needs its own node. Default:
-    /// `k8s-sync`. A change removes all instances before it registers them again.
+    /// `k8s-sync`. If the name changes, the sync removes all instances and then registers them on the new
+    /// node.
     #[serde(default = "default_node")]
     #[schemars(length(max = 63))]
     #[x_kube(validation = Rule::new("self.matches('^[a-zA-Z0-9-]+$')").message("nodeName must have 1 to 63 letters, digits or '-', because it is part of DNS names"))]
@@ -132,14 +135,14 @@ pub enum IngressAddress {
     validation = Rule::new("!has(self.port) || self.serviceType == 'ClusterIP'").message("port needs serviceType: ClusterIP, because an ExternalName Service has no ports")
 )]
 pub struct ToKubernetes {
-    /// Namespace that gets the Services. Default: this resource's namespace. For another namespace, the
-    /// operator must trust this resource's namespace.
+    /// Namespace that gets the Services. Default: this resource's namespace. To use another namespace,
+    /// list this resource's namespace in the operator's `--catalog-sync-trusted-namespaces`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')").message("namespace must be the name of one namespace"))]
     pub namespace: Option<String>,
-    /// Type of the Services. Default: `ExternalName`. For `ClusterIP`, the operator must trust this
-    /// resource's namespace.
+    /// Type of the Services. Default: `ExternalName`. To use `ClusterIP`, list this resource's namespace
+    /// in the operator's `--catalog-sync-trusted-namespaces`.
     #[serde(default)]
     pub service_type: SyncedServiceType,
     /// Port of all ClusterIP Services, for instances whose ports differ or change. Default: the port

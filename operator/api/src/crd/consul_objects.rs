@@ -87,14 +87,14 @@ pub struct ConsulConfigEntrySpec {
     #[schemars(length(min = 1, max = 64), regex(pattern = r"^[a-z]+(-[a-z]+)*$"))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("kind cannot change: create a new resource"))]
     pub kind: String,
-    /// Name of the config entry, for example `*`. Default: the only name that the kind allows
-    /// (`global` for proxy-defaults and rate-limit, `mesh` for mesh, `default` for exported-services), otherwise
-    /// the name of this resource. Cannot change.
+    /// Name of the config entry, for example `*`. Default: the name of this resource. Kinds with a fixed name
+    /// default to that name: `global` for proxy-defaults and rate-limit, `mesh` for mesh, `default` for
+    /// exported-services. Cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256))]
     pub name: Option<String>,
-    /// The other fields of the config entry, as `consul config write` accepts them. `Meta` gets two
-    /// more keys, which name this resource and Kubernetes as the source.
+    /// The other fields of the config entry, as `consul config write` accepts them. The operator adds two
+    /// keys to `Meta`: one names this resource, and one names Kubernetes as the source.
     #[serde(default, skip_serializing_if = "serde_json::Map::is_empty")]
     #[schemars(schema_with = "entry_schema")]
     pub entry: serde_json::Map<String, serde_json::Value>,
@@ -403,8 +403,8 @@ pub struct ConsulObjectStatus {
     )]
     #[schemars(length(max = 64))]
     pub previous_id: Option<String>,
-    /// Generation of the spec that was written to Consul; 0 while the object is being created.
-    /// Absent if the object does not belong to this resource.
+    /// Generation of the spec that was written to Consul; 0 while the object is being created. Absent if
+    /// this resource does not manage the object in Consul.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_generation: Option<i64>,
     /// `ModifyIndex` of the object when it was last compared with the spec.

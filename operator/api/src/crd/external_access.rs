@@ -47,8 +47,8 @@ pub struct ExternalAccess {
     /// `NAME-server-N`, whose load balancer must have an IP address and carry TCP and UDP.
     #[serde(rename = "type")]
     pub access_type: ExternalAccessType,
-    /// Whether external agents, for example on virtual machines, join this datacenter. Default: true.
-    /// All its members then advertise external addresses: `clients` must be 0, and the agents of
+    /// Whether external agents, for example on virtual machines, join this datacenter. Default: true. If
+    /// true, every member needs an external address. Therefore `clients` must be 0, and the agents of
     /// `clientDaemonSet` get a host port. With false, only servers of other datacenters connect.
     #[serde(default = "super::spec::yes")]
     pub agents: bool,
@@ -58,8 +58,9 @@ pub struct ExternalAccess {
     #[x_kube(validation = Rule::new(PORT_RULE).message(PORT_MESSAGE))]
     pub client_gossip_port: Option<i32>,
     /// Additional DNS names and IP addresses in the servers' certificate, for HTTPS clients outside of the
-    /// Kubernetes cluster. At most 16. Agents only verify the name `server.DATACENTER.DOMAIN`. A new name
-    /// replaces the certificates that the operator issues, without a restart.
+    /// Kubernetes cluster. At most 16. Agents need no additional names, because they verify only
+    /// `server.DATACENTER.DOMAIN`. When you add a name, the operator reissues its certificates without a
+    /// restart.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 16),

@@ -38,10 +38,12 @@ pub const OPERATOR_VARIABLES: [&str; 8] = [
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct JobPods {
-    /// Labels in addition to those of `podMetadata`. They also apply to the image check Job.
+    /// Labels in addition to those of `podMetadata`. They also apply to the Job of
+    /// `updatePolicy.checkImage`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// Annotations in addition to those of `podMetadata`. They also apply to the image check Job.
+    /// Annotations in addition to those of `podMetadata`. They also apply to the Job of
+    /// `updatePolicy.checkImage`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
     /// Environment variables, such as `HTTPS_PROXY`, with the fields of `pod.spec.containers.env`.
@@ -70,19 +72,20 @@ pub struct ClientPods {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
-    /// Serve the HTTP API of the agents of `clientDaemonSet` on the address of their Kubernetes node:
-    /// port 8501, and 8500 if HTTP is on; with `mesh`, also gRPC on 8502. Default: false. Needs the Pod
-    /// Security level `privileged`.
+    /// Serve the HTTP API of the agents of `clientDaemonSet` on the address of their Kubernetes node.
+    /// HTTPS uses port 8501, and HTTP, if enabled, uses 8500. With `mesh`, gRPC uses 8502. Default:
+    /// false. Needs the Pod Security level `privileged`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub host_ports: bool,
     /// Directory on the Kubernetes nodes in which the agents of `clientDaemonSet` keep their node ID,
-    /// services and checks, under `NAMESPACE/NAME`. Default: none, so a new pod starts without them. The
-    /// agents then run as user 0 without capabilities, and need the Pod Security level `privileged`.
+    /// services and checks, under `NAMESPACE/NAME`. Default: none, so a replaced pod loses this data.
+    /// With a host path, the agents run as user 0 without capabilities, and need the Pod Security level
+    /// `privileged`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512), regex(pattern = super::client_data::PATH_PATTERN))]
     pub host_path: Option<String>,
     /// Persistent volumes in which the pods of `clients` keep their node ID, services and checks.
-    /// Default: none, so a new pod starts without them. Can only change while `clients` is 0.
+    /// Default: none, so a replaced pod loses this data. Can only change while `clients` is 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<ClientStorage>,
 }

@@ -259,7 +259,7 @@ pub struct ConsulSnapshotScheduleSpec {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct RestoreTest {
-    /// Minimum time in hours from a successful test to the next one: 0 to 168. Default: 0.
+    /// Minimum time in hours between a successful test and the next test: 0 to 168. Default: 0.
     #[schemars(range(min = 0, max = 168))]
     pub min_interval_hours: i32,
     /// CPU and memory of the temporary server. Default: `resources` of the cluster.
@@ -346,7 +346,7 @@ pub struct ConsulSnapshotScheduleStatus {
     /// Number of verified snapshots.
     #[serde(default)]
     pub kept: i32,
-    /// Number of failed snapshots since the last successful one. At most 10 are kept.
+    /// Number of failed snapshots since the last successful one. At most 10 failed snapshots are kept.
     #[serde(default)]
     pub failures: i32,
     /// Results of `spec.restoreTest`.

@@ -58,9 +58,10 @@ fn default_size() -> Quantity {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Retain {
-    /// When this resource is deleted: `Retain` or `Delete`. Default: `Retain`.
+    /// What happens to the volumes when this resource is deleted: `Retain` or `Delete`. Default:
+    /// `Retain`.
     pub when_deleted: Retention,
-    /// When `servers` is reduced: `Retain` or `Delete`. Default: `Retain`.
+    /// What happens to unused volumes when `servers` is reduced: `Retain` or `Delete`. Default: `Retain`.
     pub when_scaled: Retention,
 }
 
@@ -154,7 +155,8 @@ pub struct Tls {
     )]
     pub cluster_domain: Option<String>,
     /// Additional DNS names in the servers' certificate that the operator issues, such as `consul.example.com`
-    /// or `*.example.com`. At most 16. A new name replaces the certificates without a restart.
+    /// or `*.example.com`. At most 16. When you add a name, the operator reissues the certificates without a
+    /// restart.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(max = 253), regex(pattern = DNS_NAME_PATTERN)))]
     pub certificate_names: Vec<String>,
@@ -203,8 +205,8 @@ pub enum TlsMode {
 pub struct Acl {
     /// Require a token for requests. Default: true.
     pub enabled: bool,
-    /// Secret with the management token, a UUID, under `token`. A new value there replaces the token,
-    /// and restarts the servers one at a time. Default: the operator generates a token.
+    /// Secret whose key `token` holds the management token, a UUID. Changing the value replaces the
+    /// token, and restarts the servers one at a time. Default: the operator generates a token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token_secret_ref: Option<SecretRef>,
 }
@@ -286,7 +288,8 @@ impl Default for UpdatePolicy {
     }
 }
 
-/// Kind of step to pause before, until the field is removed. Default: no pause.
+/// The operator pauses before it enters this phase, and continues when you remove the field. Default: no
+/// pause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum PauseBefore {
     /// The first server leaves and restarts without `-bootstrap`.
@@ -301,15 +304,16 @@ pub enum PauseBefore {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Recovery {
-    /// Confirms one recovery after the loss of a quorum, or the clone or move of another
-    /// ConsulCluster's volumes. Use the code that the condition `Stalled` shows. The code is only
-    /// valid for that one situation, so a code left in the spec has no effect later.
+    /// Confirms one recovery after the loss of a quorum. Also confirms the use of volumes that were
+    /// cloned or moved from another ConsulCluster. Use the code that the condition `Stalled` shows. The
+    /// code is only valid for that one situation, so a code left in the spec has no effect later.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
     pub token: Option<String>,
-    /// Node name of the server whose data a quorum recovery must keep. If the condition `Stalled` names
-    /// another server, nothing is done. Default: any server. A clone starts from this server's data, or by
-    /// default from the first server with a volume.
+    /// Node name of the server whose data a quorum recovery must keep. If the condition `Stalled` proposes
+    /// another server, the recovery does not start. Default: any server. When you clone a cluster's
+    /// volumes, this field selects the server whose data is used; the default is then the first server
+    /// with a volume.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub survivor: Option<String>,
@@ -341,8 +345,8 @@ pub struct MoveAside {
     /// Consul node name of the server.
     #[schemars(length(min = 1, max = 253))]
     pub server: String,
-    /// Any new value, for example the date: 1 to 64 letters, digits, `.`, `_` or `-`. Each value
-    /// moves the data once and becomes part of the directory name.
+    /// Any new value, for example the date: 1 to 64 letters, digits, `.`, `_` or `-`. The data is moved
+    /// once per value, to a directory whose name contains the value.
     #[serde(deserialize_with = "super::validate::token")]
     #[schemars(length(min = 1, max = 64), regex(pattern = r"^[A-Za-z0-9._-]+$"))]
     pub token: String,

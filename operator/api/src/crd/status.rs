@@ -120,11 +120,13 @@ pub struct ConsulClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32768))]
     pub message: Option<String>,
-    /// ID that the cluster got at its bootstrap. Written once: only a confirmed clone replaces it.
+    /// ID that the cluster got at its bootstrap. The ID changes only if you confirm that this cluster is
+    /// a clone of another cluster.
     #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 36))]
     pub cluster_id: Option<String>,
-    /// The `clusterID` that a confirmed clone has replaced, if the status was restored with the volumes.
+    /// In a cloned cluster, the ID of the original cluster. Set only if the original's status was
+    /// restored along with its volumes.
     #[serde(
         default,
         rename = "replacedClusterID",
@@ -159,8 +161,8 @@ pub struct ConsulClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub version: Option<String>,
-    /// Last Raft log index of the leader when the status was written. The status is not updated for
-    /// a new index alone.
+    /// Last Raft log index of the leader when the status was written. The value can lag, because a new
+    /// index does not trigger a status update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_log_index: Option<i64>,
     /// Node name of the server that runs with `-bootstrap`, if there is one.
@@ -180,8 +182,8 @@ pub struct ConsulClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 10))]
     pub alarms: Vec<Alarm>,
-    /// Changes of `spec.recovery` that end a stall or an alarm. They can lose data, so the operator
-    /// waits until somebody makes them.
+    /// Changes of `spec.recovery` that would resolve the condition `Stalled` or an alarm. These changes
+    /// can lose data, so the operator leaves them to you.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub remedies: Vec<Remedy>,
@@ -310,8 +312,8 @@ pub struct MemberStatus {
     /// Raft role. Absent while the server does not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<MemberRole>,
-    /// Last Raft log index when the status was written. The status is not updated for a new index
-    /// alone.
+    /// Last Raft log index when the status was written. The value can lag, because a new index does not
+    /// trigger a status update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_log_index: Option<i64>,
     /// Whether the server runs with `-bootstrap`.
@@ -521,7 +523,8 @@ pub struct Security {
     /// Earliest expiry of the certificates in use.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificates_end: Option<Time>,
-    /// Current change, or what is wrong with a Secret. Absent if everything matches the spec.
+    /// Describes the security change that is being rolled out, or a problem with a Secret. Absent if
+    /// everything matches the spec.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub message: Option<String>,

@@ -72,7 +72,8 @@ pub struct ConsulCatalogSyncSpec {
         regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$")
     )]
     pub cluster: Option<String>,
-    /// A Consul cluster that runs elsewhere. The operator must trust this resource's namespace.
+    /// A Consul cluster that runs elsewhere. This resource's namespace must be in the operator's
+    /// `--catalog-sync-trusted-namespaces`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub external: Option<ExternalCluster>,
     /// Register Services of Kubernetes in the catalog. Default: off.
@@ -142,16 +143,16 @@ pub struct ConsulCatalogSyncStatus {
     /// `Reconciling`: the sync is waiting. `Stalled`: an administrator must act.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
-    /// Number of instances that the sync has in the catalog.
+    /// Number of instances that the sync manages in the catalog.
     pub instances: i64,
-    /// Number of Services that the sync has in Kubernetes.
+    /// Number of Services that the sync manages in Kubernetes.
     pub services: i64,
     /// Number of services that could not be fully synced, in either direction.
     pub failed: i64,
     /// The first ten failed services, with the reasons.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<String>,
-    /// Time when the sync fell behind. Absent for a lag of a few seconds.
+    /// Time when the sync fell behind. Set only while the sync is more than a few seconds behind.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub behind_since: Option<Time>,
     /// Owner recorded in the catalog node's metadata. It combines the UID of `kube-system` with this
