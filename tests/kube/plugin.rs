@@ -86,7 +86,14 @@ impl<'a> Plugin<'a> {
 
     #[track_caller]
     fn assert_fails_with(&self, arguments: &[&str], expected: &str) {
-        let message = self.run(arguments).expect_err("the command succeeded");
+        // On a busy machine, all servers can miss the plugin's time limit.
+        let message = wait_for("a server responds", || {
+            let message = self.run(arguments).expect_err("the command succeeded");
+            if message.contains("check that you may use pods/proxy") {
+                return Err(message);
+            }
+            Ok(message)
+        });
         assert!(message.contains(expected), "{arguments:?}: {message}");
         assert_eq!(
             message.trim().lines().count(),
