@@ -403,7 +403,7 @@ pub struct ConsulObjectStatus {
     )]
     #[schemars(length(max = 64))]
     pub previous_id: Option<String>,
-    /// Generation of the spec that was written to Consul; 0 while the object is being created. Absent if
+    /// The last `metadata.generation` that the operator applied to Consul, or 0 during the first write. Absent if
     /// this resource does not manage the object in Consul.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_generation: Option<i64>,
