@@ -1,5 +1,6 @@
-//! Runs the commands of docs/start/tutorial.md. The test bed takes the place of its first step, which needs kind.
+//! Runs the commands of the tutorials. The test bed takes the place of `make kind`.
 
+use serde_json::json;
 use tests::{TestEnv, kubectl, wait_for};
 
 use crate::bad_days::{nth_block, run};
@@ -10,10 +11,7 @@ const NAME: &str = "tutorial";
 #[test]
 #[ignore = "make test-all"]
 fn the_tutorial_works_as_printed() {
-    let env = TestEnv::new("tutorial");
-    // As in the namespace `default` of kind.
-    let level = "pod-security.kubernetes.io/enforce-";
-    kubectl(&["label", "namespace", &env.namespace, level]).expect("the label is removed");
+    let env = unrestricted("tutorial");
     let follow = |step: &str, number: usize| run(&env, &nth_block(PAGE, step, number));
 
     let formed = follow("2. Create a cluster", 0);
@@ -51,6 +49,32 @@ fn the_tutorial_works_as_printed() {
         matches!(&api_pods(&web)[..], [found] if registered.contains(found)),
         "{web}"
     );
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn a_pod_reads_a_key_as_printed() {
+    let env = unrestricted("application");
+    env.apply("three-servers", json!({"servers": 1}));
+    env.wait_ready("three-servers");
+    let follow = |step: &str| {
+        let block = nth_block("docs/kubernetes/applications.md", step, 0);
+        let domain = format!(".{}.svc", env.namespace);
+        run(&env, &block.replace(".default.svc", &domain))
+    };
+
+    follow("Create a token");
+    follow("Copy the CA certificate");
+    let output = follow("Run the pod");
+    assert!(output.lines().any(|line| line == "blue"), "{output}");
+}
+
+/// A namespace without Pod Security, like `default` on kind.
+fn unrestricted(name: &str) -> TestEnv {
+    let env = TestEnv::new(name);
+    let level = "pod-security.kubernetes.io/enforce-";
+    kubectl(&["label", "namespace", &env.namespace, level]).expect("the label is removed");
+    env
 }
 
 /// Whether the output has the lines of the excerpt in order. Spacing is ignored, and `...` matches any text.
