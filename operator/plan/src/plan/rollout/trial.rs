@@ -255,6 +255,18 @@ impl Trial {
             || member.is(|running| matches!(running.resize, Some(Resize::Pending(_))))
     }
 
+    /// Whether new settings await a verdict that needs no further agent. A turn would give them to a second agent.
+    fn is_trying_settings(&self, members: &[Member<'_>]) -> bool {
+        let has_majority =
+            2 * members.iter().filter(|member| member.responds).count() > members.len();
+        self.good.settings != self.target.settings
+            && members.iter().any(|member| {
+                matches!(self.turns.get(member.name), Some(Turn::Open { .. }))
+                    && member.agent.lost().is_none()
+                    && (has_majority || !member.responds)
+            })
+    }
+
     fn open_turn(&mut self, member: &Member<'_>, now: Timestamp) {
         let turn = Turn::Open {
             began: now,
@@ -277,7 +289,10 @@ impl Trial {
         for member in changed {
             let is_down = !member.responds || member.is(|running| running.unready);
             let opens = match self.turns.get(member.name) {
-                None => self.has_settings(member) || (self.changes_template() && !member.responds),
+                None if self.has_settings(member) => true,
+                None => {
+                    self.changes_template() && !member.responds && !self.is_trying_settings(members)
+                }
                 Some(Turn::Passed) => {
                     is_down && !member.is_blameless && !self.impaired.contains(member.name)
                 }
