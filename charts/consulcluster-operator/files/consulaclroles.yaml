@@ -144,8 +144,8 @@ spec:
             properties:
               appliedGeneration:
                 description: |-
-                  Generation of the spec that was written to Consul; 0 while the object is being created.
-                  Absent if the object does not belong to this resource.
+                  The last `metadata.generation` that the operator applied to Consul, or 0 during the first write. Absent if
+                  this resource does not manage the object in Consul.
                 format: int64
                 nullable: true
                 type: integer

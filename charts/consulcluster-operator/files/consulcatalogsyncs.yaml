@@ -66,7 +66,9 @@ spec:
                 - Retain
                 type: string
               external:
-                description: A Consul cluster that runs elsewhere. The operator must trust this resource's namespace.
+                description: |-
+                  A Consul cluster that runs elsewhere. This resource's namespace must be in the operator's
+                  `--catalog-sync-trusted-namespaces`.
                 nullable: true
                 properties:
                   address:
@@ -127,7 +129,9 @@ spec:
                     default:
                     - kube-system
                     - kube-public
-                    description: 'Namespaces that `*` leaves out. At most 256. Default: `kube-system` and `kube-public`.'
+                    description: |-
+                      Namespaces to skip when `namespaces` is `["*"]`. At most 256. Default: `kube-system` and
+                      `kube-public`.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -166,7 +170,8 @@ spec:
                   namespaces:
                     description: |-
                       Namespaces whose Services are registered, or `["*"]` for all. At most 256. Default: the namespace of
-                      this resource. For other namespaces, the operator must trust this resource's namespace.
+                      this resource. To sync other namespaces, list this resource's namespace in the operator's
+                      `--catalog-sync-trusted-namespaces`.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -180,7 +185,8 @@ spec:
                     default: k8s-sync
                     description: |-
                       Catalog node on which the instances are registered. Each sync needs its own node. Default:
-                      `k8s-sync`. A change removes all instances before it registers them again.
+                      `k8s-sync`. If the name changes, the sync removes all instances and then registers them on the new
+                      node.
                     maxLength: 63
                     type: string
                     x-kubernetes-validations:
@@ -266,8 +272,8 @@ spec:
                 properties:
                   namespace:
                     description: |-
-                      Namespace that gets the Services. Default: this resource's namespace. For another namespace, the
-                      operator must trust this resource's namespace.
+                      Namespace that gets the Services. Default: this resource's namespace. To use another namespace,
+                      list this resource's namespace in the operator's `--catalog-sync-trusted-namespaces`.
                     maxLength: 63
                     nullable: true
                     type: string
@@ -294,8 +300,8 @@ spec:
                   serviceType:
                     default: ExternalName
                     description: |-
-                      Type of the Services. Default: `ExternalName`. For `ClusterIP`, the operator must trust this
-                      resource's namespace.
+                      Type of the Services. Default: `ExternalName`. To use `ClusterIP`, list this resource's namespace
+                      in the operator's `--catalog-sync-trusted-namespaces`.
                     enum:
                     - ExternalName
                     - ClusterIP
@@ -336,7 +342,7 @@ spec:
             nullable: true
             properties:
               behindSince:
-                description: Time when the sync fell behind. Absent for a lag of a few seconds.
+                description: Time when the sync fell behind. Set only while the sync is more than a few seconds behind.
                 format: date-time
                 nullable: true
                 type: string
@@ -387,7 +393,7 @@ spec:
                 type: array
               instances:
                 default: 0
-                description: Number of instances that the sync has in the catalog.
+                description: Number of instances that the sync manages in the catalog.
                 format: int64
                 type: integer
               nodeName:
@@ -411,7 +417,7 @@ spec:
                 type: string
               services:
                 default: 0
-                description: Number of Services that the sync has in Kubernetes.
+                description: Number of Services that the sync manages in Kubernetes.
                 format: int64
                 type: integer
             type: object

@@ -70,8 +70,8 @@ spec:
             properties:
               acl:
                 description: |-
-                  Access control lists (ACLs). Default: enabled for new clusters, unchanged for clusters that
-                  were created without them.
+                  Access control lists (ACLs). Default: enabled, except in existing clusters that were created
+                  without ACLs.
                 nullable: true
                 properties:
                   enabled:
@@ -80,8 +80,8 @@ spec:
                     type: boolean
                   tokenSecretRef:
                     description: |-
-                      Secret with the management token, a UUID, under `token`. A new value there replaces the token,
-                      and restarts the servers one at a time. Default: the operator generates a token.
+                      Secret whose key `token` holds the management token, a UUID. Changing the value replaces the
+                      token, and restarts the servers one at a time. Default: the operator generates a token.
                     nullable: true
                     properties:
                       key:
@@ -102,8 +102,8 @@ spec:
                 type: object
               affinity:
                 description: |-
-                  Affinity rules of the server pods. Without `podAntiAffinity`, they prefer different Kubernetes
-                  nodes; `podAntiAffinity: {}` turns that off.
+                  Affinity rules of the server pods. Without `podAntiAffinity`, the pods prefer different Kubernetes
+                  nodes. Set `podAntiAffinity: {}` to remove that preference.
                 nullable: true
                 properties:
                   nodeAffinity:
@@ -610,11 +610,11 @@ spec:
                 properties:
                   from:
                     description: |-
-                      Another Consul cluster whose data is copied once, after the bootstrap and before this
-                      cluster becomes `Ready`. Nothing is written to the other cluster. The copy is skipped if the
-                      servers already have data. A failed copy is retried until it succeeds; the field can be
-                      corrected meanwhile. After that, changes to the field have no effect. It can be removed, but
-                      not added to an existing cluster.
+                      Another Consul cluster whose data is copied once, after the bootstrap and before this cluster
+                      becomes `Ready`. Nothing is written to the other cluster. The copy is skipped if the servers
+                      already have data. A failed copy is retried until it succeeds; the field can be corrected
+                      meanwhile. Once the copy has succeeded, changes have no effect. The field can be removed, but not
+                      added to an existing cluster.
                     nullable: true
                     properties:
                       address:
@@ -656,9 +656,9 @@ spec:
                         type: string
                       tokenSecret:
                         description: |-
-                          Secret in this namespace with a token of the other cluster, under `token`. It needs
-                          permission to read everything that is copied; ACL tokens are only copied with `acl =
-                          "write"`. Default: no token.
+                          Secret in this namespace with a token of the other cluster, under `token`. The token must be able
+                          to read everything that is copied. To copy ACL tokens, it also needs `acl = "write"`. Default: no
+                          token.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -702,7 +702,9 @@ spec:
                         default:
                         - kube-system
                         - kube-public
-                        description: 'Namespaces that `*` leaves out. At most 256. Default: `kube-system` and `kube-public`.'
+                        description: |-
+                          Namespaces to skip when `namespaces` is `["*"]`. At most 256. Default: `kube-system` and
+                          `kube-public`.
                         items:
                           maxLength: 63
                           minLength: 1
@@ -741,7 +743,8 @@ spec:
                       namespaces:
                         description: |-
                           Namespaces whose Services are registered, or `["*"]` for all. At most 256. Default: the namespace of
-                          this resource. For other namespaces, the operator must trust this resource's namespace.
+                          this resource. To sync other namespaces, list this resource's namespace in the operator's
+                          `--catalog-sync-trusted-namespaces`.
                         items:
                           maxLength: 63
                           minLength: 1
@@ -755,7 +758,8 @@ spec:
                         default: k8s-sync
                         description: |-
                           Catalog node on which the instances are registered. Each sync needs its own node. Default:
-                          `k8s-sync`. A change removes all instances before it registers them again.
+                          `k8s-sync`. If the name changes, the sync removes all instances and then registers them on the new
+                          node.
                         maxLength: 63
                         type: string
                         x-kubernetes-validations:
@@ -841,8 +845,8 @@ spec:
                     properties:
                       namespace:
                         description: |-
-                          Namespace that gets the Services. Default: this resource's namespace. For another namespace, the
-                          operator must trust this resource's namespace.
+                          Namespace that gets the Services. Default: this resource's namespace. To use another namespace,
+                          list this resource's namespace in the operator's `--catalog-sync-trusted-namespaces`.
                         maxLength: 63
                         nullable: true
                         type: string
@@ -869,8 +873,8 @@ spec:
                       serviceType:
                         default: ExternalName
                         description: |-
-                          Type of the Services. Default: `ExternalName`. For `ClusterIP`, the operator must trust this
-                          resource's namespace.
+                          Type of the Services. Default: `ExternalName`. To use `ClusterIP`, list this resource's namespace
+                          in the operator's `--catalog-sync-trusted-namespaces`.
                         enum:
                         - ExternalName
                         - ClusterIP
@@ -915,17 +919,18 @@ spec:
                   hostPath:
                     description: |-
                       Directory on the Kubernetes nodes in which the agents of `clientDaemonSet` keep their node ID,
-                      services and checks, under `NAMESPACE/NAME`. Default: none, so a new pod starts without them. The
-                      agents then run as user 0 without capabilities, and need the Pod Security level `privileged`.
+                      services and checks, under `NAMESPACE/NAME`. Default: none, so a replaced pod loses this data.
+                      With a host path, the agents run as user 0 without capabilities, and need the Pod Security level
+                      `privileged`.
                     maxLength: 512
                     nullable: true
                     pattern: ^(/\.?[A-Za-z0-9_-][A-Za-z0-9._-]*)+/?$
                     type: string
                   hostPorts:
                     description: |-
-                      Serve the HTTP API of the agents of `clientDaemonSet` on the address of their Kubernetes node:
-                      port 8501, and 8500 if HTTP is on; with `mesh`, also gRPC on 8502. Default: false. Needs the Pod
-                      Security level `privileged`.
+                      Serve the HTTP API of the agents of `clientDaemonSet` on the address of their Kubernetes node.
+                      HTTPS uses port 8501, and HTTP, if enabled, uses 8500. With `mesh`, gRPC uses 8502. Default:
+                      false. Needs the Pod Security level `privileged`.
                     type: boolean
                   resources:
                     description: CPU and memory requests and limits of each client agent.
@@ -967,7 +972,7 @@ spec:
                   storage:
                     description: |-
                       Persistent volumes in which the pods of `clients` keep their node ID, services and checks.
-                      Default: none, so a new pod starts without them. Can only change while `clients` is 0.
+                      Default: none, so a replaced pod loses this data. Can only change while `clients` is 0.
                     nullable: true
                     properties:
                       size:
@@ -1300,8 +1305,8 @@ spec:
                   agents:
                     default: true
                     description: |-
-                      Whether external agents, for example on virtual machines, join this datacenter. Default: true.
-                      All its members then advertise external addresses: `clients` must be 0, and the agents of
+                      Whether external agents, for example on virtual machines, join this datacenter. Default: true. If
+                      true, every member needs an external address. Therefore `clients` must be 0, and the agents of
                       `clientDaemonSet` get a host port. With false, only servers of other datacenters connect.
                     type: boolean
                   annotations:
@@ -1314,8 +1319,9 @@ spec:
                   certificateNames:
                     description: |-
                       Additional DNS names and IP addresses in the servers' certificate, for HTTPS clients outside of the
-                      Kubernetes cluster. At most 16. Agents only verify the name `server.DATACENTER.DOMAIN`. A new name
-                      replaces the certificates that the operator issues, without a restart.
+                      Kubernetes cluster. At most 16. Agents need no additional names, because they verify only
+                      `server.DATACENTER.DOMAIN`. When you add a name, the operator reissues its certificates without a
+                      restart.
                     items:
                       maxLength: 253
                       pattern: ^(([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\.)*[a-z]([-a-z0-9]{0,61}[a-z0-9])?|((25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])\.){3}(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])|([0-9a-f]{0,4}:){2,7}[0-9a-f]{0,4})$
@@ -1412,8 +1418,8 @@ spec:
                 type: object
               gossip:
                 description: |-
-                  Gossip encryption. Default: enabled for new clusters, unchanged for clusters that were
-                  created without it.
+                  Gossip encryption. Default: enabled, except in existing clusters that were created without
+                  encryption.
                 nullable: true
                 properties:
                   enabled:
@@ -1455,9 +1461,9 @@ spec:
               hibernate:
                 description: |-
                   Stop all agents and keep the volumes, for example to save the cost of the pods. Default: false.
-                  Hibernation waits until all servers are healthy and no snapshot or restore is running. `false`
-                  starts the same cluster with all its data; other spec changes are applied after that. Not allowed
-                  with `ephemeral`. `paused` takes precedence.
+                  Hibernation waits until all servers are healthy and no snapshot or restore is running. Set `false`
+                  to start the cluster again with all its data. Other spec changes wait until the cluster has
+                  started. Not allowed with `ephemeral`. `paused` takes precedence.
                 type: boolean
               image:
                 description: |-
@@ -1497,7 +1503,9 @@ spec:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Annotations in addition to those of `podMetadata`. They also apply to the image check Job.
+                    description: |-
+                      Annotations in addition to those of `podMetadata`. They also apply to the Job of
+                      `updatePolicy.checkImage`.
                     type: object
                   env:
                     description: |-
@@ -1524,7 +1532,9 @@ spec:
                   labels:
                     additionalProperties:
                       type: string
-                    description: Labels in addition to those of `podMetadata`. They also apply to the image check Job.
+                    description: |-
+                      Labels in addition to those of `podMetadata`. They also apply to the Job of
+                      `updatePolicy.checkImage`.
                     type: object
                   resources:
                     description: Default CPU and memory requests and limits, for Jobs whose custom resource sets none.
@@ -1578,9 +1588,9 @@ spec:
                 type: object
               networkPolicy:
                 description: |-
-                  Create NetworkPolicies that allow only agents of this cluster to reach the agents' Raft and
-                  gossip ports. Default: false. The HTTP, HTTPS and gRPC ports and the clients' DNS port stay
-                  open to all sources, as does the servers' DNS port if `dns` is set.
+                  Create NetworkPolicies that allow only agents of this cluster to reach the agents' Raft and gossip
+                  ports. Default: false. The HTTP, HTTPS and gRPC ports and the clients' DNS port stay open to all
+                  sources. If `dns` is set, the servers' DNS port is also open.
                 type: boolean
               nodePrefix:
                 description: |-
@@ -1647,8 +1657,8 @@ spec:
                         type: string
                       token:
                         description: |-
-                          Any new value, for example the date: 1 to 64 letters, digits, `.`, `_` or `-`. Each value
-                          moves the data once and becomes part of the directory name.
+                          Any new value, for example the date: 1 to 64 letters, digits, `.`, `_` or `-`. The data is moved
+                          once per value, to a directory whose name contains the value.
                         maxLength: 64
                         minLength: 1
                         pattern: ^[A-Za-z0-9._-]+$
@@ -1665,17 +1675,18 @@ spec:
                     type: boolean
                   survivor:
                     description: |-
-                      Node name of the server whose data a quorum recovery must keep. If the condition `Stalled` names
-                      another server, nothing is done. Default: any server. A clone starts from this server's data, or by
-                      default from the first server with a volume.
+                      Node name of the server whose data a quorum recovery must keep. If the condition `Stalled` proposes
+                      another server, the recovery does not start. Default: any server. When you clone a cluster's
+                      volumes, this field selects the server whose data is used; the default is then the first server
+                      with a volume.
                     maxLength: 253
                     nullable: true
                     type: string
                   token:
                     description: |-
-                      Confirms one recovery after the loss of a quorum, or the clone or move of another
-                      ConsulCluster's volumes. Use the code that the condition `Stalled` shows. The code is only
-                      valid for that one situation, so a code left in the spec has no effect later.
+                      Confirms one recovery after the loss of a quorum. Also confirms the use of volumes that were
+                      cloned or moved from another ConsulCluster. Use the code that the condition `Stalled` shows. The
+                      code is only valid for that one situation, so a code left in the spec has no effect later.
                     maxLength: 128
                     minLength: 1
                     nullable: true
@@ -1861,8 +1872,8 @@ spec:
               servers:
                 default: 3
                 description: |-
-                  Number of servers: 1, 3, 5 or 7. Default: 3. One server has no fault tolerance. It can
-                  change by at most two at a time, for example from 3 to 5.
+                  Number of servers: 1, 3, 5 or 7. Default: 3. A single server has no fault tolerance. The number
+                  can change by at most two at a time, for example from 3 to 5.
                 format: int32
                 maximum: 7.0
                 minimum: 1.0
@@ -1963,9 +1974,9 @@ spec:
                   rule: self.all(c, c.name != 'agent')
               stateQuota:
                 description: |-
-                  Size of the state at which the servers refuse writes that add data: a size such as `512Mi`, `auto`
-                  for a share of the smallest server's memory, or `warn` for warnings only. Default: `auto` for new
-                  clusters, `warn` for clones. A change restarts no agent.
+                  Size of the state at which the servers refuse writes that add data. Use a size such as `512Mi`,
+                  `auto` for a share of the smallest server's memory, or `warn` for warnings only. Default: `auto`
+                  for new clusters, `warn` for clusters cloned from volumes. A change restarts no agent.
                 nullable: true
                 pattern: ^(auto|warn|[1-9][0-9]{0,5}(Mi|Gi|Ti))$
                 type: string
@@ -1981,14 +1992,16 @@ spec:
                     properties:
                       whenDeleted:
                         default: Retain
-                        description: 'When this resource is deleted: `Retain` or `Delete`. Default: `Retain`.'
+                        description: |-
+                          What happens to the volumes when this resource is deleted: `Retain` or `Delete`. Default:
+                          `Retain`.
                         enum:
                         - Retain
                         - Delete
                         type: string
                       whenScaled:
                         default: Retain
-                        description: 'When `servers` is reduced: `Retain` or `Delete`. Default: `Retain`.'
+                        description: 'What happens to unused volumes when `servers` is reduced: `Retain` or `Delete`. Default: `Retain`.'
                         enum:
                         - Retain
                         - Delete
@@ -2014,8 +2027,8 @@ spec:
                 type: object
               tls:
                 description: |-
-                  TLS for HTTP and for RPC between agents. Default: enabled for new clusters, with
-                  certificates that the operator issues; unchanged for clusters that were created without it.
+                  TLS for HTTP and for RPC between agents. Default: enabled for new clusters, with certificates that
+                  the operator issues. An existing cluster without TLS stays without TLS.
                 nullable: true
                 properties:
                   certificateDays:
@@ -2030,7 +2043,8 @@ spec:
                   certificateNames:
                     description: |-
                       Additional DNS names in the servers' certificate that the operator issues, such as `consul.example.com`
-                      or `*.example.com`. At most 16. A new name replaces the certificates without a restart.
+                      or `*.example.com`. At most 16. When you add a name, the operator reissues the certificates without a
+                      restart.
                     items:
                       maxLength: 253
                       pattern: ^((\*\.)?([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\.)+)?[a-z]([-a-z0-9]{0,61}[a-z0-9])?$
@@ -2245,7 +2259,9 @@ spec:
                     minimum: 0.0
                     type: integer
                   pauseBefore:
-                    description: 'Kind of step to pause before, until the field is removed. Default: no pause.'
+                    description: |-
+                      The operator pauses before it enters this phase, and continues when you remove the field. Default: no
+                      pause.
                     enum:
                     - Rotating
                     - Updating
@@ -2444,7 +2460,9 @@ spec:
                 format: int32
                 type: integer
               clusterID:
-                description: 'ID that the cluster got at its bootstrap. Written once: only a confirmed clone replaces it.'
+                description: |-
+                  ID that the cluster got at its bootstrap. The ID changes only if you confirm that this cluster is
+                  a clone of another cluster.
                 maxLength: 36
                 nullable: true
                 type: string
@@ -2612,8 +2630,8 @@ spec:
                 type: object
               lastLogIndex:
                 description: |-
-                  Last Raft log index of the leader when the status was written. The status is not updated for
-                  a new index alone.
+                  Last Raft log index of the leader when the status was written. The value can lag, because a new
+                  index does not trigger a status update.
                 format: int64
                 nullable: true
                 type: integer
@@ -2643,8 +2661,8 @@ spec:
                       type: string
                     lastLogIndex:
                       description: |-
-                        Last Raft log index when the status was written. The status is not updated for a new index
-                        alone.
+                        Last Raft log index when the status was written. The value can lag, because a new index does not
+                        trigger a status update.
                       format: int64
                       nullable: true
                       type: integer
@@ -2745,8 +2763,8 @@ spec:
                 type: integer
               remedies:
                 description: |-
-                  Changes of `spec.recovery` that end a stall or an alarm. They can lose data, so the operator
-                  waits until somebody makes them.
+                  Changes of `spec.recovery` that would resolve the condition `Stalled` or an alarm. These changes
+                  can lose data, so the operator leaves them to you.
                 items:
                   description: A change of `spec.recovery` that ends a stall or an alarm.
                   properties:
@@ -2780,7 +2798,9 @@ spec:
                 maxItems: 16
                 type: array
               replacedClusterID:
-                description: The `clusterID` that a confirmed clone has replaced, if the status was restored with the volumes.
+                description: |-
+                  In a cloned cluster, the ID of the original cluster. Set only if the original's status was
+                  restored along with its volumes.
                 maxLength: 36
                 nullable: true
                 type: string
@@ -2836,7 +2856,9 @@ spec:
                     - Full
                     type: string
                   message:
-                    description: Current change, or what is wrong with a Secret. Absent if everything matches the spec.
+                    description: |-
+                      Describes the security change that is being rolled out, or a problem with a Secret. Absent if
+                      everything matches the spec.
                     maxLength: 1024
                     nullable: true
                     type: string

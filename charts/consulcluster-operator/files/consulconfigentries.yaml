@@ -65,8 +65,8 @@ spec:
                 type: string
               entry:
                 description: |-
-                  The other fields of the config entry, as `consul config write` accepts them. `Meta` gets two
-                  more keys, which name this resource and Kubernetes as the source.
+                  The other fields of the config entry, as `consul config write` accepts them. The operator adds two
+                  keys to `Meta`: one names this resource, and one names Kubernetes as the source.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               kind:
@@ -87,9 +87,9 @@ spec:
                 type: string
               name:
                 description: |-
-                  Name of the config entry, for example `*`. Default: the only name that the kind allows
-                  (`global` for proxy-defaults and rate-limit, `mesh` for mesh, `default` for exported-services), otherwise
-                  the name of this resource. Cannot change.
+                  Name of the config entry, for example `*`. Default: the name of this resource. Kinds with a fixed name
+                  default to that name: `global` for proxy-defaults and rate-limit, `mesh` for mesh, `default` for
+                  exported-services. Cannot change.
                 maxLength: 256
                 minLength: 1
                 nullable: true
@@ -109,8 +109,8 @@ spec:
             properties:
               appliedGeneration:
                 description: |-
-                  Generation of the spec that was written to Consul; 0 while the object is being created.
-                  Absent if the object does not belong to this resource.
+                  The last `metadata.generation` that the operator applied to Consul, or 0 during the first write. Absent if
+                  this resource does not manage the object in Consul.
                 format: int64
                 nullable: true
                 type: integer

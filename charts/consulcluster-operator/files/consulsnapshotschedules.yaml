@@ -205,7 +205,7 @@ spec:
                 properties:
                   minIntervalHours:
                     default: 0
-                    description: 'Minimum time in hours from a successful test to the next one: 0 to 168. Default: 0.'
+                    description: 'Minimum time in hours between a successful test and the next test: 0 to 168. Default: 0.'
                     format: int32
                     maximum: 168.0
                     minimum: 0.0
@@ -348,7 +348,7 @@ spec:
                 x-kubernetes-list-type: map
               failures:
                 default: 0
-                description: Number of failed snapshots since the last successful one. At most 10 are kept.
+                description: Number of failed snapshots since the last successful one. At most 10 failed snapshots are kept.
                 format: int32
                 type: integer
               kept:
