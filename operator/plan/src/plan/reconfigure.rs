@@ -191,9 +191,18 @@ pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
         all.take_while(|slot| progress(slot).is_some() || !state.observed.rollout.servers_on_trial);
     let resizes = all.filter_map(|slot| Some((slot, progress(slot)?)));
     let is_last = |slot| slot == leader.slot && !state.observed.rollout.servers_on_trial;
-    // One that has begun comes first.
-    let (slot, resize) =
-        resizes.min_by_key(|(slot, resize)| (**resize == Resize::Due, is_last(*slot)))?;
+    let lacks_settings = |slot| {
+        let answers = state.server(slot).answers.as_ref();
+        answers.is_none_or(|answers| answers.live_settings != state.desired.live_settings)
+    };
+    // A resize that has begun comes first. Next is a server with the new settings, because it is at risk already.
+    let (slot, resize) = resizes.min_by_key(|(slot, resize)| {
+        (
+            **resize == Resize::Due,
+            lacks_settings(*slot),
+            is_last(*slot),
+        )
+    })?;
     if let Some(wait) = paused(state, PauseBefore::Updating) {
         return Some(wait);
     }

@@ -350,7 +350,8 @@ impl Trial {
     fn offer_settings(&mut self, members: &[Member<'_>], now: Timestamp) {
         // While this or an earlier change keeps one agent at risk, no second one is put at risk.
         let is_at_risk = |member: &Member<'_>| match self.turns.get(member.name) {
-            Some(turn) => *turn != Turn::Passed && member.agent.lost().is_none(),
+            Some(Turn::Passed) => false,
+            Some(Turn::Open { .. }) => member.agent.lost().is_none() || !self.has_passed_once(),
             None if self.has_template(member) => false,
             None if member.is(|running| running.stopping || !member.responds) => true,
             // Its resize waits for this turn.
