@@ -14,6 +14,15 @@ impl Stall {
             Step::Wait(_) | Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => {
                 "apply the Kubernetes objects".to_owned()
             }
+            Step::RestartFirstWithoutBootstrap { server, .. } => {
+                format!("restart {server} without -bootstrap")
+            }
+            Step::RepairSecondBootstrap { server, .. } => {
+                format!("repair the second bootstrap server {server}")
+            }
+            Step::StopClient { client } => format!("stop client {client}"),
+            Step::StopClients => "stop the clients".to_owned(),
+            Step::EndHibernation => "end the hibernation".to_owned(),
             other => other.to_string(),
         };
         Stall::Refused { step, error }
