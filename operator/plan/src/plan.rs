@@ -130,6 +130,7 @@ fn change(healthy: &Healthy<'_>) -> Option<Step> {
         .or_else(|| check::before_hibernation(healthy))
         // A resize saves a restart.
         .or_else(|| reconfigure::resize(healthy))
+        .or_else(|| reload::withdraw(healthy))
         .or_else(|| reconfigure::roll(healthy))
         // Servers sleep with a revision that they have run. Clients are not updated just to be stopped.
         .or_else(|| hibernation::begin(healthy))

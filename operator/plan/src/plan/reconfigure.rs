@@ -19,6 +19,11 @@ pub(super) fn outdated(state: &ClusterState<'_>, slot: &Slot) -> bool {
     state.server(slot).is_outdated(&state.desired.revision) && takes_changes(state)
 }
 
+fn waits_for_canary(state: &ClusterState<'_>, slot: &Slot) -> bool {
+    let canary = state.observed.rollout.canary.as_ref();
+    canary.is_some_and(|canary| *canary != slot.name)
+}
+
 /// Whether a server's trial has no verdict yet, so that no other one may get the change as a remedy.
 fn awaits_trial(state: &ClusterState<'_>) -> bool {
     state.slots().iter().any(|slot| {
@@ -185,24 +190,15 @@ pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
     let leader = state.leader();
     let progress = |slot: &Slot| state.server(slot).running()?.resize.as_ref();
     let all = state.wanted().rev();
-    let all = all.filter(|slot| outdated(state, slot));
+    let all = all.filter(|slot| outdated(state, slot) && !waits_for_canary(state, slot));
     // In a trial, a server that has to restart holds up those after it, which would be refused the same resources.
     let all =
         all.take_while(|slot| progress(slot).is_some() || !state.observed.rollout.servers_on_trial);
     let resizes = all.filter_map(|slot| Some((slot, progress(slot)?)));
     let is_last = |slot| slot == leader.slot && !state.observed.rollout.servers_on_trial;
-    let lacks_settings = |slot| {
-        let answers = state.server(slot).answers.as_ref();
-        answers.is_none_or(|answers| answers.live_settings != state.desired.live_settings)
-    };
-    // A resize that has begun comes first. Next is a server with the new settings, because it is at risk already.
-    let (slot, resize) = resizes.min_by_key(|(slot, resize)| {
-        (
-            **resize == Resize::Due,
-            lacks_settings(*slot),
-            is_last(*slot),
-        )
-    })?;
+    // A resize that has begun comes first.
+    let (slot, resize) =
+        resizes.min_by_key(|(slot, resize)| (**resize == Resize::Due, is_last(*slot)))?;
     if let Some(wait) = paused(state, PauseBefore::Updating) {
         return Some(wait);
     }
@@ -232,8 +228,9 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     let failed = rollout.failure().map(|failure| &failure.agent);
     let order = |slot: &&Slot| {
         let agent = state.server(slot);
-        if rollout.servers_on_trial {
-            (!agent.is(Running::stays_unready), false, false)
+        let waits = waits_for_canary(state, slot);
+        if rollout.servers_on_trial || rollout.canary.is_some() {
+            (!agent.is(Running::stays_unready), waits, false)
         } else {
             let is_unready = agent.is(|running| running.unready);
             (

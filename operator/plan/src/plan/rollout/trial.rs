@@ -346,35 +346,41 @@ impl Trial {
         }
     }
 
-    /// Gives the next turn to an agent that only lacks the reloadable settings.
-    fn offer_settings(&mut self, members: &[Member<'_>], now: Timestamp) {
-        // While this or an earlier change keeps one agent at risk, no second one is put at risk.
-        let is_at_risk = |member: &Member<'_>| match self.turns.get(member.name) {
+    /// The server that may have an unproven change. No other server gets a change before this one has passed.
+    ///
+    /// Earlier edits may have reached several servers. The highest ordinal among them always gets the next edit, so
+    /// the others only have what has passed a turn.
+    pub(super) fn canary<'a>(&self, members: &[Member<'a>]) -> Option<&'a String> {
+        let is_on_trial = |member: &&Member<'_>| match self.turns.get(member.name) {
             Some(Turn::Passed) => false,
             Some(Turn::Open { .. }) => member.agent.lost().is_none() || !self.has_passed_once(),
-            None if self.has_template(member) => false,
-            None if member.is(|running| running.stopping || !member.responds) => true,
-            // Its resize waits for this turn.
-            None if self.changes_template() && member.is(|running| running.resize.is_some()) => {
-                self.has_settings(member)
+            // The server may come back with the target.
+            None => {
+                !self.has_template(member)
+                    && member.is(|running| running.stopping || !member.responds)
             }
-            None if member.agent.has_template(&self.good.template) => {
-                member.responds && !self.has_good_settings(member)
-            }
-            None => member.agent.running().is_some(),
         };
-        if members.iter().any(is_at_risk) {
-            return;
-        }
+        let is_changed = |member: &&Member<'_>| {
+            let is_good = member.agent.has_template(&self.good.template)
+                && (self.good.settings.is_none() || self.has_good_settings(member));
+            member.responds && !is_good && !self.has_reached(member.name)
+        };
 
+        let on_trial = members.iter().rfind(is_on_trial);
+        Some(on_trial.or(members.iter().rfind(is_changed))?.name)
+    }
+
+    /// Gives the next turn to an agent that only lacks the reloadable settings.
+    fn offer_settings(&mut self, members: &[Member<'_>], now: Timestamp) {
+        let canary = self.canary(members);
         // If no agent starts, the former settings may be the cause.
         let is_remedy = !members.iter().any(|member| member.responds);
         let next = members
             .iter()
+            .filter(|member| canary.is_none_or(|name| name == member.name))
             .filter(|member| self.has_template(member) && !self.has_reached(member.name))
             .filter(|member| member.responds || (is_remedy && member.agent.stuck().is_some()))
-            // An agent with the settings of an earlier edit comes first, and an unhealthy one last.
-            .max_by_key(|member| (!self.has_good_settings(member), member.is_healthy));
+            .max_by_key(|member| member.is_healthy);
         if let Some(member) = next {
             self.open_turn(member, now);
         }
