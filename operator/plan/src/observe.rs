@@ -87,8 +87,6 @@ pub struct Rollout {
     pub servers_on_trial: bool,
     /// The same for the clients.
     pub clients_on_trial: bool,
-    /// The server that may have an unproven change, and therefore gets the next one.
-    pub canary: Option<String>,
     /// Node names of the agents with a revision that was rolled back, reverted or corrected before all had it.
     pub abandoned: Vec<String>,
     /// Node names of the agents whose files have the wanted live settings. Absent if all have them.

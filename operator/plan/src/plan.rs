@@ -128,9 +128,10 @@ fn change(healthy: &Healthy<'_>) -> Option<Step> {
         .or_else(|| reconfigure::scale_down(healthy))
         .or_else(|| bootstrap::await_tag_removal(healthy))
         .or_else(|| check::before_hibernation(healthy))
+        // Otherwise one server would have unproven settings, and another one an unproven template.
+        .or_else(|| reload::withdraw(healthy))
         // A resize saves a restart.
         .or_else(|| reconfigure::resize(healthy))
-        .or_else(|| reload::withdraw(healthy))
         .or_else(|| reconfigure::roll(healthy))
         // Servers sleep with a revision that they have run. Clients are not updated just to be stopped.
         .or_else(|| hibernation::begin(healthy))

@@ -19,11 +19,6 @@ pub(super) fn outdated(state: &ClusterState<'_>, slot: &Slot) -> bool {
     state.server(slot).is_outdated(&state.desired.revision) && takes_changes(state)
 }
 
-fn waits_for_canary(state: &ClusterState<'_>, slot: &Slot) -> bool {
-    let canary = state.observed.rollout.canary.as_ref();
-    canary.is_some_and(|canary| *canary != slot.name)
-}
-
 /// Whether a server's trial has no verdict yet, so that no other one may get the change as a remedy.
 fn awaits_trial(state: &ClusterState<'_>) -> bool {
     state.slots().iter().any(|slot| {
@@ -190,7 +185,7 @@ pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
     let leader = state.leader();
     let progress = |slot: &Slot| state.server(slot).running()?.resize.as_ref();
     let all = state.wanted().rev();
-    let all = all.filter(|slot| outdated(state, slot) && !waits_for_canary(state, slot));
+    let all = all.filter(|slot| outdated(state, slot));
     // In a trial, a server that has to restart holds up those after it, which would be refused the same resources.
     let all =
         all.take_while(|slot| progress(slot).is_some() || !state.observed.rollout.servers_on_trial);
@@ -228,9 +223,8 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     let failed = rollout.failure().map(|failure| &failure.agent);
     let order = |slot: &&Slot| {
         let agent = state.server(slot);
-        let waits = waits_for_canary(state, slot);
-        if rollout.servers_on_trial || rollout.canary.is_some() {
-            (!agent.is(Running::stays_unready), waits, false)
+        if rollout.servers_on_trial {
+            (!agent.is(Running::stays_unready), false, false)
         } else {
             let is_unready = agent.is(|running| running.unready);
             (

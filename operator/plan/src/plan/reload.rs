@@ -39,16 +39,21 @@ pub(super) fn roll_back(state: &ClusterState<'_>) -> Option<Step> {
     reload_server(state).filter(|_| state.observed.rollout.is_rolled_back(Role::Servers))
 }
 
-/// Takes the settings of an earlier edit back from the canary, so that the next template can go out by ordinal.
+/// Takes the settings of an earlier edit back from a server that awaits a new template.
 pub(super) fn withdraw(state: &ClusterState<'_>) -> Option<Step> {
     let observed = state.observed;
     let trial = observed.rollout.trials.get(&Role::Servers)?;
-    let canary = observed.rollout.canary.clone()?;
-    let agent = observed.servers.get(&canary)?;
-    let is_ahead = agent.answers.as_ref()?.live_settings != *trial.good.settings.as_ref()?;
-    let awaits_turn = agent.has_template(&trial.good.template) && !trial.has_reached(&canary);
-    let agents = vec![canary];
-    (is_ahead && awaits_turn && !observed.holds_spec()).then_some(Step::Reload { agents })
+    let good = trial.good.settings.as_ref()?;
+    let server = state.wanted().find(|slot| {
+        let agent = state.server(slot);
+        let answers = agent.answers.as_ref();
+        answers.is_some_and(|answers| answers.live_settings != *good)
+            && agent.has_template(&trial.good.template)
+            && !trial.has_reached(&slot.name)
+    })?;
+
+    let agents = vec![server.name.clone()];
+    (trial.changes_template() && !observed.holds_spec()).then_some(Step::Reload { agents })
 }
 
 /// As [`reload`], for the servers alone.

@@ -21,7 +21,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterState, Desired, Mode, Stall, Step, Waiting};
 use crate::observe::{Agent, Observed, Process, Running};
-use member::Member;
 pub use trial::{Failure, Retry, Trial};
 
 /// Agents that share a template. A change reaches the roles in this order.
@@ -96,10 +95,6 @@ pub fn advance(
     for (&role, workload) in workloads.iter().filter(|(_, workload)| workload.is_guarded) {
         let state = ClusterState::new(desired, observed);
         if let Some(trial) = trial::next(&state, role, workload, now) {
-            if role == Role::Servers && trial.failure.is_none() {
-                let members = Member::all(&state, role, workload);
-                observed.rollout.canary = trial.canary(&members).cloned();
-            }
             observed.rollout.trials.insert(role, trial);
         }
     }

@@ -348,9 +348,9 @@ impl Trial {
 
     /// The server that may have an unproven change. No other server gets a change before this one has passed.
     ///
-    /// Earlier edits may have reached several servers. The highest ordinal among them always gets the next edit, so
-    /// the others only have what has passed a turn.
-    pub(super) fn canary<'a>(&self, members: &[Member<'a>]) -> Option<&'a String> {
+    /// Templates go out from the highest ordinal down. Other changes start with the highest ordinal that an earlier
+    /// edit has reached. Either way, the remaining servers only have what has passed a turn.
+    fn canary<'a>(&self, members: &[Member<'a>]) -> Option<&'a String> {
         let is_on_trial = |member: &&Member<'_>| match self.turns.get(member.name) {
             Some(Turn::Passed) => false,
             Some(Turn::Open { .. }) => member.agent.lost().is_none() || !self.has_passed_once(),
@@ -360,14 +360,15 @@ impl Trial {
                     && member.is(|running| running.stopping || !member.responds)
             }
         };
-        let is_changed = |member: &&Member<'_>| {
-            let is_good = member.agent.has_template(&self.good.template)
-                && (self.good.settings.is_none() || self.has_good_settings(member));
-            member.responds && !is_good && !self.has_reached(member.name)
+        let is_due = |member: &&Member<'_>| {
+            let is_unchanged = self.has_template(member) && self.has_good_settings(member);
+            member.responds
+                && !self.has_reached(member.name)
+                && (self.changes_template() || !is_unchanged)
         };
 
         let on_trial = members.iter().rfind(is_on_trial);
-        Some(on_trial.or(members.iter().rfind(is_changed))?.name)
+        Some(on_trial.or(members.iter().rfind(is_due))?.name)
     }
 
     /// Gives the next turn to an agent that only lacks the reloadable settings.
