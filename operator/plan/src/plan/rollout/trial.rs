@@ -41,6 +41,8 @@ pub struct Trial {
     pub needs_probe: bool,
     /// The agents that have the target, by node name. After a failure, those that may still have its settings.
     pub(super) turns: BTreeMap<String, Turn>,
+    /// The agent whose turn an edit or a retry has cut short, while the earlier change may still affect it.
+    interrupted: Option<String>,
     /// The agents that were unhealthy before their turn.
     impaired: BTreeSet<String>,
     /// The last crash of each agent before its turn.
@@ -230,7 +232,9 @@ impl Trial {
     fn restart(self, members: &[Member<'_>], now: Timestamp) -> Trial {
         let crash =
             |member: &Member<'_>| Some((member.name.clone(), member.agent.crash.as_ref()?.at));
+        let canary = self.canary(members).filter(|name| self.has_reached(name));
         Trial {
+            interrupted: canary.cloned().or(self.interrupted),
             since: now,
             failure: None,
             needs_probe: false,
@@ -279,6 +283,18 @@ impl Trial {
 
     /// Reads from the agents which of them have the target, and notes the health of the others.
     fn follow_agents(&mut self, members: &[Member<'_>], now: Timestamp) {
+        let name = self.interrupted.take();
+        if let Some(member) = members.iter().find(|m| Some(m.name) == name.as_ref()) {
+            if let Some(crash) = &member.agent.crash
+                && crash.container == names::CONTAINER
+            {
+                self.earlier_crashes.insert(member.name.clone(), crash.at);
+            }
+            let is_over = member.agent.has_template(&self.target.template)
+                && (self.changes_template() || member.responds);
+            self.interrupted = name.filter(|_| !is_over);
+        }
+
         let changed: Vec<_> = members
             .iter()
             .filter(|member| self.has_template(member))
@@ -354,9 +370,9 @@ impl Trial {
         let is_on_trial = |member: &&Member<'_>| match self.turns.get(member.name) {
             Some(Turn::Passed) => false,
             Some(Turn::Open { .. }) => member.agent.lost().is_none() || !self.has_passed_once(),
-            // The server may come back with the target.
+            // The server may come back with the target, or be down because of an earlier change.
             None => {
-                !self.has_template(member)
+                (!self.has_template(member) || self.interrupted.as_ref() == Some(member.name))
                     && member.is(|running| running.stopping || !member.responds)
             }
         };
