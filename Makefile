@@ -179,7 +179,7 @@ compare-migration:
 
 # With openraft's check of its own state, which the profile turns off for the other tests.
 CHECKED := --config profile.dev.package.validit.debug-assertions=true
-## Repeats what is random: simulated clusters, faults on real processes, changes of a mesh, `old-bugs`
+## Repeats what is random: simulated clusters, faults on real processes, changes of a mesh, access control, `old-bugs`
 ## SEEDS=200 of each scenario, ROUNDS=50 short faults, LONG_ROUNDS=10 of a minute; SEED=N: one seed again
 soak:
 	SEEDS=$(SEEDS) $(CARGO) test --workspace --locked --profile soak --test simulation -- --nocapture
@@ -190,6 +190,7 @@ ifndef SEED
 	ROUNDS=$(LONG_ROUNDS) FAULT_SECONDS=60 $(CARGO) test --workspace --locked $(CHECKED) --test chaos
 	SEEDS=$(SEEDS) $(CARGO) test --locked --profile soak -p operator --test kube -- --include-ignored simulation a_fault_in_any_request
 	SEEDS=$(SEEDS) $(CARGO) test --workspace --locked $(CHECKED) --test mesh random_changes
+	SEEDS=$(SEEDS) $(CARGO) test --workspace --locked $(CHECKED) --test access
 	$(MAKE) --no-print-directory old-bugs
 endif
 

@@ -1,0 +1,176 @@
+//! The tables `objects.txt` and `requests.txt`.
+//!
+//! A line is `PERMISSION [OPTION] METHOD PATH [BODY]`, and an indented line continues it. `model.rs` explains the permissions.
+//! Besides those of HTTP, the methods are `TXN OPERATIONS`, `DNS NAME TYPE`, `XDS PROXY [NODE]` and `GRPC PATH FIELDS`.
+//!
+//! | notation | meaning |
+//! | --- | --- |
+//! | `@name` | a marker that names an object; an ID, address or port if it ends in `uuid`, `ip` or `port` |
+//! | `@NAME` | the same in upper case |
+//! | `^name` | the corresponding name of the second team |
+//! | `~` | a marker that appears nowhere else |
+//! | `$name` | a constant of the run; a line with `$kind` is repeated for each kind of config entry |
+//! | option `>name` | the ID in the response becomes `@name` |
+//! | option `once` | only the first set of objects has this object |
+//! | option `both` | the second team has such an object from the start |
+//! | option `=404`, `=any` | the status that the owner gets, if it is not 200 |
+//! | line `? a b=1` | the parameters that a seed may add to the following requests |
+
+use std::sync::LazyLock;
+
+use agent_state::entries::kind_names;
+
+pub(crate) static OBJECTS: LazyLock<Vec<Line>> =
+    LazyLock::new(|| parse(include_str!("objects.txt")));
+pub(crate) static REQUESTS: LazyLock<Vec<Line>> =
+    LazyLock::new(|| parse(include_str!("requests.txt")));
+
+/// Parameters that every route accepts.
+const COMMON_PARAMETERS: &str = "stale consistent cached pretty index=1&wait=1ms ns=default";
+
+/// A line of a table.
+#[derive(Clone)]
+pub(crate) struct Line {
+    pub(crate) permission: String,
+    pub(crate) option: String,
+    pub(crate) method: String,
+    /// The path and the body.
+    pub(crate) template: String,
+    pub(crate) parameters: Vec<String>,
+}
+
+impl Line {
+    pub(crate) fn is_read(&self) -> bool {
+        matches!(self.method.as_str(), "GET" | "DNS" | "XDS" | "GRPC")
+    }
+
+    /// Whether the request concerns the agent that receives it, and not the cluster.
+    pub(crate) fn is_local(&self) -> bool {
+        let has_prefix = |prefix: &str| self.template.starts_with(prefix);
+        (has_prefix("/v1/agent/") && !has_prefix("/v1/agent/connect/")) || has_prefix("/debug/")
+    }
+
+    /// Whether only servers serve the request.
+    pub(crate) fn needs_server(&self) -> bool {
+        self.method == "GRPC" || (self.method == "XDS" && self.template.contains(' '))
+    }
+
+    /// The names after `@`, in lower case.
+    pub(crate) fn names(&self) -> impl Iterator<Item = String> {
+        let parts = self.template.split('@').skip(1);
+        parts.map(|part| split_name(part).0.to_lowercase())
+    }
+
+    pub(crate) fn with_parameter(&self, parameter: &str) -> Self {
+        let mut line = self.clone();
+        if self.template.starts_with("/v1/") {
+            let end = self.template.find(' ').unwrap_or(self.template.len());
+            let sign = if self.template[..end].contains('?') {
+                '&'
+            } else {
+                '?'
+            };
+            line.template.insert_str(end, &format!("{sign}{parameter}"));
+        }
+        line
+    }
+
+    /// The template, with each placeholder replaced by the value for its sign and name.
+    pub(crate) fn expand(&self, mut value: impl FnMut(char, &str) -> String) -> String {
+        let mut text = String::new();
+        let mut rest = self.template.as_str();
+        while let Some(at) = rest
+            .bytes()
+            .position(|byte| matches!(byte, b'@' | b'^' | b'~' | b'$'))
+        {
+            let (name, after) = split_name(&rest[at + 1..]);
+            text += &rest[..at];
+            text += &value(rest.as_bytes()[at].into(), name);
+            rest = after;
+        }
+        text + rest
+    }
+}
+
+fn split_name(text: &str) -> (&str, &str) {
+    text.split_at(text.bytes().take_while(u8::is_ascii_alphabetic).count())
+}
+
+fn parse(table: &str) -> Vec<Line> {
+    let table = table.replace("\n    ", "");
+    let mut parameters = Vec::new();
+    let mut lines = Vec::new();
+    for text in table
+        .lines()
+        .filter(|text| !text.is_empty() && !text.starts_with('#'))
+    {
+        let mut words = text.split(' ').map(str::to_owned).peekable();
+        let permission = words.next().expect("a first word");
+        if permission == "?" {
+            parameters = words
+                .chain(COMMON_PARAMETERS.split(' ').map(str::to_owned))
+                .collect();
+            continue;
+        }
+        let line = Line {
+            permission,
+            option: words
+                .next_if(|word| !word.starts_with(char::is_uppercase))
+                .unwrap_or_default(),
+            method: words.next().expect("a method"),
+            template: words.collect::<Vec<_>>().join(" "),
+            parameters: parameters.clone(),
+        };
+        if line.template.contains("$kind") {
+            lines.extend(kind_names().map(|kind| Line {
+                template: line.template.replace("$kind", kind),
+                ..line.clone()
+            }));
+        } else {
+            lines.push(line);
+        }
+    }
+    lines
+}
+
+#[test]
+fn every_route_has_a_request() {
+    let routes: Vec<_> = REQUESTS
+        .iter()
+        .map(|line| {
+            let path = line.template.split([' ', '?']).next().expect("a path");
+            match line.method.as_str() {
+                "TXN" => ("PUT", "/v1/txn"),
+                "DNS" => ("GRPC", crate::wire::DNS_QUERY),
+                "GRPC" => ("GRPC", path),
+                method => (method, agent::http::endpoint_of(path).unwrap_or_default()),
+            }
+        })
+        .collect();
+
+    // The routing table of gRPC is a `match` on string literals.
+    let literals = include_str!("../../agent/src/grpc/route.rs").split('"');
+    let mut wanted: Vec<_> = literals
+        .filter(|text| text.starts_with('/') && !text.contains(' '))
+        .map(|path| ("GRPC", path))
+        .collect();
+    assert!(wanted.len() > 5, "the routing table of gRPC has moved");
+    for (pattern, methods) in agent::http::endpoints() {
+        wanted.extend(methods.iter().map(|method| (*method, pattern)));
+    }
+
+    wanted.retain(|route| !routes.contains(route));
+    assert!(wanted.is_empty(), "add to requests.txt: {wanted:?}");
+}
+
+#[test]
+fn every_kind_of_config_entry_has_an_object() {
+    // The leader writes the bound gateways.
+    for kind in kind_names().filter(|kind| *kind != "bound-api-gateway") {
+        let start = format!(r#"/v1/config {{"Kind":"{kind}""#);
+        assert!(
+            OBJECTS.iter().any(|line| line.template.starts_with(&start)),
+            "add to objects.txt: {kind}"
+        );
+    }
+}
