@@ -8,7 +8,7 @@
 //!    sends, in `agent/acl/src/query_permissions.rs` and `command_permissions.rs`.
 //! 3. `server/dispatch.rs`: call its handler from the function of its family.
 //! 4. Write the handler in the file of the family, such as `endpoints/catalog.rs`, and its test in `tests/`.
-//! 5. Add a row to the table of permissions in `tests/processes/security/acl/matrix.rs`, and one to the compatibility table in
+//! 5. Add a row to the table of permissions in `tests/access/requests.txt`, and one to the compatibility table in
 //!    `tests/clients/compatibility/http.rs`.
 //!
 //! The API uses the rest of the node only through [`Api`]. It has no router library, because Consul matches the decoded

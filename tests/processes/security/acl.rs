@@ -1,9 +1,6 @@
-//! ACLs end to end: tokens, the permissions of every endpoint, logins, and replication.
+//! ACLs end to end: tokens, logins, and replication. `tests/access` checks the permissions of every endpoint.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
-use std::time::Duration;
 
 use serde_json::Value;
 use tests::{Cluster, Http, Reply, SERVERS};
@@ -13,12 +10,12 @@ mod dns;
 mod letter_case;
 mod lifecycle;
 mod login;
-mod matrix;
 mod replication;
 mod restore;
 mod round_trips;
 mod sync;
 mod tokens;
+mod ui;
 
 /// A token with the policy `global-management`.
 const MANAGEMENT_TOKEN: &str = "3a1f6c1e-7f3b-4a55-9a86-0d6a8c1f2b10";
@@ -318,30 +315,5 @@ impl AclServer {
         let query = br#"{"Name":"known","Service":{"Service":"web"}}"#;
         let reply = http.request("POST", &path, query);
         assert_eq!(reply.expect("an answer").status, 200);
-    }
-
-    /// The head of an answer. If the status is 403, the whole answer.
-    fn answer_to(&self, method: &str, path: &str, body: &str) -> String {
-        let mut stream = TcpStream::connect(self.http().address).expect("it listens");
-        stream
-            .set_read_timeout(Some(Duration::from_secs(30)))
-            .expect("a socket");
-        let request = format!(
-            "{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
-            body.len()
-        );
-        stream.write_all(request.as_bytes()).expect("it listens");
-        let mut answer = Vec::new();
-        let mut chunk = [0; 4096];
-        loop {
-            let text = String::from_utf8_lossy(&answer);
-            if text.contains("\r\n\r\n") && !text.starts_with("HTTP/1.1 403") {
-                return text.into_owned();
-            }
-            match stream.read(&mut chunk).expect("an answer") {
-                0 => return text.into_owned(),
-                read => answer.extend_from_slice(&chunk[..read]),
-            }
-        }
     }
 }
