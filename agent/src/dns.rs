@@ -95,7 +95,7 @@ impl Api for Node {
         cache: Option<CacheControl>,
     ) -> impl Future<Output = Result<Reply, Error>> + Send + '_ {
         let node = match reader {
-            Reader::Dns if !self.config().acl.enabled && cache.is_none() => {
+            Reader::Dns if !self.has_acls() && cache.is_none() => {
                 return Either::Left(Node::read(self, query, options));
             }
             // The token may change at a reload.
@@ -110,7 +110,7 @@ impl Api for Node {
     }
 
     fn is_unchanged(&self, query: &Query, options: &ReadOptions, index: u64) -> bool {
-        match self.config().acl.enabled {
+        match self.has_acls() {
             false => Node::is_unchanged(self, query, options, index),
             true => self.with_dns_token().is_unchanged(query, options, index),
         }

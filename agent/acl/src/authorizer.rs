@@ -6,13 +6,30 @@ use std::ops::Bound::{Included, Unbounded};
 use super::{Access, Resource, Rules};
 use agent_state::name::fold;
 
-/// The default policy, for resources that no rule matches.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The default policy, for resources that no rule matches. The stricter one is the greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DefaultPolicy {
     /// Allows everything except access to ACLs, as in Consul.
     Allow,
     /// Denies everything.
     Deny,
+}
+
+impl DefaultPolicy {
+    /// Its name in a configuration.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Allow => "allow",
+            Self::Deny => "deny",
+        }
+    }
+
+    /// Parses [`DefaultPolicy::name`].
+    pub fn parse(name: &str) -> Option<Self> {
+        [Self::Allow, Self::Deny]
+            .into_iter()
+            .find(|policy| policy.name() == name)
+    }
 }
 
 /// The rules for one kind of resource. `None` denies.
@@ -52,6 +69,14 @@ impl Authorizer {
             resources,
             folded,
         }
+    }
+
+    /// The same rules with the default policy `deny`; `None` if they have it already.
+    pub(super) fn denying_by_default(&self) -> Option<Self> {
+        (self.default == DefaultPolicy::Allow).then(|| Self {
+            default: DefaultPolicy::Deny,
+            ..self.clone()
+        })
     }
 
     /// Whether access to the resource with this name is allowed. An exact rule wins over a prefix rule, and a longer prefix

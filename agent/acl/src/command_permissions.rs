@@ -1,49 +1,106 @@
 //! The permissions that each [`Command`] needs. The match is exhaustive, so that a new command cannot be added without a
 //! rule.
 
-use std::slice;
+#![deny(clippy::wildcard_enum_match_arm)]
+
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::{Access, Denied, ResolvedToken, Resource, config_entry_permissions};
+use super::rows::prepared_query;
+use super::{
+    Access, Denied, Permissions, ResolvedToken, Resource, RowUses, UnfilteredOutcome,
+    config_entry_permissions,
+};
 use agent_state::entries::{self, ConfigEntry, intentions};
 use agent_state::{
-    AclCommand, Answer, CatalogVerb, Check, CheckStatus, Command, ConfigEntryCommand, Deregister,
-    KvCommand, KvOp, KvRead, Node, PreparedQuery, PreparedQueryCommand, Query, Register,
-    RevisedTable, RevisionCommand, RowVersion, Scope, Service, Store, TxnError, TxnOp, TxnResult,
-    Undo, VirtualIpCommand,
+    AclCommand, Answer, CatalogVerb, Command, ConfigEntryCommand, Deregister, KvCommand, KvOp,
+    KvRead, Outcome, PreparedQueryCommand, Query, RevisedTable, RevisionCommand, RowVersion, Scope,
+    Session, Stamped, Store, TxnError, TxnOp, Undo, VirtualIpCommand,
 };
-use uuid::Uuid;
 
 use Access::{Read, Write};
 
-impl ResolvedToken {
-    /// Checks whether the token may propose a command. Commands that only servers propose themselves are always denied.
+/// What the leader does with a command that is not denied as a whole.
+pub enum Decision {
+    /// Propose it as it has arrived.
+    Propose,
+    /// Propose it as [`Permissions::authorize`] has changed it.
+    ProposeChanged,
+    /// Return this outcome, and propose nothing.
+    Respond(UnfilteredOutcome),
+}
+
+/// Why a command must not be proposed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Rejection {
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    #[error("operations of the transaction are denied")]
+    Operations(Vec<TxnError>),
+    #[error("the row whose owner would decide does not exist")]
+    Missing,
+}
+
+impl Permissions {
+    /// Authorizes a command against the rows that it changes. The decision holds while its [`RowUses`] are locked.
     ///
     /// # Errors
     /// [`Denied`] with the missing permission.
-    pub fn check_command(&self, store: &Store, command: &Command) -> Result<(), Denied> {
-        match command {
+    pub fn authorize(&self, store: &Store, command: &mut Command) -> Result<Decision, Denied> {
+        let Some(token) = self.rules() else {
+            return Ok(Decision::Propose);
+        };
+        match token.check_command(store, command) {
+            Ok(()) => {}
+            Err(Rejection::Denied(denied)) => return Err(denied),
+            Err(Rejection::Operations(errors)) => {
+                return Ok(Decision::Respond(Outcome::TxnFailed(errors).into()));
+            }
+            Err(Rejection::Missing) => {
+                return Ok(Decision::Respond(dry_run(store, command.clone()).into()));
+            }
+        }
+
+        let has_changed = if let Command::Register(register) = command {
+            token.protect_node(store, register)
+        } else if let Command::Prepared(step) = command {
+            token.restore_hidden_token(store, step)?
+        } else {
+            false
+        };
+        Ok(if has_changed {
+            Decision::ProposeChanged
+        } else {
+            Decision::Propose
+        })
+    }
+}
+
+impl ResolvedToken {
+    /// Checks whether the token may propose a command. Commands that only servers propose themselves are always denied.
+    pub(super) fn check_command(&self, store: &Store, command: &Command) -> Result<(), Rejection> {
+        let checked = match command {
             Command::Noop => Ok(()),
             Command::Kv(command) => self.check_kv(command),
             Command::Reserved(never) => match *never {},
-            Command::Register(register) => self.check_register(store, register),
+            Command::Register(register) => return self.check_register(store, register),
             Command::Deregister(deregister) => self.check_deregister(store, deregister),
-            Command::SessionCreate(session) => self.need(Resource::Session, &session.node, Write),
-            Command::SessionDestroy { id } => match store.session(id) {
-                Some(session) => self.need(Resource::Session, &session.node, Write),
-                None => Ok(()),
-            },
+            Command::SessionCreate(session) => {
+                self.need_on_node(store, Resource::Session, &session.node, Write)
+            }
+            Command::SessionDestroy { id } => {
+                self.check_session(&*store.session(id).ok_or(Rejection::Missing)?)
+            }
             Command::SetAutopilot { .. } | Command::SetPrimary(_) => {
                 self.need(Resource::Operator, "", Write)
             }
-            // `check_txn` checks each operation.
-            Command::Txn(_) => Ok(()),
+            Command::Txn(ops) => return self.check_operations(store, ops),
             // A snapshot contains tokens.
             Command::Restore(_) => self.need(Resource::Acl, "", Write),
-            Command::Prepared(step) => self.check_prepared(store, step),
+            Command::Prepared(step) => return self.check_prepared(store, step),
             Command::SetCoordinates(places) => places
                 .iter()
-                .try_for_each(|place| self.need(Resource::Node, &place.node, Write)),
+                .try_for_each(|place| self.need_on_node(store, Resource::Node, &place.node, Write)),
             Command::Entry(step) | Command::CheckedEntry(step) => self.check_entry(store, step),
             Command::Virtual(VirtualIpCommand::Assign { .. }) => {
                 self.need(Resource::Mesh, "", Write)
@@ -69,7 +126,8 @@ impl ResolvedToken {
             | Command::Ca(_)
             | Command::History(_)
             | Command::BeginSessionChecks => Err(internal()),
-        }
+        };
+        Ok(checked?)
     }
 
     /// Old values are secrets, so they need write permission. Several config entries are checked one by one.
@@ -102,13 +160,10 @@ impl ResolvedToken {
     /// Needs write access to a config entry, also in the spelling of the stored one.
     fn check_entry_name(&self, store: &Store, kind: &str, name: &str) -> Result<(), Denied> {
         config_entry_permissions::need(self, kind, name, Write)?;
-        let (kind, name) = (kind.to_owned(), name.to_owned());
-        match store.query(&Query::Entry { kind, name }) {
-            Answer::Entries(rows) => rows.iter().try_for_each(|row| {
-                config_entry_permissions::need(self, &row.kind, &row.name, Write)
-            }),
-            _ => Ok(()),
-        }
+        let stored = store.entry(kind, name);
+        stored.map_or(Ok(()), |row| {
+            config_entry_permissions::need(self, &row.kind, &row.name, Write)
+        })
     }
 
     fn check_kv(&self, command: &KvCommand) -> Result<(), Denied> {
@@ -123,141 +178,35 @@ impl ResolvedToken {
         }
     }
 
-    /// An unchanged node needs no `node:write`, so that an agent can register services with a token for services only.
-    fn check_register(&self, store: &Store, register: &Register) -> Result<(), Denied> {
-        let node = &register.node.node;
-        // Whoever may remove the instances of a node may also report them as failed, and take that back.
-        if self.may(Resource::Node, node, Write)
-            && has_only_failures_and_recoveries(store, register)
-        {
-            return Ok(());
-        }
-        let known = node_row(store, node);
-        let stays = known.is_some_and(|known| {
-            register.skip_node_update || has_same_content(&known, &register.node)
-        });
-        if !stays {
-            self.check_node(store, &register.node)?;
-        }
-        for service in &register.services {
-            self.check_service(store, node, service)?;
-        }
-        for check in &register.checks {
-            // The service may be part of the same registration.
-            let new = register
-                .services
-                .iter()
-                .find(|new| new.id == check.service_id);
-            match new {
-                Some(service) => self.need(Resource::Service, &service.service, Write)?,
-                None => self.check_check(store, node, check)?,
-            }
-        }
-        self.check_replaced_checks(store, node, &register.checks)
-    }
-
-    /// Needs `node:write`, also for a node with another name that has the same id: it would be renamed.
-    fn check_node(&self, store: &Store, node: &Node) -> Result<(), Denied> {
-        self.need(Resource::Node, &node.node, Write)?;
-        let owner = node.id.and_then(|id| store.node_with_id(&id));
-        match owner.filter(|owner| !owner.node.eq_ignore_ascii_case(&node.node)) {
-            Some(owner) => self.need(Resource::Node, &owner.node, Write),
-            None => Ok(()),
-        }
-    }
-
-    /// Checks whether the token may register a service with this name. A proxy is found as an instance of its destination,
-    /// so it needs `service:write` on both.
+    /// Checks whether the token may end or renew a stored session.
     ///
     /// # Errors
     /// [`Denied`] with the missing permission.
-    pub fn check_service_names(&self, service: &Service) -> Result<(), Denied> {
-        self.need(Resource::Service, &service.service, Write)?;
-        match service.mesh.as_deref() {
-            Some(mesh) if !mesh.destination.is_empty() => {
-                self.need(Resource::Service, &mesh.destination, Write)
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Needs `service:write`, also for an existing service with another name that has the same id.
-    fn check_service(&self, store: &Store, node: &str, service: &Service) -> Result<(), Denied> {
-        self.check_service_names(service)?;
-        match service_row(store, node, &service.id) {
-            Some(known) => self.need(Resource::Service, &known.service, Write),
-            None => Ok(()),
-        }
-    }
-
-    fn check_check(&self, store: &Store, node: &str, check: &Check) -> Result<(), Denied> {
-        if check.service_id.is_empty() {
-            return self.need(Resource::Node, node, Write);
-        }
-        match service_row(store, node, &check.service_id) {
-            Some(service) => self.need(Resource::Service, &service.service, Write),
-            // The state machine refuses a check of a missing service.
-            None => Ok(()),
-        }
-    }
-
-    /// A check with the id of another service's check takes its place, which needs the right to deregister that one.
-    fn check_replaced_checks(
-        &self,
-        store: &Store,
-        node: &str,
-        checks: &[Check],
-    ) -> Result<(), Denied> {
-        checks.iter().try_for_each(|check| {
-            let old = check_row(store, node, &check.check_id);
-            if old.is_none_or(|old| old.service_id == check.service_id) {
-                return Ok(());
-            }
-            let (node, id) = (node.to_owned(), check.check_id.clone());
-            self.check_deregister(store, &Deregister::Check { node, id })
-        })
-    }
-
-    fn check_deregister(&self, store: &Store, deregister: &Deregister) -> Result<(), Denied> {
-        let node = match deregister {
-            Deregister::Node { node }
-            | Deregister::Service { node, .. }
-            | Deregister::Check { node, .. } => node,
-        };
-        if self.may(Resource::Node, node, Write) {
-            return Ok(());
-        }
-        let service = match deregister {
-            Deregister::Node { .. } => None,
-            Deregister::Service { id, .. } => Some(id.clone()),
-            Deregister::Check { id, .. } => {
-                check_row(store, node, id).map(|check| check.service_id.clone())
-            }
-        };
-        match service.and_then(|id| service_row(store, node, &id)) {
-            Some(service) => self.need(Resource::Service, &service.service, Write),
-            None => Err(self.lacks(Resource::Node, node, Write)),
-        }
+    pub fn check_session(&self, session: &Session) -> Result<(), Denied> {
+        self.need_owner((Resource::Session, &session.node), "", Write)
     }
 
     /// A prepared query without a name needs no permission, only its id.
-    fn check_prepared(&self, store: &Store, step: &PreparedQueryCommand) -> Result<(), Denied> {
-        let need = |query: &PreparedQuery| match query.ruled_name() {
-            Some(name) => self.need(Resource::Query, name, Write),
-            None => Ok(()),
-        };
-        let id = match step {
-            // A new query replaces one with the same id, too.
+    fn check_prepared(&self, store: &Store, step: &PreparedQueryCommand) -> Result<(), Rejection> {
+        let (id, name) = match step {
             PreparedQueryCommand::Create(query) | PreparedQueryCommand::Update(query) => {
-                need(query)?;
-                query.id
+                (query.id, query.ruled_name())
             }
-            PreparedQueryCommand::Delete(id) => *id,
+            PreparedQueryCommand::Delete(id) => (*id, None),
         };
-        match prepared_query(store, id) {
-            Some(known) => need(&known),
-            None => Ok(()),
+        if let Some(name) = name {
+            self.need(Resource::Query, name, Write)?;
         }
+
+        // A new query replaces one with the same id, too.
+        let known = prepared_query(store, id);
+        if known.is_none() && !matches!(step, PreparedQueryCommand::Create(_)) {
+            return Err(Rejection::Missing);
+        }
+        if let Some(name) = known.as_ref().and_then(|known| known.ruled_name()) {
+            self.need_owner((Resource::Query, name), "", Write)?;
+        }
+        Ok(())
     }
 
     fn check_entry(&self, store: &Store, step: &ConfigEntryCommand) -> Result<(), Denied> {
@@ -292,24 +241,58 @@ impl ResolvedToken {
                 && !old.destination.eq_ignore_ascii_case(&entry.name)
                 && new.iter().any(|one| one.id() == old.id())
         });
-        taken.try_for_each(|old| self.need(Resource::Intention, &old.destination, Write))
+        taken
+            .try_for_each(|old| self.need_owner((Resource::Intention, &old.destination), "", Write))
     }
 
-    /// Checks each operation of a transaction. Returns the denied ones with their index.
-    pub fn check_txn(&self, store: &Store, ops: &[TxnOp]) -> Vec<TxnError> {
-        let errors = ops.iter().enumerate().filter_map(|(op_index, op)| {
-            let Err(Denied(what)) = self.check_op(store, op) else {
-                return None;
-            };
-            Some(TxnError { op_index, what })
-        });
-        errors.collect()
+    /// The denied operations of a transaction.
+    pub(super) fn check_txn(&self, store: &Store, ops: &[TxnOp]) -> Vec<TxnError> {
+        self.review_txn(store, ops).0
+    }
+
+    fn check_operations(&self, store: &Store, ops: &[TxnOp]) -> Result<(), Rejection> {
+        let (denied, lacks_row) = self.review_txn(store, ops);
+        if !denied.is_empty() {
+            Err(Rejection::Operations(denied))
+        } else if lacks_row {
+            Err(Rejection::Missing)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Checks each operation against the rows that the earlier ones leave. Returns the denied operations, and whether
+    /// one needs a row that is missing.
+    fn review_txn(&self, before: &Store, ops: &[TxnOp]) -> (Vec<TxnError>, bool) {
+        let mut store = Cow::Borrowed(before);
+        let mut denied = Vec::new();
+        let mut lacks_row = false;
+        for (op_index, op) in ops.iter().enumerate() {
+            match self.check_op(before, &store, op) {
+                Ok(()) if op_index + 1 < ops.len() && RowUses::changes_owner(&store, op) => {
+                    apply(
+                        store.to_mut(),
+                        Command::Txn(vec![unconditional(op.clone())]),
+                    );
+                }
+                Ok(()) => {}
+                Err(Rejection::Denied(Denied(what))) => denied.push(TxnError { op_index, what }),
+                Err(Rejection::Operations(errors)) => denied.extend(errors),
+                Err(Rejection::Missing) => lacks_row = true,
+            }
+        }
+        (denied, lacks_row)
     }
 
     /// Reads are always allowed: results without read permission are filtered out.
-    fn check_op(&self, store: &Store, op: &TxnOp) -> Result<(), Denied> {
-        let writes = |verb: CatalogVerb| !matches!(verb, CatalogVerb::Get);
-        match op {
+    fn check_op(&self, before: &Store, store: &Store, op: &TxnOp) -> Result<(), Rejection> {
+        use CatalogVerb::{Cas, Delete, DeleteCas, Get, Set};
+        // An earlier operation may have removed the row already, as that of a service removes its checks.
+        let delete = |row| {
+            self.check_deregister(store, &row)
+                .or_else(|_| self.check_deregister(before, &row))
+        };
+        let checked = match op {
             TxnOp::Kv(command) => self.check_kv(command),
             TxnOp::KvRead { key, read } => match read {
                 KvRead::Get | KvRead::GetOrEmpty | KvRead::GetTree => Ok(()),
@@ -317,141 +300,71 @@ impl ResolvedToken {
                     self.need(Resource::Key, key, Read)
                 }
             },
-            TxnOp::Node { verb, node } if writes(*verb) => match verb {
-                CatalogVerb::Set | CatalogVerb::Cas(_) => self.check_node(store, node),
-                _ => self.need(Resource::Node, &node.node, Write),
+            TxnOp::Node { verb, node } => match verb {
+                Get => Ok(()),
+                Set | Cas(_) => self.check_node(store, node),
+                Delete | DeleteCas(_) => {
+                    self.need_on_node(store, Resource::Node, &node.node, Write)
+                }
             },
             TxnOp::Service {
                 verb,
                 node,
                 service,
-            } if writes(*verb) => match verb {
-                CatalogVerb::Set | CatalogVerb::Cas(_) => self.check_service(store, node, service),
-                _ => {
-                    let id = service.id.clone();
-                    let node = node.clone();
-                    self.check_deregister(store, &Deregister::Service { node, id })
-                }
+            } => match verb {
+                Get => Ok(()),
+                Set | Cas(_) => self.check_service(store, node, service),
+                Delete | DeleteCas(_) => delete(Deregister::Service {
+                    node: node.clone(),
+                    id: service.id.clone(),
+                }),
             },
-            TxnOp::Check { verb, check } if writes(*verb) => match verb {
-                CatalogVerb::Set | CatalogVerb::Cas(_) => {
-                    self.check_check(store, &check.node, check)?;
-                    self.check_replaced_checks(store, &check.node, slice::from_ref(&**check))
-                }
-                _ => {
-                    let (node, id) = (check.node.clone(), check.check_id.clone());
-                    self.check_deregister(store, &Deregister::Check { node, id })
-                }
+            TxnOp::Check { verb, check } => match verb {
+                Get => Ok(()),
+                Set | Cas(_) => return self.check_check(store, &check.node, check, &[]),
+                Delete | DeleteCas(_) => delete(Deregister::Check {
+                    node: check.node.clone(),
+                    id: check.check_id.clone(),
+                }),
             },
-            TxnOp::SessionDelete { id } => match store.session(id) {
-                Some(session) => self.need(Resource::Session, &session.node, Write),
-                None => Ok(()),
-            },
-            TxnOp::Node { .. } | TxnOp::Service { .. } | TxnOp::Check { .. } => Ok(()),
-        }
+            // The other operations must apply without the session. Its locked ID keeps it from appearing meanwhile.
+            TxnOp::SessionDelete { id } => store
+                .session(id)
+                .map_or(Ok(()), |session| self.check_session(&session)),
+        };
+        Ok(checked?)
     }
 }
 
-/// Whether a registration has only checks of an existing node, each of which fails or ends its own failure.
-///
-/// Who wrote that failure does not matter: `node:write` may overwrite it with its own, or remove the check.
-fn has_only_failures_and_recoveries(store: &Store, register: &Register) -> bool {
-    let node = &register.node.node;
-    let is_allowed = |check: &Check| {
-        let is_failure_or_recovery = match check_row(store, node, &check.check_id) {
-            Some(old) if check.status < old.status => {
-                old.service_id == check.service_id && old.definition.is_empty()
-            }
-            _ => check.status != CheckStatus::Passing,
+/// The outcome that a command would have now. The state stays as it is.
+fn dry_run(store: &Store, command: Command) -> Outcome {
+    apply(&mut store.clone(), command)
+}
+
+fn apply(copy: &mut Store, command: Command) -> Outcome {
+    copy.apply(
+        copy.last_index() + 1,
+        &Stamped {
+            unix_ms: 0,
+            command,
+        },
+    )
+}
+
+/// The operation without its expected index, which other writes may still make right.
+fn unconditional(mut op: TxnOp) -> TxnOp {
+    if let TxnOp::Node { verb, .. } | TxnOp::Service { verb, .. } | TxnOp::Check { verb, .. } =
+        &mut op
+    {
+        *verb = match *verb {
+            CatalogVerb::Get => CatalogVerb::Get,
+            CatalogVerb::Set | CatalogVerb::Cas(_) => CatalogVerb::Set,
+            CatalogVerb::Delete | CatalogVerb::DeleteCas(_) => CatalogVerb::Delete,
         };
-        // An external monitor would run a definition, with its own permissions.
-        is_failure_or_recovery && check.definition.is_empty()
-    };
-    register.skip_node_update
-        && register.services.is_empty()
-        && register.checks.iter().all(is_allowed)
-        && node_row(store, node).is_some()
+    }
+    op
 }
 
 fn internal() -> Denied {
     Denied("Permission denied: only servers may perform this operation".to_owned())
-}
-
-fn has_same_content(known: &Node, new: &Node) -> bool {
-    let Node {
-        id,
-        node,
-        address,
-        datacenter: _,
-        tagged_addresses,
-        meta,
-        create_index: _,
-        modify_index: _,
-    } = new;
-    known.id == *id
-        && known.node.eq_ignore_ascii_case(node)
-        && known.address == *address
-        && (known.tagged_addresses == *tagged_addresses
-            || (known.tagged_addresses.is_blank() && tagged_addresses.is_blank()))
-        && known.meta == *meta
-}
-
-fn node_row(store: &Store, node: &str) -> Option<Arc<Node>> {
-    let node = node.to_owned();
-    match store.query(&Query::Node { node }) {
-        Answer::Node(found) => found,
-        _ => None,
-    }
-}
-
-/// Reads one row of the catalog by its key. A node can have tens of thousands, and a transaction asks for each
-/// operation.
-fn get(store: &Store, op: TxnOp) -> Option<TxnResult> {
-    match store.query(&Query::Txn(vec![op])) {
-        Answer::Txn(Ok(mut results)) => results.pop(),
-        _ => None,
-    }
-}
-
-fn service_row(store: &Store, node: &str, id: &str) -> Option<Arc<Service>> {
-    let service = Box::new(Service {
-        id: id.to_owned(),
-        ..Service::default()
-    });
-    let (verb, node) = (CatalogVerb::Get, node.to_owned());
-    match get(
-        store,
-        TxnOp::Service {
-            verb,
-            node,
-            service,
-        },
-    )? {
-        TxnResult::Service(service) => Some(service),
-        _ => None,
-    }
-}
-
-fn check_row(store: &Store, node: &str, id: &str) -> Option<Arc<Check>> {
-    let check = Box::new(Check {
-        node: node.to_owned(),
-        check_id: id.to_owned(),
-        ..Check::default()
-    });
-    let verb = CatalogVerb::Get;
-    match get(store, TxnOp::Check { verb, check })? {
-        TxnResult::Check(check) => Some(check),
-        _ => None,
-    }
-}
-
-/// The prepared query with this id, not one with such a name.
-pub(super) fn prepared_query(store: &Store, id: Uuid) -> Option<Arc<PreparedQuery>> {
-    let query = Query::PreparedQuery {
-        id_or_name: id.to_string(),
-    };
-    match store.query(&query) {
-        Answer::PreparedQuery(found) => found.filter(|found| found.id == id),
-        _ => None,
-    }
 }

@@ -1,6 +1,6 @@
 //! Prepared queries that are written back as they were read: with a placeholder for their token.
 
-use super::command_permissions::prepared_query;
+use super::rows::prepared_query;
 use super::{Access, Denied, HIDDEN_SECRET, ResolvedToken, Resource};
 use agent_state::{PreparedQuery, PreparedQueryCommand, QueryService, Store};
 
@@ -9,7 +9,7 @@ impl ResolvedToken {
     ///
     /// # Errors
     /// [`Denied`] if the query would then find something else with a token that its writer may not know.
-    pub fn restore_hidden_token(
+    pub(super) fn restore_hidden_token(
         &self,
         store: &Store,
         step: &mut PreparedQueryCommand,

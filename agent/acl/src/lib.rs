@@ -4,14 +4,18 @@
 //! token and the default policy are combined in an [`Authorizer`]. Names, precedence and error texts are Consul's.
 
 mod authorizer;
+mod catalog_permissions;
 mod command_permissions;
 mod config_entry_permissions;
 mod hidden_token;
 pub mod login;
+mod permissions;
 mod query_permissions;
 pub mod replication;
 mod resolved_token;
 mod resolver;
+mod row_uses;
+mod rows;
 mod rules;
 mod templates;
 #[cfg(test)]
@@ -19,9 +23,13 @@ mod tests;
 mod validate;
 
 pub use authorizer::{Authorizer, DefaultPolicy};
+pub use catalog_permissions::{NODE_MAINTENANCE, SERVICE_MAINTENANCE, reserved_for};
+pub use command_permissions::Decision;
+pub use permissions::{Filtered, Permissions, UnfilteredOutcome};
 pub use query_permissions::HIDDEN_SECRET;
 pub use resolved_token::{Denied, ResolvedToken, SharedResolvedToken, TokenRules, templates_of};
 pub use resolver::Resolver;
+pub use row_uses::{RowKey, RowUse, RowUses};
 pub use rules::{Invalid, RULES_BYTES_MAX, Rules};
 pub use templates::{TEMPLATES, Template, is_name, template};
 pub use validate::invalid_step;

@@ -1,6 +1,8 @@
 //! The permissions that each [`Query`] needs, and the filter for its answer. Both matches are exhaustive, so that a new
 //! query cannot be added without a rule.
 
+#![deny(clippy::wildcard_enum_match_arm)]
+
 use std::sync::Arc;
 
 use super::login::without_secrets;
@@ -23,7 +25,19 @@ impl ResolvedToken {
     /// # Errors
     /// [`Denied`] with the missing permission.
     pub fn check_query(&self, query: &Query) -> Result<(), Denied> {
-        match query {
+        self.admit_query(query).map(|_| ())
+    }
+
+    /// As [`ResolvedToken::check_query`]. Returns false if the token may run the query, but see none of its rows.
+    fn admit_query(&self, query: &Query) -> Result<bool, Denied> {
+        let checked = match query {
+            // The rows of these answers do not name the service that they belong to.
+            Query::MeshHealth { service, .. }
+            | Query::IngressHealth { service, .. }
+            | Query::Merged(Mergeable::Mesh { service, .. } | Mergeable::Ingress { service, .. })
+            | Query::VirtualIp { service } => {
+                return Ok(self.may(Resource::Service, service, Read));
+            }
             Query::KvGet { key } => self.need(Resource::Key, key, Read),
             Query::KvList { prefix } | Query::KvKeys { prefix, .. } if self.key_list_policy() => {
                 self.need(Resource::Key, prefix, List)
@@ -57,7 +71,6 @@ impl ResolvedToken {
             | Query::NodeSessions { .. }
             | Query::Txn(_)
             | Query::AddressOwners { .. }
-            | Query::MeshHealth { .. }
             | Query::Instances { .. }
             | Query::ChecksWithMeta { .. }
             | Query::PreparedQueries
@@ -66,13 +79,14 @@ impl ResolvedToken {
             | Query::Coordinates
             | Query::NodeCoordinate { .. }
             | Query::Entries { .. }
-            | Query::IngressHealth { .. }
-            | Query::Merged(_)
-            | Query::VirtualIp { .. }
+            | Query::Merged(
+                Mergeable::Instances { .. } | Mergeable::Node { .. } | Mergeable::Health { .. },
+            )
             | Query::NodeInfos { .. }
             | Query::NodeInventory { .. }
             | Query::CaRoots => Ok(()),
-        }
+        };
+        checked.map(|()| true)
     }
 
     fn check_graph_query(&self, query: &GraphQuery) -> Result<(), Denied> {
@@ -108,15 +122,14 @@ impl ResolvedToken {
     }
 
     /// The query to run instead, where the answer to `query` would lack the data needed to filter it.
-    pub fn broader_query(&self, query: &Query) -> Option<Query> {
-        match query {
-            // A key cut at the separator does not show which keys it stands for.
-            Query::KvKeys { prefix, .. } if !self.may_below(Resource::Key, prefix, Read) => {
-                let prefix = prefix.clone();
-                Some(Query::KvList { prefix })
-            }
-            _ => None,
-        }
+    pub(super) fn broader_query(&self, query: &Query) -> Option<Query> {
+        // A key cut at the separator does not show which keys it stands for.
+        let Query::KvKeys { prefix, .. } = query else {
+            return None;
+        };
+        (!self.may_below(Resource::Key, prefix, Read)).then(|| Query::KvList {
+            prefix: prefix.clone(),
+        })
     }
 
     /// Whether the token can read every node and service, so that catalog and health answers need no filter.
@@ -171,9 +184,7 @@ impl ResolvedToken {
             Answer::NodeInfos(found) => self.filter_nodes(found),
             Answer::Checks(checks) => keep(checks, |check| self.sees_check(check)),
             Answer::ServiceHealth(rows) => {
-                if let Some(target) = mesh_target(query)
-                    && !self.may(Resource::Service, target, Read)
-                {
+                if self.admit_query(query) != Ok(true) {
                     return keep(rows, |_| false);
                 }
                 self.keep_instances(rows)
@@ -217,16 +228,11 @@ impl ResolvedToken {
                 keep(rows, |row| self.may(Resource::Service, &row.service, Read))
             }
             Answer::Graph(answer) => self.filter_graph(answer),
-            Answer::Revisions(answer) => match query {
-                Query::Revisions(query) if query.scope().table == RevisedTable::Keys => false,
-                _ => self.filter_entry_history(answer),
-            },
-            Answer::VirtualIp(found) => match query {
-                Query::VirtualIp { service } => {
-                    keep_one(found, |_| self.may(Resource::Service, service, Read))
-                }
-                _ => false,
-            },
+            Answer::Revisions(answer) => {
+                let is_of_keys = matches!(query, Query::Revisions(query) if query.scope().table == RevisedTable::Keys);
+                !is_of_keys && self.filter_entry_history(answer)
+            }
+            Answer::VirtualIp(found) => keep_one(found, |_| self.admit_query(query) == Ok(true)),
             Answer::Acl(answer) => {
                 self.hide_secrets(query, answer);
                 false
@@ -345,7 +351,7 @@ impl ResolvedToken {
     }
 
     /// Whether the token may read this result of a transaction.
-    pub fn sees_result(&self, result: &TxnResult) -> bool {
+    pub(super) fn sees_result(&self, result: &TxnResult) -> bool {
         match result {
             TxnResult::Kv(entry) => self.may(Resource::Key, entry.key(), Read),
             TxnResult::Node(node) => self.may(Resource::Node, &node.node, Read),
@@ -379,11 +385,8 @@ impl ResolvedToken {
         }
         match answer {
             AclAnswer::Tokens(rows, _) => {
-                let known = match query {
-                    Query::Acl(AclQuery::SecretToken(secret)) => secret.as_str(),
-                    _ => "",
-                };
-                for row in rows.iter_mut().filter(|row| row.secret != known) {
+                let is_known = |secret: &String| matches!(query, Query::Acl(AclQuery::SecretToken(known)) if known == secret);
+                for row in rows.iter_mut().filter(|row| !is_known(&row.secret)) {
                     *row = Arc::new(AclToken {
                         secret: HIDDEN_SECRET.to_owned(),
                         ..AclToken::clone(row)
@@ -403,18 +406,6 @@ impl ResolvedToken {
             | AclAnswer::Roles(..)
             | AclAnswer::BindingRules(_) => {}
         }
-    }
-}
-
-/// The service whose mesh endpoints are queried.
-fn mesh_target(query: &Query) -> Option<&str> {
-    match query {
-        Query::MeshHealth { service, .. }
-        | Query::IngressHealth { service, .. }
-        | Query::Merged(Mergeable::Mesh { service, .. } | Mergeable::Ingress { service, .. }) => {
-            Some(service)
-        }
-        _ => None,
     }
 }
 

@@ -119,6 +119,24 @@ impl ResolvedToken {
         })
     }
 
+    pub(super) fn without_permissions() -> Self {
+        Self {
+            accessor: Uuid::nil(),
+            authorizer: Authorizer::new([], DefaultPolicy::Deny),
+            expires_ms: None,
+            key_list_policy: false,
+        }
+    }
+
+    /// See [`Authorizer::denying_by_default`].
+    pub(super) fn denying_by_default(&self) -> Option<Self> {
+        let authorizer = self.authorizer.denying_by_default()?;
+        Some(Self {
+            authorizer,
+            ..*self
+        })
+    }
+
     /// The token's accessor ID.
     pub fn accessor(&self) -> Uuid {
         self.accessor
@@ -173,6 +191,23 @@ impl ResolvedToken {
             true => Ok(()),
             false => Err(self.lacks(resource, name, access)),
         }
+    }
+
+    /// Requires an access level on the owner of a stored row, which the request has referred to as `id`.
+    ///
+    /// # Errors
+    /// [`Denied`] with the missing permission. It names the owner only if the caller knows that name or may read it.
+    pub fn need_owner(
+        &self,
+        (resource, name): (Resource, &str),
+        id: &str,
+        access: Access,
+    ) -> Result<(), Denied> {
+        if self.may(resource, name, access) {
+            return Ok(());
+        }
+        let is_known = self.may(resource, name, Access::Read) || id.contains(name);
+        Err(self.lacks(resource, if is_known { name } else { "" }, access))
     }
 
     /// Requires an access level on every name that starts with `prefix`.

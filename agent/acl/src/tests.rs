@@ -16,6 +16,7 @@ use agent_state::{
 mod graph;
 mod hidden_token;
 mod ownership;
+mod permissions;
 
 const MANAGER: &str = "11111111-2222-3333-4444-555555555555";
 
@@ -228,7 +229,7 @@ fn internal_commands_are_always_denied() {
 fn denials_name_the_token_and_the_missing_permission() {
     let denied = holder("").check_command(&store(), &Command::Kv(set("a/1")));
     assert_eq!(
-        denied.unwrap_err().0,
+        denied.unwrap_err().to_string(),
         "Permission denied: token with AccessorID '00000000-0000-0000-0000-0000000000ab' lacks permission 'key:write' on \"a/1\""
     );
     let anonymous = TokenRules::of(&Default::default(), &AclToken::anonymous(), "dc1");

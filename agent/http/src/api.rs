@@ -8,17 +8,17 @@ use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use agent_acl::SharedResolvedToken;
+use agent_acl::Permissions;
 use agent_acl::login::{Login, LoginResponse, OidcCallback, OidcMethod, OidcStart};
 use agent_acl::replication::ReplicationStatus;
 use agent_ca::{SharedLeaf, Update};
 use agent_gossip::{JoinError, KeyringOp, Member, UserEvent};
 use agent_leader::autopilot::ClusterHealth;
-use agent_local::Local;
+use agent_local::LocalView;
 use agent_node::recent_events::Events;
 use agent_node::{
-    CacheControl, ClusterObservations, Datacenter, Error as NodeError, Found, Gauge, Node, PeerRef,
-    PoolKeys, RaftServer, ReadOptions, Reply, Snapshot, TokenUse,
+    CacheControl, ClusterObservations, Datacenter, Error as NodeError, Found, Gauge, Members, Node,
+    PeerRef, PoolKeys, RaftServer, ReadOptions, Reply, Snapshot, TokenUse,
 };
 use agent_rpc::traffic::Sample;
 use agent_rpc::{ProxyList, StateReport, StateUsage, TrafficReport};
@@ -83,9 +83,10 @@ macro_rules! api_of_node {
 
 api_of_node! {
     async fn keyring(&self, op: KeyringOp, own_only: bool) -> Result<Vec<PoolKeys>, NodeError>;
-    async fn holder(&self) -> Result<Option<SharedResolvedToken>, NodeError>;
-    async fn holder_in_datacenter(&self) -> Result<Option<SharedResolvedToken>, NodeError>;
-    async fn holder_of_report(&self) -> Result<Option<SharedResolvedToken>, NodeError>;
+    async fn permissions(&self) -> Result<Permissions, NodeError>;
+    async fn permissions_in_datacenter(&self) -> Result<Permissions, NodeError>;
+    async fn permissions_of_report(&self) -> Result<Permissions, NodeError>;
+    async fn host_permissions(&self) -> Result<Permissions, NodeError>;
     async fn datacenters(&self) -> Result<Vec<Datacenter>, NodeError>;
     async fn join_wan(&self, address: &str) -> Result<usize, JoinError>, in membership;
     async fn accept_primary(&self) -> Result<(), NodeError>, in route;
@@ -103,7 +104,7 @@ api_of_node! {
     async fn verify_state(&self) -> Result<StateReport, NodeError>;
     async fn renew_session(&self, id: Uuid) -> Result<Option<Arc<Session>>, NodeError>;
     async fn health(&self) -> Result<ClusterHealth, NodeError>;
-    async fn observe_cluster(&self) -> Result<ClusterObservations, NodeError>;
+    async fn observe_cluster(&self, permissions: &Permissions) -> Result<ClusterObservations, NodeError>;
     async fn proxy_status(&self) -> Result<ProxyList, NodeError>;
     async fn traffic(&self, all_servers: bool) -> Result<TrafficReport, NodeError>;
     async fn state_usage(&self, is_detailed: bool) -> Result<StateUsage, NodeError>;
@@ -116,7 +117,7 @@ api_of_node! {
     async fn oidc_login_page(&self, start: OidcStart) -> Result<String, NodeError>;
     async fn oidc_callback(&self, callback: OidcCallback) -> Result<LoginResponse, NodeError>;
     async fn logout(&self) -> Result<(), NodeError>;
-    async fn leaf(&self, service: &str, min_index: u64, wait: Duration) -> Result<(SharedLeaf, bool), NodeError>;
+    async fn leaf(&self, permissions: &Permissions, service: &str, min_index: u64, wait: Duration) -> Result<(SharedLeaf, bool), NodeError>;
     async fn save(&self, stale: bool) -> Result<Snapshot, NodeError>, in route;
     fn for_datacenter(&self, datacenter: &str) -> Self;
     fn with_token(&self, secret: &str) -> Self;
@@ -129,11 +130,12 @@ api_of_node! {
     fn secret(&self) -> String;
     fn initial_token(&self) -> Option<AclToken>;
     fn announced_primary(&self) -> Option<String>, in membership;
-    fn wan_members(&self) -> Vec<Arc<Member>>, in membership;
-    fn members(&self) -> Vec<Arc<Member>>;
+    fn has_acls(&self) -> bool;
+    fn inherits_policy(&self) -> bool;
+    fn pools(&self) -> Members, in membership;
     fn linger_after_leave(&self) -> ();
     fn local_member(&self) -> Arc<Member>, in membership;
-    fn local(&self) -> &Local;
+    fn view(&self, permissions: Permissions) -> LocalView<'_>, in local;
     fn events(&self) -> &Events;
     fn coordinate(&self) -> Coordinate, in membership;
     fn meta(&self) -> BTreeMap<String, String>;

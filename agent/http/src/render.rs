@@ -13,7 +13,8 @@ use super::server::ResponseFuture;
 use super::sharing::{Question, SharedBody};
 use super::{Api, Server};
 use agent_node::Found;
-use agent_state::{Answer, Query, Store};
+use agent_node::WholeCatalog;
+use agent_state::{Answer, Query};
 
 /// Length of `?filter=` from which it may take long even for few rows.
 const SHORT_FILTER_BYTES_MAX: usize = 1024;
@@ -30,7 +31,7 @@ pub(super) trait Kept: Send {
         &self,
         _: &Server<A>,
         _: &Params,
-        _: &Store,
+        _: WholeCatalog<'_>,
     ) -> Option<Response> {
         None
     }

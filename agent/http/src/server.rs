@@ -23,9 +23,10 @@ use super::result_filter::ResultFilter;
 use super::sharing::{Memory, Questions};
 use super::unknown_fields::{LoggedWarnings, UnknownFields};
 use super::{Api, Process, Settings, near_sort, pages};
-use agent_acl::SharedResolvedToken;
+use agent_acl::Permissions;
 use agent_env::connection_limit::{ConnectionLimit, ConnectionPermit, refuse};
 use agent_env::{Env, Listener, Random};
+use agent_local::LocalView;
 use agent_metrics::{Metrics, Timer};
 use agent_node as node;
 use agent_state::{Command, Outcome};
@@ -84,8 +85,8 @@ pub struct Server<A> {
     api: A,
     /// The datacenter that `api` reads and writes, if it is not this agent's.
     remote_datacenter: Option<String>,
-    /// The permissions of the request's token, if this agent checks them.
-    holder: Option<SharedResolvedToken>,
+    /// The permissions of the request's token. They deny everything unless this agent has resolved it.
+    permissions: Permissions,
     context: Arc<ServerContext>,
 }
 
@@ -133,7 +134,12 @@ impl<A: Api> Server<A> {
         Arc::new(Self {
             api,
             remote_datacenter: None,
-            holder: None,
+            // Requests use these permissions only while `has_token` is false.
+            permissions: if settings.acl {
+                Permissions::Unresolved
+            } else {
+                Permissions::Unrestricted
+            },
             context: Arc::new(ServerContext {
                 auditor: process
                     .audit_log()
@@ -161,7 +167,7 @@ impl<A: Api> Server<A> {
         Self {
             api: self.api.for_datacenter(datacenter),
             remote_datacenter: (!is_own).then(|| datacenter.to_owned()),
-            holder: self.holder.clone(),
+            permissions: self.permissions.clone(),
             context: self.context.clone(),
         }
     }
@@ -182,7 +188,7 @@ impl<A: Api> Server<A> {
         Self {
             api: self.api.with_token(secret),
             remote_datacenter: self.remote_datacenter.clone(),
-            holder: None,
+            permissions: Permissions::Unresolved,
             context: self.context.clone(),
         }
     }
@@ -192,9 +198,9 @@ impl<A: Api> Server<A> {
     /// # Errors
     /// 403 if the token no longer exists.
     pub(super) async fn with_current_permissions(&self) -> Result<Self, Error> {
-        let holder = self.api.holder().await?;
+        let permissions = self.api.permissions().await?;
         Ok(Self {
-            holder,
+            permissions,
             ..self.for_datacenter(self.datacenter())
         })
     }
@@ -204,7 +210,7 @@ impl<A: Api> Server<A> {
         Self {
             api: self.api.as_agent(),
             remote_datacenter: self.remote_datacenter.clone(),
-            holder: None,
+            permissions: Permissions::Unresolved,
             context: self.context.clone(),
         }
     }
@@ -391,7 +397,7 @@ impl<A: Api> Server<A> {
             }
             response
         };
-        if let Some(cause) = Cause::of(endpoint.route, &request, self.settings().acl) {
+        if let Some(cause) = Cause::of(endpoint.route, &request, self.has_acls()) {
             let routed = Routed {
                 endpoint: at,
                 route: endpoint.route,
@@ -414,7 +420,12 @@ impl<A: Api> Server<A> {
 impl<A: Api> Server<A> {
     /// Whether a request has a token, if only the anonymous one.
     fn has_token(&self, request: &Request) -> bool {
-        self.settings().acl || !request.token.0.is_empty()
+        self.has_acls() || !request.token.0.is_empty()
+    }
+
+    /// Whether this agent has ACLs enabled, or its servers deny by default.
+    pub(super) fn has_acls(&self) -> bool {
+        self.settings().acl || self.api.has_acls()
     }
 
     /// Dispatches a request to its datacenter, with its token's permissions if it has one.
@@ -457,16 +468,20 @@ impl<A: Api> Server<A> {
                 }
                 _ => authorization::required_permission(route, method),
             };
-            let holder = match permission.is_checked_here() {
-                true if authorization::is_ttl_report(route) => {
-                    Box::pin(api.holder_of_report()).await?
+            let permissions = match permission {
+                Permission::Public | Permission::CheckedByServer => Permissions::Unresolved,
+                Permission::Host(resource, access) => {
+                    Box::pin(self.authorize_host(&api, resource, access)).await?;
+                    Permissions::Unresolved
                 }
-                true => api.holder().await?,
-                false => None,
+                Permission::Report => Box::pin(api.permissions_of_report()).await?,
+                Permission::Agent(..) | Permission::CheckedByHandler => {
+                    Box::pin(api.permissions()).await?
+                }
             };
             let server = Self {
                 api,
-                holder,
+                permissions,
                 remote_datacenter: self.remote_datacenter.clone(),
                 context: self.context.clone(),
             };
@@ -478,11 +493,10 @@ impl<A: Api> Server<A> {
                 None => server.dispatch(route, request, rest),
                 Some(to) => server.dispatch_to(to, route, request, rest),
             };
-            match permission {
-                Permission::Agent(resource, access) if may_wait => {
-                    Box::pin(server.authorize_again(response, resource, access)).await
-                }
-                _ => response.await,
+            if may_wait && let Permission::Agent(resource, access) = permission {
+                Box::pin(server.authorize_again(response, resource, access)).await
+            } else {
+                response.await
             }
         })
     }
@@ -494,9 +508,14 @@ impl<A: Api> Server<A> {
         &self.api
     }
 
-    /// The permissions of the request's token; `None` if everything is allowed, or if a server checks them.
-    pub(super) fn holder(&self) -> Option<&SharedResolvedToken> {
-        self.holder.as_ref()
+    /// The permissions of the request's token. They deny everything on a route that leaves the check to a server.
+    pub(super) fn permissions(&self) -> &Permissions {
+        &self.permissions
+    }
+
+    /// The services and checks of this agent, with the permissions of the request's token.
+    pub(super) fn local(&self) -> LocalView<'_> {
+        self.api.view(self.permissions.clone())
     }
 
     /// The datacenter that the request goes to.

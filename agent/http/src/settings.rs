@@ -118,7 +118,7 @@ impl Settings {
             http_max_conns_per_client: config.limits.http_max_conns_per_client,
             connect: config.connect.enabled,
             acl: config.acl.enabled,
-            default_policy: policy_name(config.acl.default_policy),
+            default_policy: config.acl.default_policy.name(),
             down_policy: config.acl.down_policy.name(),
             intentions_allow_by_default: config.intentions_allow_by_default(),
             has_intention_policy: config.default_intention_policy.is_some(),
@@ -142,13 +142,6 @@ impl Settings {
             pretty: config.dev,
             ui: config.ui_config.clone(),
         }
-    }
-}
-
-fn policy_name(policy: DefaultPolicy) -> &'static str {
-    match policy {
-        DefaultPolicy::Allow => "allow",
-        DefaultPolicy::Deny => "deny",
     }
 }
 
@@ -189,7 +182,7 @@ pub fn debug_config(config: &Config, node_id: Uuid, build: Build) -> Value {
         ("Datacenter", json!(config.datacenter)),
         ("DNSAddrs", json!(dns.collect::<Vec<_>>())),
         ("DNSPort", json!(config.ports.dns.map_or(-1, i32::from))),
-        ("DefaultIntentionPolicy", json!(config.default_intention_policy.map_or("", policy_name))),
+        ("DefaultIntentionPolicy", json!(config.default_intention_policy.map_or("", DefaultPolicy::name))),
         ("DefaultQueryTime", json!(print(config.default_query_time))),
         ("DevMode", json!(config.dev)),
         ("AllowWriteHTTPFrom", json!(config.http_config.allow_write_http_from.iter().map(ToString::to_string).collect::<Vec<_>>())),

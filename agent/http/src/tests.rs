@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::*;
-use agent_acl::SharedResolvedToken;
+use agent_acl::Permissions;
 use agent_acl::login::{Login, LoginResponse, OidcCallback, OidcMethod, OidcStart};
 use agent_acl::replication::ReplicationStatus;
 use agent_ca::{SharedLeaf, Update};
@@ -145,7 +145,7 @@ struct FakeNode {
     /// What was asked of it, besides reads and proposals.
     calls: Mutex<Vec<String>>,
     /// The permissions of every request's token, which may change while a request waits.
-    holder: Mutex<Result<Option<SharedResolvedToken>, NodeError>>,
+    permissions: Mutex<Result<Permissions, NodeError>>,
 }
 
 impl FakeNode {
@@ -181,7 +181,7 @@ impl FakeNode {
             others: Mutex::default(),
             broken: None,
             calls: Mutex::default(),
-            holder: Mutex::new(Ok(None)),
+            permissions: Mutex::new(Ok(Permissions::Unrestricted)),
         };
         // Index 1 is a configuration entry, as in a real log.
         fake.apply(Command::Noop);

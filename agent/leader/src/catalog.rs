@@ -51,10 +51,10 @@ fn change_of(
 ) -> Option<NodeChange> {
     if members.named(name).next().is_none() {
         let node = name.to_owned();
+        // The check of a service says nothing about its node, whatever its ID is.
+        let had_agent = serf_health(store, name).is_some_and(|check| check.service_id.is_empty());
         return match store.query(&Query::Node { node }) {
-            Answer::Node(Some(row)) if is_gossip_node(store, name) => {
-                Some(deregister(&row.node, "reaped"))
-            }
+            Answer::Node(Some(row)) if had_agent => Some(deregister(&row.node, "reaped")),
             _ => None,
         };
     }

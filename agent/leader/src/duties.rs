@@ -11,6 +11,7 @@ use tokio::sync::broadcast::{self, error::TryRecvError};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::RowLocks;
 use super::acl::AclDuty;
 use super::autopilot::Stability;
 use super::backoff::{Backoff, Subject};
@@ -85,6 +86,8 @@ pub struct Duties {
     pub acl: Arc<AclDuty>,
     /// The features that commands may use.
     pub features: Arc<FeatureGate>,
+    /// The locks of writes in flight; `None` if ACLs are disabled.
+    pub row_locks: Option<Arc<RowLocks>>,
     /// Durations of the work.
     pub timings: Arc<Timings>,
 }
@@ -519,12 +522,21 @@ impl Duties {
     }
 
     async fn submit(&self, command: Command) -> Result<Outcome, agent_raft::Error> {
+        let precondition = match &self.row_locks {
+            Some(locks) => locks.lock(&self.consensus, &self.shared, &command).await?,
+            None => None,
+        };
         let stamped = Stamped {
             unix_ms: self.env.clock.unix_ms(),
             command,
         };
         self.features
-            .propose(&self.consensus, &self.shared, stamped.encode())?
+            .propose(
+                &self.consensus,
+                &self.shared,
+                stamped.encode(),
+                precondition,
+            )?
             .await
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::peers::server_addr;
 use agent_gossip::{Member, Status};
-use agent_raft::{Consensus, Error, SharedStore};
+use agent_raft::{Consensus, Error, Precondition, SharedStore};
 use agent_state::{Feature, Outcome, Stamped, Store};
 
 /// The features that some server lacks, or may lack.
@@ -65,12 +65,13 @@ impl FeatureGate {
         consensus: &'a Consensus,
         shared: &SharedStore,
         command: Bytes,
+        precondition: Option<Box<Precondition>>,
     ) -> Result<impl Future<Output = Result<Outcome, Error>> + use<'a>, Error> {
         // Mostly nothing is missing, and the command need not be decoded.
         if !self.0.load().is_empty() {
             self.check(&shared.load(), &command)?;
         }
-        Ok(consensus.propose(command))
+        Ok(consensus.propose(command, precondition))
     }
 
     fn check(&self, store: &Store, command: &Bytes) -> Result<(), Error> {

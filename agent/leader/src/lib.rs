@@ -11,6 +11,7 @@ mod expiry;
 mod feature_gate;
 mod history;
 pub mod peers;
+mod row_locks;
 mod session_timers;
 mod timings;
 
@@ -19,5 +20,6 @@ pub use catalog::own_row;
 pub use coordinates::PendingCoordinates;
 pub use duties::Duties;
 pub use feature_gate::{FeatureGate, all_servers_support};
+pub use row_locks::RowLocks;
 pub use session_timers::SessionTimers;
 pub use timings::Timings;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::table::{missing, worst};
+use super::table::{WITHOUT_DETAILS, missing, worst};
 use super::{CatalogToken, Cause, Local, Refusal};
 use agent_config::service_definition::CheckDefinition;
 use agent_env::with_jitter;
@@ -19,11 +19,8 @@ const HIDDEN_WAIT: Duration = Duration::from_secs(5);
 /// Pause after a failed query, plus a random time of up to the same length.
 const RETRY: Duration = Duration::from_millis(400);
 
-/// Output of a failing alias whose target only the agent's token may read.
-const WITHOUT_DETAILS: &str =
-    "The aliased node or service is failing or missing. Details need a token that can read it";
-
-/// Reports the health of the target at each change. It is read with the check's token, or else with the agent's.
+/// Reports the health of the target at each change. It is read with the check's token. The agent's token takes over
+/// only for a check in a file, or if that token is lost, so that the instance can still recover (safety rule 21).
 ///
 /// An outage of the servers is no result: the catalog would get it after the outage, and end the check's sessions.
 pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &str, service: &str) {
@@ -38,12 +35,10 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
     loop {
         let token_of_check = || local.table().token_of_check(&check.id).cloned();
         let (mut version, registered) = (local.watch(), token_of_check());
-        let own = registered
-            .clone()
-            .filter(|token| *token != CatalogToken::Agent);
         let mut result = (CheckStatus::Critical, hidden(node, service));
         let (mut watch, had_leader, mut is_conclusive) = (None, has_leader, true);
-        for token in own.into_iter().chain([CatalogToken::Agent]) {
+        let mut next = registered.clone();
+        while let Some(token) = next.take() {
             let reply = servers
                 .read(&token, query.clone(), ReadOptions::default())
                 .await;
@@ -51,6 +46,12 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
                 .as_ref()
                 .is_err_and(|error| Refusal::from(error).cause == Cause::Unavailable);
             is_conclusive &= has_leader;
+            let is_lost = reply
+                .as_ref()
+                .is_err_and(agent_rpc::Error::is_unknown_token);
+            if token == CatalogToken::Files || (is_lost && token != CatalogToken::Agent) {
+                next = Some(CatalogToken::Agent);
+            }
             match reply {
                 Ok(reply) => {
                     if let Some(mut found) = health(&reply, node, service) {

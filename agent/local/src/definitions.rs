@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::table::Table;
 use super::{Error, maintenance};
+use agent_acl::Permissions;
 use agent_config::service_definition::{
     CheckDefinition, RawDefinition, ServiceDefinition, Sidecar, choose_port,
 };
@@ -38,6 +39,8 @@ pub(super) struct Definitions {
     /// Without their checks.
     pub(super) services: BTreeMap<String, (ServiceDefinition, Source)>,
     pub(super) checks: BTreeMap<String, (CheckDefinition, Source)>,
+    /// The permissions of the request that has brought them; `None` if they come from the disk.
+    pub(super) registrant: Option<Permissions>,
 }
 
 impl Definitions {

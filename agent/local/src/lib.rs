@@ -20,6 +20,7 @@ mod sync;
 mod table;
 #[cfg(test)]
 mod tests;
+mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -34,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
+use agent_acl::{Denied, Permissions};
 use agent_config::service_definition;
 use agent_env::Env;
 use agent_rpc::{self as rpc, ReadOptions, Reply};
@@ -42,11 +44,12 @@ use agent_tls::Tls;
 use persistence::Persistence;
 use table::{Table, TableSettings};
 
+pub use agent_acl::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 pub use anti_entropy::full_sync_interval;
-pub use maintenance::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 pub use persistence::consul as consul_files;
 pub use sync::{Cause, Refusal, Row, SyncReport, Unsynced};
 pub use table::{CatalogToken, LocalCheck, LocalService};
+pub use view::{InstanceHealth, LocalView};
 
 /// How long the agent waits for a pending write to the catalog when it leaves.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -72,7 +75,7 @@ pub struct Settings {
     pub sidecar_ports: Option<(u16, u16)>,
     /// First and last port for checks that a proxy exposes; `None` disables that.
     pub expose_ports: Option<(u16, u16)>,
-    /// Whether writes to the catalog need a token.
+    /// Whether ACLs apply when the agent starts.
     pub acl_enabled: bool,
     /// The agent's certificates, for checks that use them.
     pub tls: Option<Arc<Tls>>,
@@ -120,6 +123,9 @@ pub enum Error {
     /// The definition is invalid.
     #[error(transparent)]
     Definition(#[from] service_definition::Error),
+    /// The caller lacks a permission.
+    #[error(transparent)]
+    Denied(#[from] Denied),
     /// A check from the API would run a program, which is disabled.
     #[error(
         "Scripts are disabled on this agent from remote calls; to enable, configure 'enable_script_checks' to true"
@@ -185,7 +191,7 @@ struct Inner {
     /// The files of definitions that could not be loaded at the start.
     damaged: Mutex<Vec<PathBuf>>,
     /// Tells each registration that waits for the disk what is deregistered meanwhile.
-    registrations: Mutex<Vec<mpsc::UnboundedSender<Row>>>,
+    registrations: Mutex<Vec<mpsc::UnboundedSender<(Row, Permissions)>>>,
     runners: Mutex<BTreeMap<String, run::Runner>>,
     servers: watch::Sender<Option<Arc<dyn Servers>>>,
     stop: CancellationToken,

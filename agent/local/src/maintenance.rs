@@ -4,14 +4,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use agent_acl::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use agent_config::service_definition::{CheckDefinition, Kind, RawDefinition};
 use agent_state::CheckStatus;
 use agent_types::Secret;
-
-/// Id of the check that represents the node's maintenance mode.
-pub const NODE_MAINTENANCE: &str = "_node_maintenance";
-/// Prefix of the ids of checks that represent a service's maintenance mode; the service's id follows.
-pub const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 
 /// Field of the stored check for a service from a file: the token of the request. Only Consul uses it, after
 /// `agent takeover undo`, which cannot know the token of that service.

@@ -11,7 +11,8 @@ use tokio::time::Instant;
 use super::definitions::Definitions;
 use super::sync::Row;
 use super::table::{LastResult, NoHeartbeat, Table};
-use super::{Error, Local, lock, maintenance};
+use super::{Error, Local, LocalView, lock, maintenance};
+use agent_acl::{Access, Permissions};
 use agent_config::service_definition::{Kind, RawDefinition};
 use agent_state::CheckStatus;
 use agent_types::Secret;
@@ -19,7 +20,7 @@ use agent_types::Secret;
 /// How long a TTL report waits for the disk. Its sender may have a failure to report next.
 const REPORT_STORE_WAIT: Duration = Duration::from_millis(500);
 
-impl Local {
+impl LocalView<'_> {
     /// Registers a service, and the sidecar that its definition requests.
     ///
     /// # Errors
@@ -46,86 +47,89 @@ impl Local {
         add: impl FnOnce(&mut Definitions, &Table) -> Result<String, Error>,
         replace_checks: bool,
     ) -> Result<(), Error> {
-        let mut deregistered = self.watch_deregistrations();
+        let mut deregistered = self.local.watch_deregistrations();
         // Also keeps two registrations from choosing the same port.
-        let mut persistence = self.inner.persistence.clone().lock_owned().await;
-        let mut all = Definitions::default();
-        add(&mut all, &self.table())?;
-        if all.runs_programs() && !self.inner.settings.scripts_from_api {
+        let mut persistence = self.local.inner.persistence.clone().lock_owned().await;
+        let permissions = self.permissions.clone();
+        let mut all = Definitions {
+            registrant: Some(permissions.clone()),
+            ..Definitions::default()
+        };
+        add(&mut all, &self.local.table())?;
+        self.local
+            .table()
+            .authorize_registration(&permissions, &all)?;
+        if all.runs_programs() && !self.local.inner.settings.scripts_from_api {
             return Err(Error::NoScripts);
         }
-        all.require_services(|id| self.table().services.contains_key(id))?;
+        all.require_services(|id| self.local.table().services.contains_key(id))?;
         let rows = all.services.keys().cloned().map(Row::Service);
         let rows: Vec<Row> = rows
             .chain(all.checks.keys().cloned().map(Row::Check))
             .collect();
         // One piece of work, so that disk and table agree also if the client hangs up.
-        self.on_disk_thread(move |local| {
-            let current = |id: &str| local.table().checks.get(id).map(LastResult::of);
-            let stored = persistence
-                .as_mut()
-                .map_or(Ok(()), |files| files.store_ahead(&all, current));
-            if stored.is_ok() {
-                local.sync().retry(|row| rows.contains(row));
-                local.update(|table, now| {
-                    table.put(all, replace_checks, now);
-                    // These requests came later, but did not wait for the disk.
-                    while let Ok(row) = deregistered.try_recv() {
-                        if rows.contains(&row) {
-                            drop_row(table, &row, now);
-                        }
-                    }
-                });
-            }
-            local.store_blocking(&mut persistence);
-            let what = rows.first().map(Row::to_string).unwrap_or_default();
-            stored.map_err(|source| Error::Disk { what, source })
-        })
-        .await?;
-        self.wait_for_catalog().await;
+        self.local
+            .on_disk_thread(move |local| {
+                let current = |id: &str| local.table().checks.get(id).map(LastResult::of);
+                let stored = persistence
+                    .as_mut()
+                    .map_or(Ok(()), |files| files.store_ahead(&all, current));
+                let what = rows.first().map(Row::to_string).unwrap_or_default();
+                let registered = stored
+                    .map_err(|source| Error::Disk { what, source })
+                    .and_then(|()| {
+                        local.sync().retry(|row| rows.contains(row));
+                        local.update(|table, now| {
+                            // A reload may have added rows with these IDs while the disk was busy.
+                            table.authorize_registration(&permissions, &all)?;
+                            table.put(all, replace_checks, now);
+                            // These requests came later, but did not wait for the disk.
+                            while let Ok((row, remover)) = deregistered.try_recv() {
+                                if rows.contains(&row)
+                                    && table.authorize_removal(&remover, &row).is_ok()
+                                {
+                                    drop_row(table, &row, now);
+                                }
+                            }
+                            Ok(())
+                        })
+                    });
+                local.store_blocking(&mut persistence);
+                registered
+            })
+            .await?;
+        self.local.wait_for_catalog().await;
         Ok(())
-    }
-
-    /// If a row is unknown, waits for the earlier registrations that the disk holds up: one of them may add it.
-    pub async fn wait_if_unknown(&self, row: &Row) {
-        let is_known = match row {
-            Row::Service(id) => self.table().services.contains_key(id),
-            Row::Check(id) => self.table().checks.contains_key(id),
-            Row::Node => true,
-        };
-        if !is_known {
-            drop(self.inner.persistence.lock().await);
-        }
     }
 
     /// Removes a service with its checks, and its sidecar if it was registered with it.
     ///
     /// # Errors
-    /// When the service does not exist.
+    /// Without write access, or when the service does not exist.
     pub async fn deregister_service(&self, id: &str) -> Result<(), Error> {
-        if !self.deregister(&Row::Service(id.to_owned())) {
+        if !self.deregister(&Row::Service(id.to_owned())).await? {
             return Err(Error::UnknownService(id.to_owned()));
         }
-        self.settle().await;
+        self.local.settle().await;
         Ok(())
     }
 
     /// Removes a check.
     ///
     /// # Errors
-    /// When it does not exist.
+    /// Without write access, or when it does not exist.
     pub async fn deregister_check(&self, id: &str) -> Result<(), Error> {
-        if !self.deregister(&Row::Check(id.to_owned())) {
+        if !self.deregister(&Row::Check(id.to_owned())).await? {
             return Err(Error::UnknownCheck(id.to_owned()));
         }
-        self.settle().await;
+        self.local.settle().await;
         Ok(())
     }
 
     /// Sets the status of a TTL check. `token` has authorized the report, and writes the check if ACLs deny its own.
     ///
     /// # Errors
-    /// When the check does not exist or has no TTL.
+    /// Without write access, or when the check does not exist or has no TTL.
     pub async fn heartbeat(
         &self,
         id: &str,
@@ -133,9 +137,10 @@ impl Local {
         output: &str,
         token: &Secret,
     ) -> Result<(), Error> {
-        let (now, random) = (Instant::now(), self.inner.env.random.next_u64());
+        let (now, random) = (Instant::now(), self.local.inner.env.random.next_u64());
         let has_changed = {
-            let mut table = self.table();
+            let mut table = self.local.table();
+            table.authorize_check(&self.permissions, id)?;
             let has_changed = table.heartbeat(id, status, output, now, random);
             has_changed.map(|has_changed| (has_changed, table.lend_token(id, token)))
         };
@@ -144,16 +149,16 @@ impl Local {
             NoHeartbeat::NoTtl => Error::NoTtl(id.to_owned()),
         })?;
         if has_changed || has_new_token {
-            self.changed();
+            self.local.changed();
         }
-        if let Some(check) = self.check(id)
+        if let Some(check) = self.local.check(id)
             && let Kind::Ttl(ttl) = check.definition.kind
         {
             // Without a leader or a working disk, a client that waits longer would be late with its next report.
             if has_changed && !check.defers_output() {
-                let _ = tokio::time::timeout(ttl / 4, self.wait_for_catalog()).await;
+                let _ = tokio::time::timeout(ttl / 4, self.local.wait_for_catalog()).await;
             }
-            let _ = tokio::time::timeout(REPORT_STORE_WAIT.min(ttl / 4), self.store()).await;
+            let _ = tokio::time::timeout(REPORT_STORE_WAIT.min(ttl / 4), self.local.store()).await;
         }
         Ok(())
     }
@@ -162,7 +167,7 @@ impl Local {
     /// synced with `token`, and that of a service with the token of the service, or else with `token`.
     ///
     /// # Errors
-    /// When the service does not exist.
+    /// Without write access, or when the service does not exist.
     pub async fn set_maintenance(
         &self,
         service: Option<&str>,
@@ -171,10 +176,11 @@ impl Local {
     ) -> Result<(), Error> {
         let service = service.unwrap_or_default();
         let id = maintenance::id(service);
-        let has_changed = self.update(|table, now| {
+        let has_changed = self.local.update(|table, now| {
             if !table.has_owner(service) {
                 return Err(Error::UnknownService(service.to_owned()));
             }
+            table.authorize_service(&self.permissions, service, Access::Write)?;
             table.lend_token_for_maintenance(service, &Secret(token.to_owned()));
             let Some(reason) = reason else {
                 return Ok(table.drop_check(&id, now));
@@ -194,24 +200,41 @@ impl Local {
             Ok(true)
         })?;
         if has_changed {
-            self.settle().await;
+            self.local.settle().await;
         }
         Ok(())
     }
 
     /// Removes a row, also from registrations that wait for the disk. Returns whether the table had it.
-    fn deregister(&self, row: &Row) -> bool {
-        self.update(|table, now| {
+    async fn deregister(&self, row: &Row) -> Result<bool, Error> {
+        self.local.wait_if_unknown(row).await;
+        self.local.update(|table, now| {
+            table.authorize_removal(&self.permissions, row)?;
             let existed = drop_row(table, row, now);
-            // The caller's permission was checked only for a row that exists.
             if existed {
-                lock(&self.inner.registrations).retain(|waiting| waiting.send(row.clone()).is_ok());
+                let removal = || (row.clone(), self.permissions.clone());
+                lock(&self.local.inner.registrations)
+                    .retain(|waiting| waiting.send(removal()).is_ok());
             }
-            existed
+            Ok(existed)
         })
     }
+}
 
-    fn watch_deregistrations(&self) -> mpsc::UnboundedReceiver<Row> {
+impl Local {
+    /// If a row is unknown, waits for the earlier registrations that the disk holds up: one of them may add it.
+    async fn wait_if_unknown(&self, row: &Row) {
+        let is_known = match row {
+            Row::Service(id) => self.table().services.contains_key(id),
+            Row::Check(id) => self.table().checks.contains_key(id),
+            Row::Node => true,
+        };
+        if !is_known {
+            drop(self.inner.persistence.lock().await);
+        }
+    }
+
+    fn watch_deregistrations(&self) -> mpsc::UnboundedReceiver<(Row, Permissions)> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let mut registrations = lock(&self.inner.registrations);
         registrations.retain(|waiting| !waiting.is_closed());

@@ -4,11 +4,13 @@
 mod aliases;
 mod catalog_values;
 mod exposed;
+mod permissions;
 mod results;
 #[cfg(test)]
 mod tests;
 
-pub(super) use aliases::{is_local_alias, missing, worst};
+pub(super) use aliases::{WITHOUT_DETAILS, is_local_alias, missing, worst};
+pub(super) use permissions::owner_of;
 pub(super) use results::{LastResult, NoHeartbeat};
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +20,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::definitions::{Definitions, Source, warn_about_shared_id};
+use agent_acl::Permissions;
 use agent_config::service_definition::{CheckDefinition, Kind, ServiceDefinition, sidecar_id};
 use agent_state::{Check, Node, Service};
 use agent_types::Secret;
@@ -67,6 +70,8 @@ pub struct LocalCheck {
     pub(super) token: Option<CatalogToken>,
     /// The token of the last TTL report, for the case that ACLs deny the check's own. It is never stored.
     lent_token: Option<CatalogToken>,
+    /// The permissions of its registration, which limit what an alias shows. They are never stored.
+    registrant: Permissions,
     /// Whether it has replaced a check of something else, so that its first run must not wait.
     pub(super) has_new_target: bool,
     /// Whether the agent has yet to run the check. Its status is the initial one, or that from before a restart until `expires`.
@@ -93,7 +98,7 @@ pub(super) struct TableSettings {
     pub(super) discard_output: bool,
     /// How long a changed output may wait to be written; 0 writes immediately.
     pub(super) update_interval: Duration,
-    /// Whether writes to the catalog need a token.
+    /// Whether ACLs apply when the agent starts.
     pub(super) acl_enabled: bool,
     /// First and last port for sidecars.
     pub(super) sidecar_ports: Option<(u16, u16)>,
@@ -148,7 +153,14 @@ impl Table {
         }
         for (definition, source) in definitions.checks.into_values() {
             let has_moved = moved.contains(&definition.service_id);
-            self.insert_check(definition, source, has_moved, now);
+            let registrant = match &definitions.registrant {
+                Some(permissions) => permissions.clone(),
+                None if source == Source::File || !self.settings.acl_enabled => {
+                    Permissions::Unrestricted
+                }
+                None => Permissions::Unresolved,
+            };
+            self.insert_check(definition, source, registrant, has_moved, now);
         }
         self.refresh(now);
     }
@@ -231,7 +243,7 @@ impl Table {
 
     /// Lends a check the token of an authorized report. Returns whether that is a new one.
     pub(super) fn lend_token(&mut self, id: &str, secret: &Secret) -> bool {
-        let token = self.token_or(secret, CatalogToken::Default);
+        let token = token_or(secret, CatalogToken::Default);
         // An agent accepts a deleted token while that is cached, which must not displace a valid one.
         if self.token_of_check(id) == Some(&token) {
             return false;
@@ -243,7 +255,7 @@ impl Table {
 
     /// Lends the token of an authorized request to the maintenance check of a service, also for its removal.
     pub(super) fn lend_token_for_maintenance(&mut self, service: &str, secret: &Secret) {
-        let token = self.token_or(secret, CatalogToken::Default);
+        let token = token_or(secret, CatalogToken::Default);
         if let Some(own) = self.services.get_mut(service) {
             own.maintenance_token = Some(token);
         }
@@ -272,7 +284,7 @@ impl Table {
             row: reuse(old.map(|old| &old.row), row),
             sidecar: definition.sidecar,
             defined_tags: definition.service.tags.clone(),
-            token: self.token_for(&definition.token, &source),
+            token: token_for(&definition.token, &source),
             maintenance_token: old.and_then(|old| old.maintenance_token.clone()),
             source,
         };
@@ -287,6 +299,7 @@ impl Table {
         &mut self,
         definition: CheckDefinition,
         source: Source,
+        registrant: Permissions,
         has_moved: bool,
         now: Instant,
     ) {
@@ -327,9 +340,10 @@ impl Table {
         let has_token = service.is_empty() || !definition.token.0.is_empty();
         let own = LocalCheck {
             row: reuse(old.map(|old| &old.row), row),
-            token: has_token.then(|| self.token_for(&definition.token, &source)),
+            token: has_token.then(|| token_for(&definition.token, &source)),
             source,
             lent_token: None,
+            registrant,
             has_new_target: has_new_target
                 || old.is_some_and(|old| old.has_new_target && old.awaits_result),
             awaits_result: !matches!(definition.kind, Kind::Ttl(_) | Kind::Maintenance)
@@ -389,22 +403,21 @@ impl Table {
             }
         }
     }
+}
 
-    fn token_for(&self, token: &Secret, source: &Source) -> CatalogToken {
-        match source {
-            Source::File => self.token_or(token, CatalogToken::Files),
-            Source::Api(_) | Source::Damaged => self.token_or(token, CatalogToken::Default),
-        }
+fn token_for(token: &Secret, source: &Source) -> CatalogToken {
+    match source {
+        Source::File => token_or(token, CatalogToken::Files),
+        Source::Api(_) | Source::Damaged => token_or(token, CatalogToken::Default),
     }
+}
 
-    fn token_or(&self, token: &Secret, default: CatalogToken) -> CatalogToken {
-        if !self.settings.acl_enabled {
-            CatalogToken::Agent
-        } else if token.0.is_empty() {
-            default
-        } else {
-            CatalogToken::Explicit(token.clone())
-        }
+/// The agent's own ACL settings do not count here, because the servers may check tokens anyway.
+fn token_or(token: &Secret, default: CatalogToken) -> CatalogToken {
+    if token.0.is_empty() {
+        default
+    } else {
+        CatalogToken::Explicit(token.clone())
     }
 }
 

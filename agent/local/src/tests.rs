@@ -15,6 +15,8 @@ use tokio::time::Instant;
 
 use super::definitions::Source;
 use super::{CatalogToken, Error, Local, MemberPeriod, NODE_MAINTENANCE, Servers, Settings};
+use crate::LocalView;
+use agent_acl::Permissions;
 use agent_config::service_definition::RawDefinition;
 use agent_env::{Env, MemoryDisk};
 use agent_rpc::{Error as RpcError, ReadOptions, Reply};
@@ -79,29 +81,40 @@ fn ids(local: &Local) -> (Vec<String>, Vec<String>) {
     (services, local.checks().into_keys().collect())
 }
 
+impl Local {
+    fn open_view(&self) -> LocalView<'_> {
+        self.view(Permissions::Unrestricted)
+    }
+}
+
 #[tokio::test]
 async fn registrations_from_the_api_survive_a_restart() {
     let agent = TestAgent::new();
     let local = agent.restart(&[]).await;
     let web = json!({"name": "web", "id": "a/b c", "check": {"ttl": "1h"}});
     local
+        .open_view()
         .register_service(&service(&web), false)
         .await
         .expect("valid");
     local
+        .open_view()
         .register_check(&check(json!({"Name": "disk", "TTL": "1h"})))
         .await
         .expect("valid");
     let long = "x".repeat(1000);
     local
+        .open_view()
         .register_check(&check(json!({"Name": long, "TTL": "1h"})))
         .await
         .expect("valid");
     local
+        .open_view()
         .heartbeat("service:a/b c", CheckStatus::Passing, "fine", &NO_TOKEN)
         .await
         .expect("a TTL check");
     local
+        .open_view()
         .set_maintenance(None, Some("repairs"), "")
         .await
         .expect("valid");
@@ -122,10 +135,26 @@ async fn registrations_from_the_api_survive_a_restart() {
         local.check(NODE_MAINTENANCE).expect("kept").row.notes,
         "repairs"
     );
-    local.deregister_service("a/b c").await.expect("there");
-    local.deregister_check("disk").await.expect("there");
-    local.deregister_check(&long).await.expect("there");
-    local.set_maintenance(None, None, "").await.expect("there");
+    local
+        .open_view()
+        .deregister_service("a/b c")
+        .await
+        .expect("there");
+    local
+        .open_view()
+        .deregister_check("disk")
+        .await
+        .expect("there");
+    local
+        .open_view()
+        .deregister_check(&long)
+        .await
+        .expect("there");
+    local
+        .open_view()
+        .set_maintenance(None, None, "")
+        .await
+        .expect("there");
     let local = agent.restart(&[]).await;
     assert_eq!(ids(&local), (vec![], vec![]));
 }
@@ -141,8 +170,13 @@ async fn restored_check_expires_in_time_although_the_clock_was_set_back() {
     let mut agent = TestAgent::new();
     let local = agent.restart(&[]).await;
     let disk = check(json!({"Name": "disk", "TTL": "30s"}));
-    local.register_check(&disk).await.expect("valid");
     local
+        .open_view()
+        .register_check(&disk)
+        .await
+        .expect("valid");
+    local
+        .open_view()
         .heartbeat("disk", CheckStatus::Passing, "", &NO_TOKEN)
         .await
         .expect("a TTL check");
@@ -161,6 +195,7 @@ async fn files_take_precedence_over_persisted_services() {
     let local = agent.restart(&[]).await;
     let web = |port: u16| json!({"name": "web", "port": port});
     local
+        .open_view()
         .register_service(&service(&web(1)), false)
         .await
         .expect("valid");
@@ -179,6 +214,7 @@ async fn reload_applies_completely_or_not_at_all() {
         .restart(&[json!({"name": "web", "check": {"ttl": "1h"}})])
         .await;
     local
+        .open_view()
         .heartbeat("service:web", CheckStatus::Passing, "", &NO_TOKEN)
         .await
         .expect("a TTL check");
@@ -203,7 +239,11 @@ async fn check_in_a_file_may_belong_to_a_service_from_the_api() {
     let agent = TestAgent::new();
     let local = agent.restart(&[]).await;
     let web = service(&json!({"name": "web", "id": "w1"}));
-    local.register_service(&web, false).await.expect("valid");
+    local
+        .open_view()
+        .register_service(&web, false)
+        .await
+        .expect("valid");
     let in_file = [check(json!({"Name": "c", "TTL": "1h", "ServiceID": "w1"}))];
     local.reload(&[], &in_file).expect("the service is there");
     let local = agent.local();
@@ -220,7 +260,10 @@ async fn scripts_run_only_from_permitted_sources() {
     let agent = TestAgent::new();
     let local = agent.restart(&[]).await;
     let script = json!({"Name": "c", "Args": ["true"], "Interval": "1h"});
-    let refused = local.register_check(&check(script.clone())).await;
+    let refused = local
+        .open_view()
+        .register_check(&check(script.clone()))
+        .await;
     assert!(matches!(refused, Err(Error::NoScripts)));
     assert_eq!(ids(&local).1, Vec::<String>::new());
     local.reload(&[], &[check(script)]).expect("from a file");
@@ -233,19 +276,23 @@ async fn other_checks_of_a_service_stay_unless_replaced() {
     let two = json!({"name": "web", "checks": [{"ttl": "1h"}, {"ttl": "1h"}]});
     let one = json!({"name": "web", "check": {"ttl": "1h", "checkid": "only"}});
     local
+        .open_view()
         .register_service(&service(&two), false)
         .await
         .expect("valid");
     local
+        .open_view()
         .set_maintenance(Some("web"), Some(""), "")
         .await
         .expect("valid");
     local
+        .open_view()
         .register_service(&service(&one), false)
         .await
         .expect("valid");
     assert_eq!(ids(&local).1.len(), 4);
     local
+        .open_view()
         .register_service(&service(&one), true)
         .await
         .expect("valid");
@@ -261,9 +308,17 @@ async fn sidecar_is_registered_and_removed_with_its_service_and_keeps_its_port()
     assert_eq!(port(&local, "db-sidecar-proxy"), 21001);
     let web = json!({"name": "web", "port": 80, "connect": {"sidecar_service": {}}});
     let web = service(&web);
-    local.register_service(&web, false).await.expect("valid");
+    local
+        .open_view()
+        .register_service(&web, false)
+        .await
+        .expect("valid");
     assert_eq!(port(&local, "web-sidecar-proxy"), 21002);
-    local.register_service(&web, false).await.expect("valid");
+    local
+        .open_view()
+        .register_service(&web, false)
+        .await
+        .expect("valid");
     assert_eq!(
         port(&local, "web-sidecar-proxy"),
         21002,
@@ -281,7 +336,11 @@ async fn sidecar_is_registered_and_removed_with_its_service_and_keeps_its_port()
         ["cache", "cache-sidecar-proxy", "web", "web-sidecar-proxy"]
     );
     assert_eq!(port(&local, "cache-sidecar-proxy"), 21000);
-    local.deregister_service("web").await.expect("there");
+    local
+        .open_view()
+        .deregister_service("web")
+        .await
+        .expect("there");
     local.reload(&[], &[]).expect("valid");
     assert_eq!(ids(&local), (vec![], vec![]));
     let local = agent.restart(&[]).await;
@@ -307,7 +366,11 @@ async fn service_with_a_sidecars_name_is_not_removed_as_a_sidecar() {
     for name in ["web", "web-sidecar-proxy"] {
         register(&local, name).await;
     }
-    local.deregister_service("web").await.expect("there");
+    local
+        .open_view()
+        .deregister_service("web")
+        .await
+        .expect("there");
     assert_eq!(ids(&local).0, ["web-sidecar-proxy"]);
 }
 
@@ -462,7 +525,7 @@ async fn agent_stops_immediately() {
 /// Registers a service with this name through the API.
 async fn register(local: &Local, name: &str) {
     let definition = service(&json!({"name": name}));
-    let registered = local.register_service(&definition, false).await;
+    let registered = local.open_view().register_service(&definition, false).await;
     registered.expect("valid");
 }
 
@@ -474,7 +537,11 @@ async fn registration_is_in_the_catalog_when_it_returns() {
     local.start(servers.clone());
     register(&local, "web").await;
     assert_eq!(servers.services(), ["web"]);
-    local.deregister_service("web").await.expect("there");
+    local
+        .open_view()
+        .deregister_service("web")
+        .await
+        .expect("there");
     assert_eq!(servers.services(), Vec::<String>::new());
     // Without a leader, it waits as long as Consul does, and the catalog follows later.
     *servers.error.lock().unwrap() = Some(RpcError::NoLeader);
@@ -515,7 +582,11 @@ async fn client_has_time_for_its_next_report_without_a_leader() {
     let agent = TestAgent::new();
     let local = agent.restart(&[]).await;
     let disk = check(json!({"Name": "disk", "TTL": "1s"}));
-    local.register_check(&disk).await.expect("valid");
+    local
+        .open_view()
+        .register_check(&disk)
+        .await
+        .expect("valid");
     local.start(TestServers::new(Some(RpcError::NoLeader)));
     for status in [
         CheckStatus::Passing,
@@ -523,7 +594,10 @@ async fn client_has_time_for_its_next_report_without_a_leader() {
         CheckStatus::Passing,
     ] {
         let start = Instant::now();
-        let reported = local.heartbeat("disk", status, "", &NO_TOKEN).await;
+        let reported = local
+            .open_view()
+            .heartbeat("disk", status, "", &NO_TOKEN)
+            .await;
         reported.expect("a TTL check");
         assert!(start.elapsed() < Duration::from_millis(900));
     }
@@ -568,10 +642,17 @@ async fn broken_disk_keeps_neither_critical_services_nor_other_checks() {
         "check": {"ttl": "10s", "deregister_critical_service_after": "1m"},
         "connect": {"sidecar_service": {"port": 81, "check": {"ttl": "1h"}}},
     });
-    let registered = local.register_service(&service(&web), false).await;
+    let registered = local
+        .open_view()
+        .register_service(&service(&web), false)
+        .await;
     registered.expect("valid");
     let other = check(json!({"Name": "other", "TTL": "75s", "Status": "passing"}));
-    local.register_check(&other).await.expect("valid");
+    local
+        .open_view()
+        .register_check(&other)
+        .await
+        .expect("valid");
     let start = Instant::now();
     disk.cut_power_after(0);
     let mut version = local.watch();

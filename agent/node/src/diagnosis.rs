@@ -63,6 +63,7 @@ pub fn problems(
             found.extend(non_voters::problems(observed, servers, unix_ms));
             found.extend(servers::problems(observed, health, servers));
             found.extend(members::failed(observed, servers));
+            found.extend(members::acl_mismatch(observed));
             found.extend(takeover::missing_agents(observed));
             found.extend(unusable_first_root(observed, unix_ms));
             found.extend(damaged_root(observed));

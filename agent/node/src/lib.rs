@@ -43,15 +43,15 @@ pub use health::observations::ClusterObservations;
 pub use limits::Limiter;
 pub use local::ReloadError;
 pub use membership::Membership;
+pub use membership::visible::{AgentVersions, Members};
 pub use membership::wan::UnreachableDatacenter;
 pub use membership::wan::node_of_wan_name;
 pub use proxies::OpenStream;
 pub use proxies::Proxies;
-pub use route::found::{Found, Version};
+pub use route::found::{Found, Version, WholeCatalog};
 pub use route::snapshot::Snapshot;
 pub use route::{CacheControl, Route};
 pub use security::certificates::LeafWatch;
-pub use security::keyring::skipped_by_keyring;
 pub use security::tokens::{AgentTokens, TokenUse};
 pub use start::encryption as gossip_encryption;
 pub use start::node_id::is_from_image;
@@ -64,7 +64,7 @@ use self::scope::{Caller, LimitedBy, Scope};
 use self::security::access::resolver::TokenResolver;
 use self::server::Server;
 use crate::recent_events::Events;
-use agent_acl::{Access, Resource, SharedResolvedToken};
+use agent_acl::{Access, Permissions, Resource};
 use agent_config::Config;
 use agent_env::Env;
 use agent_gossip::{JoinError, Member};
@@ -272,40 +272,61 @@ impl Node {
         &self.inner.events
     }
 
-    /// Resolves the caller's token; `None` if ACLs are disabled or the caller is the agent itself.
+    /// Whether this agent checks tokens. A client also does if its servers deny by default.
+    pub fn has_acls(&self) -> bool {
+        self.inner.resolver.policy.get().is_some()
+    }
+
+    /// Whether this is a client whose servers have stricter ACL settings than its own configuration.
+    pub fn inherits_policy(&self) -> bool {
+        self.inner.resolver.policy.is_inherited()
+    }
+
+    /// The caller's permissions for the administration of this agent, to which only its own configuration applies.
+    ///
+    /// # Errors
+    /// As [`Node::permissions`].
+    pub async fn host_permissions(&self) -> Result<Permissions, Error> {
+        self.inner.resolver.host_permissions(self.route()).await
+    }
+
+    /// Resolves the caller's token to its permissions for the cluster's data.
     ///
     /// # Errors
     /// If the token does not exist; on a client also if no server resolves it and it is not cached.
-    pub fn holder(&self) -> impl Future<Output = Result<Option<SharedResolvedToken>, Error>> {
-        self.inner.resolver.holder(self.route())
+    pub fn permissions(&self) -> impl Future<Output = Result<Permissions, Error>> {
+        self.inner.resolver.permissions(self.route())
     }
 
-    /// As [`Node::holder`], with the rules that the token has in this handle's datacenter, and this agent's default policy.
+    /// As [`Node::permissions`], with the rules that the token has in this handle's datacenter, and this agent's default policy.
     ///
     /// # Errors
-    /// As [`Node::holder`], and if that datacenter is unreachable.
-    pub async fn holder_in_datacenter(&self) -> Result<Option<SharedResolvedToken>, Error> {
-        self.inner.resolver.holder_in_datacenter(self.route()).await
+    /// As [`Node::permissions`], and if that datacenter is unreachable.
+    pub async fn permissions_in_datacenter(&self) -> Result<Permissions, Error> {
+        self.inner
+            .resolver
+            .permissions_in_datacenter(self.route())
+            .await
     }
 
-    /// As [`Node::holder`], but if the servers are slow, a client uses the token that it has cached. Their response then
+    /// As [`Node::permissions`], but if the servers are slow, a client uses the token that it has cached. Their response then
     /// only updates the cache.
     ///
     /// # Errors
-    /// As [`Node::holder`].
-    pub async fn holder_of_report(&self) -> Result<Option<SharedResolvedToken>, Error> {
-        self.inner.resolver.holder_of_report(self.route()).await
+    /// As [`Node::permissions`].
+    pub async fn permissions_of_report(&self) -> Result<Permissions, Error> {
+        self.inner
+            .resolver
+            .permissions_of_report(self.route())
+            .await
     }
 
     /// Checks that the caller has access to a resource of this agent.
     ///
     /// # Errors
-    /// As [`Node::holder`], and if the permission is missing.
+    /// As [`Node::permissions`], and if the permission is missing.
     pub async fn need(&self, resource: Resource, name: &str, access: Access) -> Result<(), Error> {
-        match self.holder().await? {
-            Some(holder) => Ok(holder.need(resource, name, access)?),
-            None => Ok(()),
-        }
+        Ok(self.permissions().await?.need(resource, name, access)?)
     }
 
     /// The initial management token that a leader with this configuration creates. `None` on a client, and for a datacenter

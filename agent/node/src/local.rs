@@ -7,7 +7,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 use uuid::Uuid;
 
 use super::{Error, Gauge, Node, ReadOptions, Reply};
-use agent_acl::{Access, Resource};
+use agent_acl::{Access, Permissions, Resource};
 use agent_config::Config;
 use agent_leader::own_row;
 use agent_local::{CatalogToken, Cause, MemberPeriod, Row, Servers, Settings, SyncReport};
@@ -15,7 +15,7 @@ use agent_state::{Command, Outcome, Query};
 use agent_tls::Tls;
 
 /// Settings of local services and checks, from the configuration.
-pub(super) fn settings(config: &Config, id: Uuid, tls: Arc<Tls>) -> Settings {
+pub(super) fn settings(config: &Config, id: Uuid, tls: Arc<Tls>, acl_enabled: bool) -> Settings {
     let checks = config.check_settings;
     Settings {
         node: own_row(config, id),
@@ -27,7 +27,7 @@ pub(super) fn settings(config: &Config, id: Uuid, tls: Arc<Tls>) -> Settings {
         scripts_from_files: checks.enable_script_checks || checks.enable_local_script_checks,
         sidecar_ports: config.ports.sidecar,
         expose_ports: config.expose_ports,
-        acl_enabled: config.acl.enabled,
+        acl_enabled,
         tls: Some(tls),
     }
 }
@@ -85,22 +85,14 @@ impl Node {
     }
 
     /// The rows that cannot be synced, without the names that the caller may not read.
-    pub(super) async fn visible_sync_report(&self) -> SyncReport {
+    pub(super) fn visible_sync_report(&self, permissions: &Permissions) -> SyncReport {
         let mut report = self.local().sync_report();
-        if report.rows.iter().all(|one| one.row == Row::Node) {
-            return report;
-        }
-        let holder = self.holder().await;
         for one in &mut report.rows {
             let (resource, name) = match one.service_name.as_str() {
                 "" => (Resource::Node, self.config().node_name.as_str()),
                 service => (Resource::Service, service),
             };
-            let may_read = holder.as_ref().is_ok_and(|holder| {
-                holder
-                    .iter()
-                    .all(|holder| holder.may(resource, name, Access::Read))
-            });
+            let may_read = permissions.may(resource, name, Access::Read);
             if let (Row::Service(id) | Row::Check(id), false) = (&mut one.row, may_read) {
                 "<hidden>".clone_into(id);
                 "names and details need service:read and node:read"

@@ -7,6 +7,7 @@ pub(super) mod join;
 pub(super) mod join_again;
 pub(super) mod leave;
 pub(super) mod versions;
+pub(super) mod visible;
 pub(super) mod wan;
 
 use std::collections::BTreeSet;

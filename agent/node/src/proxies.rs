@@ -206,7 +206,7 @@ impl Proxies {
         }
         route.fetch_primary_token().await;
         let store = server.shared.load();
-        let holder = server.holder(&store, &route.scope.caller)?;
+        let permissions = server.permissions(&store, &route.scope.caller)?;
         if store.is_large(&Query::NodeInfos { node: None }) {
             agent_env::move_to_pool().await;
         }
@@ -222,7 +222,7 @@ impl Proxies {
         };
         let own = self.with_report_time(self.own_proxies());
         let reported = own.iter().chain(reports.iter().flat_map(|all| all.iter()));
-        Ok(list::join(store.proxies(), reported, holder.as_deref()))
+        Ok(list::join(store.proxies(), reported, &permissions))
     }
 
     async fn gather_proxies(&self, route: Route<'_>, server: &Server) -> Result<ProxyList, Error> {
@@ -271,7 +271,7 @@ impl Proxies {
                     agent: self.config.node_name.clone(),
                     proxies: self.with_report_time(current.0.clone()),
                 };
-                let agent = Scope::default().with_caller(tokens.agent());
+                let agent = Scope::of(tokens.agent());
                 match router
                     .route(&agent)
                     .ask_until_accepted(&request, ASK_TIMEOUT)

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
+use agent_acl::{Filtered, Permissions, Resource};
 use agent_gossip::UserEvent;
 use agent_state::filter::pattern;
 pub use agent_types::event::index_of;
@@ -146,9 +147,11 @@ impl Events {
         self.count.send_modify(|count| *count += 1);
     }
 
-    /// All stored events, the oldest first.
-    pub fn list(&self) -> Vec<Arc<UserEvent>> {
-        self.lock().iter().cloned().collect()
+    /// The events that the caller may read, oldest first. `name` selects those with that name.
+    pub fn list(&self, name: Option<&str>, permissions: &Permissions) -> Filtered<Arc<UserEvent>> {
+        let mut events: Vec<_> = self.lock().iter().cloned().collect();
+        events.retain(|event| name.is_none_or(|name| event.name == name));
+        permissions.filter(events, |event| (Resource::Event, &event.name))
     }
 
     /// Notifies of new events. The value is the number of events so far.
@@ -230,7 +233,7 @@ mod tests {
                 ..UserEvent::default()
             }));
         }
-        let events = events.list();
+        let events = events.list(None, &Permissions::Unrestricted).rows;
         assert_eq!((events.len(), events[0].ltime), (EVENTS_MAX, 2));
         assert!(watch.has_changed().unwrap());
         assert_eq!(*watch.borrow_and_update(), EVENTS_MAX as u64 + 2);

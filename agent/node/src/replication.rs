@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{AgentTokens, Route, Router, Scope};
+use super::{AgentTokens, Caller, Route, Router, Scope};
 use crate::LimitedBy;
 use crate::{Error, ReadOptions, Server};
 use agent_rpc::{Replicated, ReplicationProblem};
@@ -143,7 +143,7 @@ pub(crate) async fn replicate_from_primary(
     // A limit in the primary must not hold up a denial or the deletion of a token.
     let scope = Scope {
         limited_by: LimitedBy::Nobody,
-        ..Scope::default()
+        ..Scope::of(Caller::Agent)
     };
     let (server, own_route) = (&*server, router.route(&scope));
     let datacenter = &server.config.primary_datacenter;

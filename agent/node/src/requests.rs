@@ -10,7 +10,7 @@ use super::{Error, LeafWatch, Node, PeerRef};
 use crate::limits::Operation;
 use agent_acl::login::{Login, LoginResponse, OidcCallback, OidcMethod, OidcRequest, OidcStart};
 use agent_acl::replication::ReplicationStatus;
-use agent_acl::{Access, Resource};
+use agent_acl::{Access, Permissions, Resource};
 use agent_ca::{SharedLeaf, Update};
 use agent_gossip::UserEvent;
 use agent_leader::autopilot::ClusterHealth;
@@ -189,8 +189,11 @@ impl Node {
         self.route().check_rate_limit(|| Operation::FIRE)?;
         match &self.scope.remote_datacenter {
             None => {
-                let holder = self.holder().await?;
-                if holder.is_some_and(|h| !h.may(Resource::Event, &event.name, Access::Write)) {
+                if !self
+                    .permissions()
+                    .await?
+                    .may(Resource::Event, &event.name, Access::Write)
+                {
                     return Err(Error::Denied("Permission denied".into()));
                 }
                 // Its Lamport clock is behind, so the pool would discard the event after the join.
@@ -219,13 +222,15 @@ impl Node {
     /// index above `min_index`, and then returns the old one.
     ///
     /// # Errors
-    /// If no valid certificate is cached and the leader signs none.
+    /// Without `service:write`, or if no valid certificate is cached and the leader signs none.
     pub async fn leaf(
         &self,
+        permissions: &Permissions,
         service: &str,
         min_index: u64,
         wait: Duration,
     ) -> Result<(SharedLeaf, bool), Error> {
+        permissions.need(Resource::Service, service, Access::Write)?;
         let mut watch = self.watch_leaf(service, &[]);
         watch.index = min_index;
         watch.wait(self.route(), wait).await

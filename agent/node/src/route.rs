@@ -604,8 +604,12 @@ impl<'a> Route<'a> {
     pub(crate) fn with_caller_token(self, request: &Request) -> Option<Request> {
         match (&self.scope.caller, request) {
             (Caller::Agent, _) | (_, Request::WithToken { .. }) => None,
-            // Without a wrapper, servers that do not support ACLs yet accept it too.
-            (Caller::Token(secret), _) if secret.is_empty() && !self.router.config.acl.enabled => {
+            // A request without a wrapper is anonymous, but that for the Raft configuration counts as an agent's own.
+            (Caller::Token(secret), _)
+                if secret.is_empty()
+                    && !self.router.config.acl.enabled
+                    && !matches!(request, Request::RaftConfiguration(_)) =>
+            {
                 None
             }
             (Caller::Token(secret), request) => Some(Request::WithToken {

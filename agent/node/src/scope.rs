@@ -6,8 +6,8 @@ use super::Node;
 use agent_config::Config;
 use agent_state::ANONYMOUS_SECRET;
 
-/// The settings that all requests of a [`Node`] handle share. The default is the agent itself, in its own datacenter.
-#[derive(Clone, Default)]
+/// The settings that all requests of a [`Node`] handle share.
+#[derive(Clone)]
 pub(crate) struct Scope {
     /// The target datacenter; `None` for the agent's own.
     pub(crate) remote_datacenter: Option<Arc<str>>,
@@ -16,23 +16,21 @@ pub(crate) struct Scope {
 }
 
 /// Whose permissions a handle's requests have.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Caller {
     /// The agent itself: the local server allows everything. Other servers treat its requests as anonymous.
-    #[default]
     Agent,
     /// The token with this secret id; empty for the anonymous token.
     Token(Arc<str>),
 }
 
 /// Whose rate limits apply to the requests of a handle.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum LimitedBy {
     Nobody,
     /// The servers that they are sent to.
     Servers,
     /// This agent, too.
-    #[default]
     All,
 }
 
@@ -47,6 +45,15 @@ impl Caller {
 }
 
 impl Scope {
+    /// The scope of a caller in this agent's datacenter.
+    pub(crate) fn of(caller: Caller) -> Self {
+        Self {
+            remote_datacenter: None,
+            caller,
+            limited_by: LimitedBy::All,
+        }
+    }
+
     pub(crate) fn with_caller(&self, caller: Caller) -> Self {
         Self {
             caller,

@@ -43,6 +43,8 @@ pub(crate) struct Server {
     pub(super) held_snapshots: route::snapshot::HeldSnapshots,
     /// ACL checks; `None` if ACLs are disabled.
     pub(super) authorizer: Option<security::access::Authorizer>,
+    /// The locks of writes in flight; `None` if ACLs are disabled.
+    pub(super) row_locks: Option<Arc<agent_leader::RowLocks>>,
     /// The leader's work on tokens.
     pub(super) acl_duty: Arc<AclDuty>,
     /// The features that commands may use.
@@ -94,6 +96,7 @@ impl Server {
             reply_memory: limits::ReplyMemory::default(),
             held_snapshots: Default::default(),
             authorizer: security::access::Authorizer::new(config, env, metrics),
+            row_locks: config.acl.enabled.then(Arc::default),
             acl_duty: AclDuty::new(&config.acl, config.acl_replication()),
             features: Arc::default(),
             timings: Arc::new(agent_leader::Timings::new(metrics)),

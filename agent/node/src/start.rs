@@ -29,9 +29,10 @@ use super::route::watch_leader_contact;
 use super::security::certificates::certify::follow_mesh_roots;
 use super::security::certificates::own_certificate::{CertificateRenewal, warn_of_expiry};
 use super::{
-    AgentTokens, Health, Inner, Limiter, Membership, Node, Phase, Proxies, Router, Scope, Server,
-    TokenResolver, listen,
+    AgentTokens, Caller, Health, Inner, Limiter, Membership, Node, Phase, Proxies, Router, Scope,
+    Server, TokenResolver, listen,
 };
+use crate::security::access::policy::{EffectivePolicy, POLICY_TAG};
 use agent_config::{AclReplication, Bootstrap, Config};
 use agent_env::Env;
 use agent_gossip::{self, Gossip, Tags};
@@ -173,9 +174,10 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     let node_id = node_id::load_or_create(&env, &config)?;
     let pool = gossip_settings(&config, node_id, tags(&config, node_id));
     agent_gossip::check_not_running(&env, &pool).await?;
+    let policy = EffectivePolicy::load(&env, &config);
     let local = Local::new(
         env.clone(),
-        super::local::settings(&config, node_id, tls.clone()),
+        super::local::settings(&config, node_id, tls.clone(), policy.get().is_some()),
     );
     local.open(&config.services, &config.checks).await?;
     let addresses: AddressBook = Arc::new(ArcSwap::from_pointee(BTreeMap::new()));
@@ -246,7 +248,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
             tokens: tokens.clone(),
             limiter,
             router: router.clone(),
-            resolver: TokenResolver::new(&env, &config, &membership, &tokens, &metrics),
+            resolver: TokenResolver::new(&env, &config, &membership, &tokens, &policy, &metrics),
             health: health.clone(),
             proxies: Proxies::new(&env, &config, &membership, server, &local),
             local,
@@ -258,7 +260,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
             dropped: Arc::default(),
             tasks: std::sync::Mutex::default(),
         }),
-        scope: Scope::default(),
+        scope: Scope::of(Caller::Agent),
     };
 
     if let Some(wan) = &membership.wan {
@@ -323,6 +325,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
         node.spawn(follow_mesh_roots(server.clone(), tls));
     }
     if !node.is_server() {
+        node.spawn(policy.follow(node.env().clone(), membership.lan.clone()));
         let proxies = node.inner.proxies.clone();
         node.spawn(proxies.report_proxies(router.clone(), tokens.clone()));
         node.spawn(router.clone().close_idle_connections());
@@ -393,6 +396,7 @@ impl Node {
             is_secondary: config.is_secondary(),
             acl: server.acl_duty.clone(),
             features: server.features.clone(),
+            row_locks: server.row_locks.clone(),
             timings: server.timings.clone(),
         };
         self.spawn_timer(duties.run());
@@ -550,6 +554,9 @@ fn tags(config: &Config, node_id: Uuid) -> Tags {
     ]);
     let mut put = |name: &str, value: String| tags.insert(name, value);
     put("id", node_id.to_string());
+    if config.acl.enabled {
+        put(POLICY_TAG, config.acl.default_policy.name().to_owned());
+    }
     if !config.server {
         put("role", "node".to_owned());
         return tags;

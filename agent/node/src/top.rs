@@ -9,7 +9,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 
 use super::{Caller, Error, Node};
-use agent_acl::{Access, Resource};
+use agent_acl::{Access, Permissions, Resource};
 use agent_gossip::Status;
 use agent_rpc::{Answer, Request, TrafficReport, TrafficRow};
 
@@ -77,11 +77,9 @@ impl Node {
     /// This agent's counts, without secrets and without the names that the caller may not read.
     async fn own_traffic(&self) -> Result<TrafficReport, Error> {
         let node = self.clone().without_rate_limits();
-        node.need(Resource::Operator, "", Access::Read).await?;
-        let holder = node.holder().await?;
-        let may_read = |resource, name: &str| {
-            (holder.as_ref()).is_none_or(|holder| holder.may(resource, name, Access::Read))
-        };
+        let permissions = node.permissions().await?;
+        permissions.need(Resource::Operator, "", Access::Read)?;
+        let may_read = |resource, name: &str| permissions.may(resource, name, Access::Read);
         let mut report = self.inner.limiter.traffic.report(Instant::now());
         let describes = may_read(Resource::Acl, "");
         let named = report
@@ -116,8 +114,10 @@ impl Node {
     async fn name_token(&self, row: &mut TrafficRow, with_description: bool) {
         let secret = std::mem::replace(&mut row.name, "(unknown token)".to_owned());
         let node = self.with_caller(Caller::Token(secret.as_str().into()));
-        if let Ok(Ok(Some(holder))) = timeout(ASK_TIMEOUT / 3, node.holder()).await {
-            row.name = holder.accessor().to_string();
+        if let Ok(Ok(Permissions::Token(token))) =
+            timeout(ASK_TIMEOUT / 3, node.permissions()).await
+        {
+            row.name = token.accessor().to_string();
         }
         let server = self.server().filter(|_| with_description);
         if let Some(token) = server.and_then(|one| one.shared.load().acl().token_of(&secret)) {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use openraft::Raft;
+use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::RaftError;
 use openraft::raft::linearizable_read::LinearizerOption;
 use tokio::sync::oneshot;
@@ -35,10 +36,20 @@ const READ_INDEX_BATCHES_MAX: usize = 1;
 
 type Answer<T> = oneshot::Sender<Result<T, Error>>;
 
+/// What a proposal relies on until it is applied, even if its caller no longer waits.
+pub struct Precondition {
+    /// The term in which the command was decided. In any other term, it is not proposed.
+    pub term: u64,
+    /// Released when the command is applied, or can no longer be applied in this term.
+    pub locks: Box<dyn Send + Sync>,
+}
+
+type Proposal = (Bytes, (Answer<Outcome>, Option<Box<Precondition>>));
+
 /// Sends proposals to Raft in batches.
 pub(super) struct ProposalBatcher {
     raft: Raft<TypeConfig, StateMachine>,
-    queue: BatchQueue<(Bytes, Answer<Outcome>)>,
+    queue: BatchQueue<Proposal>,
     telemetry: Arc<Telemetry>,
 }
 
@@ -55,27 +66,44 @@ impl ProposalBatcher {
     }
 
     /// Proposes an encoded command. Returns its outcome once it is committed and applied on this server.
-    pub(super) async fn propose(self: &Arc<Self>, command: Bytes) -> Result<Outcome, Error> {
+    pub(super) async fn propose(
+        self: &Arc<Self>,
+        command: Bytes,
+        precondition: Option<Box<Precondition>>,
+    ) -> Result<Outcome, Error> {
         let (answer, outcome) = oneshot::channel();
         let bytes = command.len();
-        self.add((command, answer), bytes);
+        self.add((command, (answer, precondition)), bytes);
         // Dropped without an answer only when the runtime stops. The outcome is then unknown.
         outcome.await.unwrap_or(Err(Error::Unknown))
     }
 }
 
 impl Batcher for ProposalBatcher {
-    type Request = (Bytes, Answer<Outcome>);
+    type Request = Proposal;
 
     fn queue(&self) -> &BatchQueue<Self::Request> {
         &self.queue
     }
 
-    fn is_abandoned((_, answer): &Self::Request) -> bool {
+    fn is_abandoned((_, (answer, _)): &Self::Request) -> bool {
         answer.is_closed()
     }
 
-    async fn run_batch(&self, batch: Vec<Self::Request>) {
+    async fn run_batch(&self, mut batch: Vec<Self::Request>) {
+        let term = || self.raft.metrics().borrow_watched().current_term;
+        let is_outdated = |(_, (_, precondition)): &mut Proposal| {
+            precondition
+                .as_ref()
+                .is_some_and(|decided| decided.term != term())
+        };
+        for (_, (answer, _)) in batch.extract_if(.., is_outdated) {
+            let _ = answer.send(Err(Error::NotLeader));
+        }
+        if batch.is_empty() {
+            return;
+        }
+
         let (commands, answers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
         let commands = commands.into_iter().map(Payload);
         let started = Instant::now();
@@ -84,7 +112,7 @@ impl Batcher for ProposalBatcher {
             Ok(results) => results.fuse(),
             Err(fatal) => {
                 let error = stopped(&fatal);
-                for answer in answers {
+                for (answer, _precondition) in answers {
                     // The caller may have been dropped; the same below.
                     let _ = answer.send(Err(error.clone()));
                 }
@@ -92,7 +120,7 @@ impl Batcher for ProposalBatcher {
             }
         };
         let mut committed = 0;
-        for answer in answers {
+        for (answer, _precondition) in answers {
             let result = match results.next().await {
                 Some(Ok(result)) => result
                     .map(|written| written.response)

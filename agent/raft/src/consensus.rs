@@ -14,7 +14,7 @@ use openraft::{Config, Instant as _, Raft, ServerState, SnapshotPolicy};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::batch::{ProposalBatcher, ReadIndexBatcher};
+use super::batch::{Precondition, ProposalBatcher, ReadIndexBatcher};
 use super::confirmation::DirectConfirmation;
 use super::contacts::{Contacts, Quorum};
 use super::epochs::Epochs;
@@ -508,13 +508,17 @@ impl Consensus {
     /// Proposes an encoded command. Returns its outcome once it is committed and applied on this server.
     ///
     /// Not cancel safe: a dropped call may still be committed.
-    pub async fn propose(&self, command: Bytes) -> Result<Outcome, Error> {
+    pub async fn propose(
+        &self,
+        command: Bytes,
+        precondition: Option<Box<Precondition>>,
+    ) -> Result<Outcome, Error> {
         self.check_disk_space()?;
         let batcher = match agent_env::is_timers_thread() {
             true => &self.timer_proposals,
             false => &self.proposals,
         };
-        batcher.propose(command).await
+        batcher.propose(command, precondition).await
     }
 
     /// Ensures that this server is the leader and that its state machine holds every write that was acknowledged before
@@ -542,7 +546,8 @@ impl Consensus {
         self.lease.is_valid(&active, now).then_some(view)
     }
 
-    fn term(&self) -> u64 {
+    /// The current term.
+    pub fn term(&self) -> u64 {
         self.metrics.borrow_watched().current_term
     }
 

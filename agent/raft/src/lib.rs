@@ -38,7 +38,7 @@ mod telemetry;
 mod wire;
 
 pub use admission::Ineligible;
-pub use batch::{BatchQueue, Batcher};
+pub use batch::{BatchQueue, Batcher, Precondition};
 pub use blocking::run_blocking;
 pub use consensus::{Consensus, Options, StartError};
 pub use epochs::Fork;

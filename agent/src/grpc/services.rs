@@ -10,6 +10,7 @@ use tonic::Status;
 
 use super::call::Messages;
 use crate::node::{Node, ReadOptions};
+use agent_acl::Permissions;
 use agent_state::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, Answer, Query};
 
 pub(super) mod acl;
@@ -43,11 +44,12 @@ fn check_scope(namespace: &str, partition: &str) -> Result<(), Status> {
 
 /// Requires a token that exists and is not the anonymous one, whatever its permissions are.
 async fn require_any_token(node: &Node) -> Result<(), Status> {
-    match node.holder().await.map_err(Status::from)? {
-        Some(holder) if holder.accessor() == ANONYMOUS_ACCESSOR => Err(Status::unauthenticated(
+    match node.permissions().await.map_err(Status::from)? {
+        Permissions::Unrestricted => Ok(()),
+        Permissions::Token(token) if token.accessor() != ANONYMOUS_ACCESSOR => Ok(()),
+        Permissions::Token(_) | Permissions::Unresolved => Err(Status::unauthenticated(
             "this method needs an ACL token: send one in the metadata field x-consul-token",
         )),
-        _ => Ok(()),
     }
 }
 

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use super::read::{Observation, Topic};
 use super::watches::{Audience, Subscriber, Subscription, Trouble, Watches};
-use agent_acl::SharedResolvedToken;
+use agent_acl::Permissions;
 use agent_client::tls::pem;
 use agent_xds::{Fact, Facts, Need};
 
@@ -15,8 +15,8 @@ use agent_xds::{Fact, Facts, Need};
 pub(super) struct Inputs {
     watches: Arc<Watches>,
     pub(super) subscriber: Arc<Subscriber>,
-    /// The permissions of the stream's token; `None` without ACLs.
-    holder: Option<SharedResolvedToken>,
+    /// The permissions of the stream's token.
+    permissions: Permissions,
     /// The secret of the token that has registered a local proxy.
     registrant: Option<Arc<str>>,
     all: BTreeMap<Arc<Topic>, Input>,
@@ -48,31 +48,29 @@ impl Inputs {
         Self {
             watches,
             subscriber,
-            holder: None,
+            permissions: Permissions::Unresolved,
             registrant: None,
             all: BTreeMap::new(),
             has_troubles: false,
         }
     }
 
-    pub(super) fn holder(&self) -> Option<&SharedResolvedToken> {
-        self.holder.as_ref()
+    pub(super) fn permissions(&self) -> &Permissions {
+        &self.permissions
     }
 
     /// Moves to the watches that these tokens allow. Returns whether one has changed.
     pub(super) fn set_tokens(
         &mut self,
-        holder: Option<SharedResolvedToken>,
+        permissions: Permissions,
         registrant: Option<String>,
     ) -> bool {
         let is_same_registrant = self.registrant.as_deref() == registrant.as_deref();
         if !is_same_registrant {
             self.registrant = registrant.map(Arc::from);
         }
-        let before = std::mem::replace(&mut self.holder, holder);
-        let is_same =
-            |now: &SharedResolvedToken| before.is_some_and(|old| old.has_permissions_of(now));
-        if is_same_registrant && self.holder.as_ref().is_none_or(is_same) {
+        let before = std::mem::replace(&mut self.permissions, permissions);
+        if is_same_registrant && before.are_same_as(&self.permissions) {
             return false;
         }
         let moved = self
@@ -202,14 +200,15 @@ impl Inputs {
 
     fn audience(&self, topic: &Topic) -> Audience {
         let node = &self.subscriber.node;
-        match &self.holder {
-            Some(holder) if !topic.is_whole_for(holder, &node.config().datacenter) => {
-                let own: Arc<str> = node.secret().into();
-                let registrant = self.registrant.clone().filter(|secret| *secret != own);
-                Audience::Tokens { own, registrant }
-            }
-            _ => Audience::Shared,
+        if self
+            .permissions
+            .satisfy(|token| topic.is_whole_for(token, &node.config().datacenter))
+        {
+            return Audience::Shared;
         }
+        let own: Arc<str> = node.secret().into();
+        let registrant = self.registrant.clone().filter(|secret| *secret != own);
+        Audience::Tokens { own, registrant }
     }
 }
 

@@ -153,7 +153,7 @@ impl Proxy {
 
     /// The accessor ID of its token; `None` without ACLs.
     pub(super) fn accessor(&self) -> Option<Uuid> {
-        Some(self.inputs.holder()?.accessor())
+        self.inputs.permissions().accessor()
     }
 
     /// Whether it is registered with this agent.
@@ -212,16 +212,16 @@ impl Proxy {
             Registry::Catalog(node) => Some(Topic::Registrations(node.clone())),
             Registry::Agent(_) => None,
         };
-        let holder = self.node().holder().await;
+        let permissions = self.node().permissions().await;
         self.next_check = self.recheck_time(
-            holder
+            permissions
                 .as_ref()
                 .ok()
-                .and_then(|holder| holder.as_ref()?.expires_ms()),
+                .and_then(|permissions| permissions.token()?.expires_ms()),
         );
-        self.is_unconfirmed = holder.is_err();
-        let holder = match holder {
-            Ok(holder) => holder,
+        self.is_unconfirmed = permissions.is_err();
+        let permissions = match permissions {
+            Ok(permissions) => permissions,
             // Nothing is sent until a server has confirmed the token.
             Err(error) if self.built_for.is_some() && !matches!(error, Error::Denied(_)) => {
                 self.next_check = Some(Instant::now() + RECHECK_INTERVAL_MIN);
@@ -229,11 +229,12 @@ impl Proxy {
             }
             Err(error) => return Err(error.into()),
         };
-        let registrant = (holder.is_some() && self.is_local())
+        let registrant = (permissions.token().is_some() && self.is_local())
             .then(|| self.node().registration_secret(&self.id))
             .flatten();
-        self.is_outdated |= self.inputs.set_tokens(holder.clone(), registrant);
-        let grants = (holder.is_some() && self.node().is_server()).then_some(Topic::Grants);
+        self.is_outdated |= self.inputs.set_tokens(permissions.clone(), registrant);
+        let grants =
+            (permissions.token().is_some() && self.node().is_server()).then_some(Topic::Grants);
         catalog
             .into_iter()
             .chain(grants)
@@ -249,10 +250,10 @@ impl Proxy {
                 service.id
             )));
         };
-        if let Some(holder) = holder {
-            let allowed = holder.need(Resource::Service, identity, Access::Write);
-            allowed.map_err(Error::from)?;
-        }
+        let owner = (Resource::Service, identity);
+        permissions
+            .check(|token| token.need_owner(owner, &self.id, Access::Write))
+            .map_err(Error::from)?;
         if !self.is_authorized() {
             self.warn_of_old_envoy();
         }
@@ -298,8 +299,9 @@ impl Proxy {
         let (acl, now) = (&self.node().config().acl, Instant::now());
         let now_ms = self.node().env().clock.unix_ms();
         let expiry = expires_ms.map(|end| Duration::from_millis(end.saturating_sub(now_ms)));
-        let interval = acl
-            .enabled
+        let interval = self
+            .node()
+            .has_acls()
             .then(|| expiry.unwrap_or(Duration::MAX).min(acl.token_ttl / 4));
         let start = self
             .started

@@ -91,6 +91,8 @@ pub enum Kind {
     NotStored,
     /// A live server is not a voter, and is not becoming one.
     ServerNotVoting,
+    /// Clients have other ACL settings than the servers.
+    AclMismatch,
     /// A kind of another release.
     #[default]
     #[serde(other)]
@@ -123,6 +125,7 @@ impl Kind {
             | Self::ForeignCluster
             | Self::MeshRootExpiry
             | Self::FailedMembers
+            | Self::AclMismatch
             | Self::Takeover
             | Self::CriticalNodes
             | Self::CriticalServices

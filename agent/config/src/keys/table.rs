@@ -34,7 +34,7 @@ const NO_CLOUD: &str = "use provider=aws, provider=azure or provider=gce in retr
 #[rustfmt::skip]
 pub(super) const KEYS: &[(&str, Effect)] = &[
     ("acl.default_policy", Used),
-    ("acl.disabled_ttl", Removed("each agent follows its own acl.enabled")),
+    ("acl.disabled_ttl", Removed("agents never turn their ACLs off")),
     ("acl.down_policy", Used),
     ("acl.enable_insecure_jwks", Used),
     ("acl.enable_key_list_policy", Used),
@@ -60,7 +60,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("acl_agent_token", Renamed("acl.tokens.agent")),
     ("acl_datacenter", Renamed("primary_datacenter")),
     ("acl_default_policy", Renamed("acl.default_policy")),
-    ("acl_disabled_ttl", Removed("each agent follows its own acl.enabled")),
+    ("acl_disabled_ttl", Removed("agents never turn their ACLs off")),
     ("acl_down_policy", Renamed("acl.down_policy")),
     ("acl_enable_key_list_policy", Renamed("acl.enable_key_list_policy")),
     ("acl_enforce_version_8", Removed(ALWAYS_ENFORCED)),

@@ -16,11 +16,10 @@ use crate::error::Error;
 use crate::request::{Params, Request};
 use crate::response::{Body, Response, Value, empty};
 use crate::result_filter::ResultFilter;
+use crate::server::route::Agent as AgentRoute;
 use crate::{Api, Server, Settings};
-use agent_acl::Resource;
 use agent_config::discovery;
 use agent_gossip::{JoinError, Member};
-use agent_node::node_of_wan_name;
 use agent_state::filter::schema;
 use agent_types::coordinate::Coordinate;
 
@@ -127,26 +126,15 @@ fn xds_view(settings: &Settings) -> Option<serde_json::Value> {
 /// `GET /v1/agent/members`.
 pub(crate) fn members<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
     let filter = ResultFilter::from_params(&request.params, &schema::MEMBER)?;
-    let is_wan = is_wan(&request.params);
-    let members = if is_wan {
-        server.api().wan_members()
+    let pools = server.api().pools();
+    let members = if is_wan(&request.params) {
+        pools.wan(server.permissions())
     } else {
-        server.api().members()
+        pools.lan(server.permissions())
     };
-    let seen = |member: &&Arc<Member>| server.can_read(Resource::Node, node_of(member, is_wan));
-    let is_filtered = !members.iter().all(|member| seen(&member));
-    let shown = members.iter().filter(seen);
-    let members = filter.apply(shown.map(|member| MemberView::of(member)));
-    let response = server.json(&request.params, &members);
-    Ok(mark_filtered(server, response, is_filtered))
-}
-
-/// The node name of a member. Members of the WAN pool are named `NODE.DATACENTER`.
-fn node_of(member: &Member, is_wan: bool) -> &str {
-    match member.tags.get("dc") {
-        Some(datacenter) if is_wan => node_of_wan_name(&member.name, datacenter),
-        _ => &member.name,
-    }
+    let shown = filter.apply(members.rows.iter().map(|member| MemberView::of(member)));
+    let response = server.json(&request.params, &shown);
+    Ok(mark_filtered(server, response, members.is_partial))
 }
 
 /// `PUT /v1/agent/join/ADDRESS`: joins the gossip pool of that agent.
@@ -267,7 +255,10 @@ pub(crate) fn metrics_stream<A: Api>(server: &Server<A>) -> Response {
         Some((Bytes::from(line), (metrics, gauges, false)))
     });
     let lines = lines.take_until(server.shutdown().clone().cancelled_owned());
-    let mut response = Response::new(StatusCode::OK, Body::Stream(server.until_denied(lines)));
+    let mut response = Response::new(
+        StatusCode::OK,
+        Body::Stream(server.until_denied(AgentRoute::MetricsStream, lines)),
+    );
     response.set("Content-Type", Value::Static("application/json"));
     response
 }
@@ -320,7 +311,10 @@ pub(crate) fn monitor<A: Api>(server: &Server<A>, request: &Request) -> Result<R
         .process()
         .follow_log(level, request.params.is_set("logjson"));
     let lines = lines.take_until(server.shutdown().clone().cancelled_owned());
-    let mut response = Response::new(StatusCode::OK, Body::Stream(server.until_denied(lines)));
+    let mut response = Response::new(
+        StatusCode::OK,
+        Body::Stream(server.until_denied(AgentRoute::Monitor, lines)),
+    );
     let kind = Value::Static("text/plain; charset=utf-8");
     response.set("Content-Type", kind);
     Ok(response)
@@ -340,24 +334,4 @@ fn level(text: &str) -> Option<tracing::Level> {
 /// Whether the request concerns the WAN pool, which the servers of all datacenters form.
 fn is_wan(params: &Params) -> bool {
     params.is_set("wan")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use agent_gossip::{Status, Tags};
-
-    #[test]
-    fn rules_apply_to_the_whole_name_of_a_member_with_dots() {
-        let member = Member {
-            name: "db.prod.dc1".to_owned(),
-            id: Uuid::nil(),
-            addr: ([127, 0, 0, 1], 8301).into(),
-            generation: 1,
-            status: Status::Alive,
-            tags: Tags::from([("dc", "dc1")]),
-        };
-        assert_eq!(node_of(&member, false), "db.prod.dc1");
-        assert_eq!(node_of(&member, true), "db.prod");
-    }
 }

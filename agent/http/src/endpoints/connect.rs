@@ -305,11 +305,10 @@ pub(crate) async fn leaf<A: Api>(
     check_scope(server.settings(), params)?;
     check_enabled(server)?;
     let service = named(service, "Missing service name")?;
-    server.authorize(Resource::Service, &service, Access::Write)?;
     let (min_index, time) = wait(server.settings(), server.random(), params, false)?;
     let (leaf, known) = tokio::select! {
         biased;
-        found = server.api().leaf(&service, min_index, time) => found?,
+        found = server.api().leaf(server.permissions(), &service, min_index, time) => found?,
         () = server.shutdown().cancelled() => return Err(agent_node::Error::ShuttingDown.into()),
     };
     if min_index > 0 {

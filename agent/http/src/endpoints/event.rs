@@ -11,7 +11,6 @@ use crate::error::Error;
 use crate::request::{Params, Request};
 use crate::response::{Response, Value};
 use crate::{Api, Server};
-use agent_acl::Resource;
 use agent_gossip::UserEvent;
 use agent_node as node;
 use agent_node::recent_events as events;
@@ -104,15 +103,20 @@ pub(crate) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Resul
 ///
 /// Only the name is a filter, as in Consul: `?node=` and the others select the agents that receive an event.
 fn look<A: Api>(server: &Server<A>, params: &Params) -> (Response, u64) {
-    let mut found = server.api().events().list();
-    if let Some(name) = params.non_empty("name") {
-        found.retain(|event| event.name == name);
-    }
-    let total = found.len();
-    found.retain(|event| server.can_read(Resource::Event, &event.name));
-    let index = found.last().map_or(1, |event| events::index_of(event.id));
-    let views: Vec<_> = found.iter().map(|event| EventView::of(event)).collect();
+    let found = server
+        .api()
+        .events()
+        .list(params.non_empty("name"), server.permissions());
+    let index = found
+        .rows
+        .last()
+        .map_or(1, |event| events::index_of(event.id));
+    let views: Vec<_> = found
+        .rows
+        .iter()
+        .map(|event| EventView::of(event))
+        .collect();
     let mut response = server.json(params, &views);
     response.set("X-Consul-Index", Value::Number(index));
-    (mark_filtered(server, response, found.len() < total), index)
+    (mark_filtered(server, response, found.is_partial), index)
 }

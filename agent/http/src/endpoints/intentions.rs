@@ -294,7 +294,10 @@ pub(crate) async fn decide_at_agent<A: Api>(
     source: &str,
     destination: &str,
 ) -> Result<(Option<Decision>, Headers), Error> {
-    if !server.can_read(Resource::Intention, destination) {
+    if !server
+        .permissions()
+        .may(Resource::Intention, destination, Access::Read)
+    {
         return decide(server, params, source, destination).await;
     }
     let query = Query::Graph(GraphQuery::Matching {

@@ -11,7 +11,7 @@ use crate::response::{Response, Value, empty};
 use crate::unknown_fields::UnknownFields;
 use crate::{Api, Server, json};
 use agent_gossip::{KeyText, KeyringOp};
-use agent_node::{PoolKeys, skipped_by_keyring};
+use agent_node::PoolKeys;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -64,8 +64,7 @@ pub(crate) async fn handle<A: Api>(
     refuse_errors(&pools)?;
     if op != KeyringOp::List {
         let mut response = empty(StatusCode::OK);
-        let members = [server.api().members(), server.api().wan_members()].concat();
-        if let Some(warning) = skipped_by_keyring(&members) {
+        if let Some(warning) = server.api().pools().keyring_warning(server.permissions()) {
             response.set("X-Consul-Keyring-Warning", Value::Text(warning));
         }
         return Ok(server.with_warning("/v1/operator/keyring", unknown, response));

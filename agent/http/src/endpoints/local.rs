@@ -19,11 +19,10 @@ use crate::request::{Params, Request};
 use crate::response::{Response, Value, empty, text};
 use crate::result_filter::ResultFilter;
 use crate::{Api, Server};
-use agent_acl::{Access, Resource};
 use agent_config::service_definition::{self, RawDefinition};
-use agent_local::{self as local, NODE_MAINTENANCE, Row, SERVICE_MAINTENANCE};
+use agent_local::{self as local, InstanceHealth};
+use agent_state::CheckStatus;
 use agent_state::filter::schema;
-use agent_state::{Check, CheckStatus};
 use agent_types::go_bool;
 use central_config::CentralConfig;
 use hash::content_hash;
@@ -33,6 +32,7 @@ impl From<local::Error> for Error {
     fn from(error: local::Error) -> Self {
         let text = error.to_string();
         match error {
+            local::Error::Denied(denied) => agent_node::Error::from(denied).into(),
             local::Error::Definition(_) => Self::bad_request(text),
             local::Error::NoService(_)
             | local::Error::UnknownService(_)
@@ -54,28 +54,26 @@ pub(crate) async fn services<A: Api>(
     let params = &request.params;
     let filter = ResultFilter::from_params(params, &schema::AGENT_SERVICE)?;
     check_scope(server.settings(), params)?;
-    let services = server.api().local().services();
-    let (readable, hidden): (Vec<_>, Vec<_>) = services
-        .iter()
-        .partition(|(_, own)| server.can_read(Resource::Service, &own.row.service));
-    let central = if readable.iter().any(|(_, own)| !own.row.kind.is_empty()) {
+    let services = server.local().services();
+    let central = if services.rows.iter().any(|row| !row.kind.is_empty()) {
         CentralConfig::of_all(server).await
     } else {
         CentralConfig::default()
     };
-    let shown: BTreeMap<&String, AgentService<'_>> = readable
-        .into_iter()
-        .map(|(id, own)| {
-            let mut service = AgentService::of(&own.row, server.settings());
+    let shown: BTreeMap<&String, AgentService<'_>> = services
+        .rows
+        .iter()
+        .map(|row| {
+            let mut service = AgentService::of(row, server.settings());
             if let Some(proxy) = &mut service.proxy {
-                central.merge(&own.row, proxy);
+                central.merge(row, proxy);
             }
-            (id, service)
+            (&row.id, service)
         })
         .filter(|(_, service)| filter.matches(service))
         .collect();
     let response = server.json(params, &shown);
-    Ok(mark_filtered(server, response, !hidden.is_empty()))
+    Ok(mark_filtered(server, response, services.is_partial))
 }
 
 /// `GET /v1/agent/service/ID`. `?hash=` waits until the service's content hash differs.
@@ -87,24 +85,22 @@ pub(crate) async fn service<A: Api>(
     let params = &request.params;
     check_scope(server.settings(), params)?;
     let id = named(id, "Missing service ID")?;
-    let local = server.api().local();
     let known = params.non_empty("hash");
     let wait = match known {
         None => Duration::ZERO,
         Some(_) => wait(server.settings(), server.random(), params, true)?.1,
     };
-    let mut version = local.watch();
+    let mut version = server.local().watch();
     let end = tokio::time::sleep(wait);
     tokio::pin!(end);
     let mut after_wait = None;
     loop {
         let server = after_wait.as_ref().unwrap_or(server);
         version.mark_unchanged();
-        let own = local.service(&id);
+        let own = server.local().service(&id)?;
         let own = own.ok_or_else(|| Error::not_found(format!("unknown service ID: {id}")))?;
-        server.authorize(Resource::Service, &own.row.service, Access::Read)?;
-        let central = CentralConfig::of(server, &own.row).await;
-        let row = central.merged(&own.row);
+        let central = CentralConfig::of(server, &own).await;
+        let row = central.merged(&own);
         let hash = content_hash(&row);
         if known != Some(&hash) || end.is_elapsed() || wait.is_zero() {
             let mut shown = AgentService::of(&row, server.settings());
@@ -136,7 +132,6 @@ pub(crate) async fn register_service<A: Api>(
         unknown.into_iter().collect(),
     );
     for service in raw.services().map_err(local::Error::from)? {
-        server.authorize_registration(&service)?;
         if let Some(conflict) =
             agent_xds::upstream_conflict(&service.service, &server.settings().datacenter)
         {
@@ -144,8 +139,29 @@ pub(crate) async fn register_service<A: Api>(
         }
     }
     let replace = request.params.is_set("replace-existing-checks");
-    server.api().local().register_service(&raw, replace).await?;
+    let registrant = registrant(server, &request, &raw).await?;
+    let local = registrant.as_ref().unwrap_or(server).local();
+    local.register_service(&raw, replace).await?;
     Ok(server.with_warning("/v1/agent/service/register", unknown, empty(StatusCode::OK)))
+}
+
+/// The API with the token inside a definition, if that token authorizes the registration.
+///
+/// A client whose own settings ask for no token has callers that send theirs only in the definition.
+async fn registrant<A: Api>(
+    server: &Server<A>,
+    request: &Request,
+    raw: &RawDefinition,
+) -> Result<Option<Server<A>>, Error> {
+    let secret = raw.0["token"].as_str().unwrap_or_default();
+    if secret.is_empty() || !request.token.0.is_empty() || !server.api().inherits_policy() {
+        return Ok(None);
+    }
+    server
+        .with_token(secret)
+        .with_current_permissions()
+        .await
+        .map(Some)
 }
 
 /// `PUT /v1/agent/service/deregister/ID`.
@@ -156,10 +172,7 @@ pub(crate) async fn deregister_service<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let id = named(id, "Missing service ID")?;
-    let local = server.api().local();
-    local.wait_if_unknown(&Row::Service(id.clone())).await;
-    server.authorize_service_id_write(&id)?;
-    local.deregister_service(&id).await?;
+    server.local().deregister_service(&id).await?;
     Ok(empty(StatusCode::OK))
 }
 
@@ -168,21 +181,15 @@ pub(crate) fn checks<A: Api>(server: &Server<A>, request: &Request) -> Result<Re
     let params = &request.params;
     let filter = ResultFilter::from_params(params, &schema::CHECK)?;
     check_scope(server.settings(), params)?;
-    let checks = server.api().local().checks();
-    let (readable, hidden): (Vec<_>, Vec<_>) =
-        checks
-            .iter()
-            .partition(|(_, own)| match own.row.service_name.as_str() {
-                "" => server.can_read(Resource::Node, &own.row.node),
-                service => server.can_read(Resource::Service, service),
-            });
-    let shown: BTreeMap<_, _> = readable
-        .into_iter()
-        .map(|(id, own)| (id, agent_state::views::CheckView::of(&own.row)))
+    let checks = server.local().checks();
+    let shown: BTreeMap<_, _> = checks
+        .rows
+        .iter()
+        .map(|row| (&row.check_id, agent_state::views::CheckView::of(row)))
         .filter(|(_, check)| filter.matches(check))
         .collect();
     let response = server.json(params, &shown);
-    Ok(mark_filtered(server, response, !hidden.is_empty()))
+    Ok(mark_filtered(server, response, checks.is_partial))
 }
 
 /// `PUT /v1/agent/check/register`: adds or replaces a check.
@@ -197,18 +204,9 @@ pub(crate) async fn register_check<A: Api>(
         raw.with_default_token(&request.token),
         unknown.into_iter().collect(),
     );
-    let check = raw.to_check().map_err(local::Error::from)?;
-    let local = server.api().local();
-    if check.service_id.is_empty() {
-        server.authorize_service_write("")?;
-    } else {
-        let id = &check.service_id;
-        local.wait_if_unknown(&Row::Service(id.clone())).await;
-        let own = local.service(id);
-        let own = own.ok_or_else(|| local::Error::NoService(id.clone()))?;
-        server.authorize_service_write(&own.row.service)?;
-    }
-    server.authorize_check_write(&check.id)?;
+    raw.to_check().map_err(local::Error::from)?;
+    let registrant = registrant(server, &request, &raw).await?;
+    let local = registrant.as_ref().unwrap_or(server).local();
     local.register_check(&raw).await?;
     Ok(server.with_warning("/v1/agent/check/register", unknown, empty(StatusCode::OK)))
 }
@@ -221,10 +219,7 @@ pub(crate) async fn deregister_check<A: Api>(
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let id = named(id, "Missing check ID")?;
-    let local = server.api().local();
-    local.wait_if_unknown(&Row::Check(id.clone())).await;
-    server.authorize_check_write(&id)?;
-    local.deregister_check(&id).await?;
+    server.local().deregister_check(&id).await?;
     Ok(empty(StatusCode::OK))
 }
 
@@ -236,11 +231,12 @@ pub(crate) async fn set_check_status<A: Api>(
     status: CheckStatus,
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
-    server.authorize_check_write(&id)?;
     server.admit_check_status(request, &id, status)?;
     let note = request.params.get("note").unwrap_or_default();
-    let local = server.api().local();
-    local.heartbeat(&id, status, note, &request.token).await?;
+    server
+        .local()
+        .heartbeat(&id, status, note, &request.token)
+        .await?;
     Ok(empty(StatusCode::OK))
 }
 
@@ -257,14 +253,13 @@ pub(crate) async fn update_check<A: Api>(
         output: String,
     }
     check_scope(server.settings(), &request.params)?;
-    server.authorize_check_write(&id)?;
     let body = request.json_body(server.settings()).await?;
     let (Update { status, output }, unknown) = json::decode_with_unknown(&body, &[])?;
     let status = CheckStatus::parse(&status)
         .ok_or_else(|| Error::bad_request(format!("Invalid check status: '{status}'")))?;
     server.admit_check_status(&request, &id, status)?;
-    let local = server.api().local();
-    local
+    server
+        .local()
         .heartbeat(&id, status, &output, &request.token)
         .await?;
     Ok(server.with_warning("/v1/agent/check/update/", unknown, empty(StatusCode::OK)))
@@ -281,18 +276,14 @@ pub(crate) async fn set_maintenance<A: Api>(
     let service = service
         .map(|id| named(id, "Missing service ID"))
         .transpose()?;
-    match &service {
-        Some(id) => server.authorize_service_id_write(id)?,
-        None => server.authorize_service_write("")?,
-    }
     let Some(enable) = params.get("enable") else {
         return Err(Error::bad_request("Missing value for enable"));
     };
     let on = go_bool::parse(enable)
         .ok_or_else(|| Error::bad_request(format!("Invalid value for enable: {enable:?}")))?;
     let reason = params.get("reason").unwrap_or_default();
-    let local = server.api().local();
-    local
+    server
+        .local()
         .set_maintenance(service.as_deref(), on.then_some(reason), &request.token.0)
         .await?;
     Ok(empty(StatusCode::OK))
@@ -307,23 +298,20 @@ pub(crate) fn health_by_id<A: Api>(
     let params = &request.params;
     check_scope(server.settings(), params)?;
     let id = named(id, "Missing serviceID")?;
-    let local = server.api().local();
-    let Some(own) = local.service(&id) else {
+    let Some(health) = server.local().health_by_id(&id)? else {
         let why = format!("ServiceId {id} not found");
         let nothing = HealthOfService::nothing();
         return Ok(health_response(server, params, 404, why, &nothing));
     };
-    server.authorize(Resource::Service, &own.row.service, Access::Read)?;
-    let checks = local.checks_for(&id);
-    let (code, word) = aggregate_status(checks.iter().map(|check| &**check));
-    let shown = HealthOfService::of(word, &own.row, &checks, server.settings());
-    Ok(health_response(
-        server,
-        params,
-        code,
-        word.to_owned(),
-        &shown,
-    ))
+    let (code, word) = aggregate_status(&health);
+    let shown = HealthOfService::of(
+        word,
+        &health.service,
+        &health.checks.rows,
+        server.settings(),
+    );
+    let response = health_response(server, params, code, word.to_owned(), &shown);
+    Ok(mark_filtered(server, response, health.checks.is_partial))
 }
 
 /// `GET /v1/agent/health/service/name/NAME`: the health of a service's instances on this agent. The worst sets the
@@ -336,36 +324,32 @@ pub(crate) fn health_by_name<A: Api>(
     let params = &request.params;
     check_scope(server.settings(), params)?;
     let name = named(name, "Missing service Name")?;
-    server.authorize(Resource::Service, &name, Access::Read)?;
-    let local = server.api().local();
-    let services = local.services();
-    let found: Vec<_> = services
-        .values()
-        .filter(|own| own.row.service == name)
-        .map(|own| (&own.row, local.checks_for(&own.row.id)))
-        .collect();
+    let found = server.local().health_by_name(&name)?;
     let (mut code, mut why) = (404, format!("ServiceName {name} Not Found"));
     let mut shown = Vec::new();
-    for (row, checks) in &found {
-        let (its_code, word) = aggregate_status(checks.iter().map(|check| &**check));
+    for health in &found {
+        let (its_code, word) = aggregate_status(health);
         if code == 404 || its_code > code {
             (code, why) = (its_code, word.to_owned());
         }
-        shown.push(HealthOfService::of(word, row, checks, server.settings()));
+        shown.push(HealthOfService::of(
+            word,
+            &health.service,
+            &health.checks.rows,
+            server.settings(),
+        ));
     }
-    Ok(health_response(server, params, code, why, &shown))
+    let response = health_response(server, params, code, why, &shown);
+    let is_partial = found.iter().any(|health| health.checks.is_partial);
+    Ok(mark_filtered(server, response, is_partial))
 }
 
 /// The HTTP status and Consul's word for the aggregated status of checks.
-fn aggregate_status<'a>(checks: impl Iterator<Item = &'a Check>) -> (u16, &'static str) {
-    let mut worst = CheckStatus::Passing;
-    for check in checks {
-        if check.check_id == NODE_MAINTENANCE || check.check_id.starts_with(SERVICE_MAINTENANCE) {
-            return (503, "maintenance");
-        }
-        worst = worst.max(check.status);
+fn aggregate_status(health: &InstanceHealth) -> (u16, &'static str) {
+    if health.is_in_maintenance {
+        return (503, "maintenance");
     }
-    match worst {
+    match health.status {
         CheckStatus::Passing => (200, "passing"),
         CheckStatus::Warning => (429, "warning"),
         CheckStatus::Critical => (503, "critical"),

@@ -109,7 +109,7 @@ pub(crate) async fn one<A: Api>(
         "PUT" => {
             let (query, unknown) = decode(server, &mut request, id).await?;
             // With ACLs the leader puts the stored token back.
-            if query.token == HIDDEN_SECRET && !server.settings().acl {
+            if query.token == HIDDEN_SECRET && !server.has_acls() {
                 return Err(hidden_token());
             }
             apply(server, PreparedQueryCommand::Update(Box::new(query))).await?;

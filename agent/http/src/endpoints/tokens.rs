@@ -10,7 +10,7 @@ use crate::json;
 use crate::request::Request;
 use crate::response::{Response, empty};
 use crate::{Api, Server};
-use agent_acl::{Access, Resource, SharedResolvedToken};
+use agent_acl::{Access, Permissions, Resource};
 use agent_node::TokenUse;
 
 /// Maximum number of authorizations in one request. Consul's value.
@@ -33,6 +33,11 @@ pub(crate) async fn set_agent_token<A: Api>(
     check_scope(server.settings(), &request.params)?;
     let of = TokenUse::parse(&name);
     let of = of.ok_or_else(|| Error::not_found(format!("Token {name:?} is unknown")))?;
+    if of == TokenUse::AgentRecovery {
+        // That token reads all nodes, so the servers' policy decides who may choose it.
+        let checked = server.with_current_permissions().await?;
+        checked.authorize(Resource::Agent, &server.settings().node_name, Access::Write)?;
+    }
     let body = request.json_body(server.settings()).await?;
     let (Body { token }, unknown) = json::decode_with_unknown(&body, &[])?;
     // Whoever misspells `Token` does not mean to remove the token.
@@ -72,7 +77,7 @@ pub(crate) async fn authorize<A: Api>(
     if !server.settings().acl {
         return Err(unsupported::acl_disabled());
     }
-    let holder = server.api().holder_in_datacenter().await?;
+    let permissions = server.api().permissions_in_datacenter().await?;
     check_scope(server.settings(), &request.params)?;
     let body = request.json_body(server.settings()).await?;
     let (questions, unknown): (Vec<AuthorizeRequest>, _) = json::decode_with_unknown(&body, &[])?;
@@ -87,7 +92,7 @@ pub(crate) async fn authorize<A: Api>(
             segment,
             access,
         } = question;
-        let allow = allowed(holder.as_ref(), &resource, &segment, &access)?;
+        let allow = allowed(&permissions, &resource, &segment, &access)?;
         Ok(AuthorizeResponse {
             resource,
             segment,
@@ -101,7 +106,7 @@ pub(crate) async fn authorize<A: Api>(
 }
 
 fn allowed(
-    holder: Option<&SharedResolvedToken>,
+    permissions: &Permissions,
     resource: &str,
     segment: &str,
     access: &str,
@@ -115,5 +120,5 @@ fn allowed(
         "write" => Access::Write,
         other => return Err(wrong(&format!("access {other:?}"))),
     };
-    Ok(holder.is_none_or(|holder| holder.may(resource, segment, access)))
+    Ok(permissions.may(resource, segment, access))
 }

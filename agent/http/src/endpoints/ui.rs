@@ -109,17 +109,15 @@ struct Versions {
 
 impl Versions {
     fn of<A: Api>(server: &Server<A>, params: &Params) -> Self {
-        let (lan, wan) = (server.api().members(), server.api().wan_members());
         let mut versions = Self::default();
-        for member in wan.iter().chain(&lan) {
-            // The tag is `VERSION:REVISION`.
-            let build = member.tags.get("build");
-            if let Some(version) = build.and_then(|build| build.split(':').next()) {
-                let address = member.addr.ip().to_string();
-                versions.compatible.insert(address, version.to_owned());
+        for member in server.api().pools().versions() {
+            if let Some(version) = member.compatible {
+                versions
+                    .compatible
+                    .insert(member.address.to_string(), version.to_owned());
             }
             if params.has("release") {
-                let release = member.tags.get("release").unwrap_or_default().to_owned();
+                let release = member.release.unwrap_or_default().to_owned();
                 versions.releases.insert(member.id, release);
             }
         }

@@ -1,8 +1,9 @@
 //! The ACL permission that each route requires.
 //!
 //! Cluster state is authorized by the server that answers the request, even if another agent forwards it. State of this
-//! agent is authorized here. The matches have no wildcard for whole families that mix permissions, so that the compiler
-//! reports a route without one.
+//! agent is authorized here. The matches have no wildcard, so that the compiler reports a route without a permission.
+
+#![deny(clippy::wildcard_enum_match_arm)]
 
 use std::time::Duration;
 
@@ -12,17 +13,16 @@ use futures::{FutureExt as _, StreamExt as _};
 use hyper::StatusCode;
 
 use super::route::{
-    Acl, Agent as AgentRoute, Catalog, Connect, Coordinate, Event, Local, Operator, Route, Session,
-    Tokens, Ui, Unsupported,
+    Acl, Agent as AgentRoute, Catalog, Config, Connect, Coordinate, Event, Health, Local, Mesh,
+    Operator, Query as QueryRoute, Route, Session, Status, Tokens, Ui, Unsupported,
 };
 use super::{ResponseFuture, Server};
 use crate::Api;
 use crate::error::Error;
 use crate::response::Response;
-use agent_acl::{Access, Resource, SharedResolvedToken};
-use agent_config::service_definition::ServiceDefinition;
+use agent_acl::{Access, Resource};
 use agent_node::ReadOptions;
-use agent_state::{AclQuery, GLOBAL_MANAGEMENT, Query};
+use agent_state::{AclQuery, GLOBAL_MANAGEMENT, Query, RevisedTable};
 
 /// The permission that a route requires, and where it is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,28 +33,32 @@ pub(crate) enum Permission {
     CheckedByServer,
     /// This access to this resource, checked before the handler runs. The resource's name is this agent's node name.
     Agent(Resource, Access),
-    /// Checked by the handler on this agent, because it depends on the request or filters the response.
+    /// As [`Permission::Agent`], for the administration of this agent. Only its own ACL settings apply.
+    Host(Resource, Access),
+    /// Depends on the request or filters the response. The handler gets data only in exchange for the token's permissions.
     CheckedByHandler,
-}
-
-impl Permission {
-    /// Whether this agent must resolve the request's token in order to check it.
-    pub(crate) fn is_checked_here(self) -> bool {
-        matches!(self, Agent(..) | CheckedByHandler)
-    }
+    /// As [`Permission::CheckedByHandler`], for a TTL report, which must not wait for absent servers.
+    Report,
 }
 
 use Access::{Read, Write};
-use Permission::{Agent, CheckedByHandler, CheckedByServer, Public};
+use Permission::{Agent, CheckedByHandler, CheckedByServer, Host, Public, Report};
 
 /// The permission that a route requires for a method.
 pub(crate) fn required_permission(route: Route, method: &str) -> Permission {
     let is_read = matches!(method, "GET" | "HEAD");
     match route {
         Route::Kv
-        | Route::History(_)
-        | Route::Undo(_)
-        | Route::Health(_)
+        | Route::History(RevisedTable::Keys | RevisedTable::Entries)
+        | Route::Undo(RevisedTable::Keys | RevisedTable::Entries)
+        | Route::Health(
+            Health::Node
+            | Health::Checks
+            | Health::State
+            | Health::Service
+            | Health::Connect
+            | Health::Ingress,
+        )
         | Route::Session(
             Session::Create
             | Session::Destroy
@@ -63,9 +67,11 @@ pub(crate) fn required_permission(route: Route, method: &str) -> Permission {
             | Session::Node
             | Session::List,
         )
-        | Route::Query(_)
-        | Route::Config(_)
-        | Route::Mesh(_)
+        | Route::Query(QueryRoute::All | QueryRoute::One)
+        | Route::Config(Config::Apply | Config::Entries)
+        | Route::Mesh(
+            Mesh::DiscoveryChain | Mesh::ExportedServices | Mesh::ProxyStatus | Mesh::VirtualIp,
+        )
         | Route::Ui(
             Ui::Nodes
             | Ui::Node
@@ -80,24 +86,67 @@ pub(crate) fn required_permission(route: Route, method: &str) -> Permission {
         // A snapshot holds every key and every token. Checked before a body of any size is read.
         Route::Snapshot => Agent(Resource::Acl, Write),
         // Clients must find the leader before they can do anything else.
-        Route::Status(_) => Public,
+        Route::Status(Status::Leader | Status::Peers) => Public,
         Route::Agent(route) => agent_permission(route),
-        Route::Local(_) => CheckedByHandler,
+        Route::Local(
+            Local::CheckPass | Local::CheckWarn | Local::CheckFail | Local::CheckUpdate,
+        ) => Report,
+        Route::Local(
+            Local::Services
+            | Local::Service
+            | Local::ServiceRegister
+            | Local::ServiceDeregister
+            | Local::ServiceMaintenance
+            | Local::Maintenance
+            | Local::Checks
+            | Local::CheckRegister
+            | Local::CheckDeregister
+            | Local::HealthById
+            | Local::HealthByName,
+        ) => CheckedByHandler,
         Route::Catalog(Catalog::Datacenters) => Public,
-        Route::Catalog(_) => CheckedByServer,
+        Route::Catalog(
+            Catalog::Register
+            | Catalog::Deregister
+            | Catalog::Nodes
+            | Catalog::Services
+            | Catalog::Service
+            | Catalog::Node
+            | Catalog::NodeServices
+            | Catalog::Connect
+            | Catalog::GatewayServices,
+        ) => CheckedByServer,
         Route::Operator(Operator::Usage) => Agent(Resource::Operator, Read),
         Route::Operator(Operator::Keyring) if is_read => Agent(Resource::Keyring, Read),
         Route::Operator(Operator::Keyring) => Agent(Resource::Keyring, Write),
-        Route::Operator(_) => CheckedByServer,
+        Route::Operator(
+            Operator::AutopilotConfiguration
+            | Operator::AutopilotHealth
+            | Operator::AutopilotState
+            | Operator::RaftConfiguration
+            | Operator::RaftPeer
+            | Operator::RaftTransferLeader
+            | Operator::RaftVerify
+            | Operator::StateUsage
+            | Operator::Top,
+        ) => CheckedByServer,
         Route::Coordinate(Coordinate::Datacenters) => Public,
-        Route::Coordinate(_) => CheckedByServer,
+        Route::Coordinate(Coordinate::Nodes | Coordinate::Node | Coordinate::Update) => {
+            CheckedByServer
+        }
         Route::Connect(Connect::AgentCaLeaf | Connect::Authorize) => CheckedByHandler,
         Route::Connect(Connect::Intentions | Connect::Intention) if !is_read => CheckedByHandler,
-        Route::Connect(_) => CheckedByServer,
+        Route::Connect(
+            Connect::Intentions
+            | Connect::Intention
+            | Connect::CaRoots
+            | Connect::CaConfiguration
+            | Connect::AgentCaRoots,
+        ) => CheckedByServer,
         // Depends on the event's name; lists are filtered.
         Route::Event(Event::Fire | Event::List) => CheckedByHandler,
         Route::Acl(route) => acl_permission(route, is_read),
-        Route::Tokens(Tokens::SetAgentToken) => Agent(Resource::Agent, Write),
+        Route::Tokens(Tokens::SetAgentToken) => Host(Resource::Agent, Write),
         // Anybody may ask what their own token allows. The handler has it resolved in the request's datacenter.
         Route::Tokens(Tokens::Authorize) => CheckedByServer,
         Route::Unsupported(
@@ -109,21 +158,28 @@ pub(crate) fn required_permission(route: Route, method: &str) -> Permission {
             | Unsupported::PeeredServices
             | Unsupported::PeeringWrite,
         ) => Agent(Resource::Peering, Write),
-        Route::Unsupported(Unsupported::Profile) => Agent(Resource::Operator, Read),
+        Route::Unsupported(Unsupported::Profile) => Host(Resource::Operator, Read),
         Route::Unsupported(Unsupported::MetricsProxy) => Public,
     }
 }
 
 /// As [`required_permission`], for a request to another datacenter, where the token may have other permissions.
 pub(super) fn remote_permission(route: Route, method: &str) -> Permission {
-    match route {
-        // No server is asked for these.
+    // No server is asked for these.
+    let is_constant = matches!(
+        route,
         Route::Acl(
-            Acl::TemplatedPolicies | Acl::TemplatedPolicyByName | Acl::TemplatedPolicyPreview,
-        ) => required_permission(route, method),
-        Route::Acl(_) | Route::Snapshot | Route::Event(Event::Fire) => CheckedByServer,
-        _ if is_operator_summary(route) => CheckedByServer,
-        _ => required_permission(route, method),
+            Acl::TemplatedPolicies | Acl::TemplatedPolicyByName | Acl::TemplatedPolicyPreview
+        )
+    );
+    let is_forwarded = matches!(
+        route,
+        Route::Acl(_) | Route::Snapshot | Route::Event(Event::Fire)
+    );
+    if (is_forwarded && !is_constant) || is_operator_summary(route) {
+        CheckedByServer
+    } else {
+        required_permission(route, method)
     }
 }
 
@@ -132,14 +188,6 @@ fn is_operator_summary(route: Route) -> bool {
     matches!(
         route,
         Route::Ui(Ui::Overview | Ui::Cluster) | Route::Operator(Operator::Usage)
-    )
-}
-
-/// Whether a route sets the status of a TTL check.
-pub(super) fn is_ttl_report(route: Route) -> bool {
-    matches!(
-        route,
-        Route::Local(Local::CheckPass | Local::CheckWarn | Local::CheckFail | Local::CheckUpdate)
     )
 }
 
@@ -182,14 +230,15 @@ fn agent_permission(route: AgentRoute) -> Permission {
     match route {
         // `ready` is not in Consul. Probes have no token, and learn no more than from an open port.
         AgentRoute::Ready | AgentRoute::Version => Public,
-        AgentRoute::SelfInfo
-        | AgentRoute::Metrics
-        | AgentRoute::MetricsStream
-        | AgentRoute::Monitor => Agent(Resource::Agent, Read),
+        AgentRoute::SelfInfo | AgentRoute::Metrics | AgentRoute::MetricsStream => {
+            Host(Resource::Agent, Read)
+        }
+        // The log names services, checks and nodes.
+        AgentRoute::Monitor => Agent(Resource::Agent, Read),
         AgentRoute::Members => CheckedByHandler,
-        AgentRoute::Join | AgentRoute::Leave | AgentRoute::Reload => Agent(Resource::Agent, Write),
+        AgentRoute::Join | AgentRoute::Leave | AgentRoute::Reload => Host(Resource::Agent, Write),
         AgentRoute::ForceLeave => Agent(Resource::Operator, Write),
-        AgentRoute::Host => Agent(Resource::Operator, Read),
+        AgentRoute::Host => Host(Resource::Operator, Read),
     }
 }
 
@@ -208,12 +257,22 @@ impl<A: Api> Server<A> {
         name: &str,
         access: Access,
     ) -> Result<(), Error> {
-        match self.holder() {
-            Some(holder) => Ok(holder
-                .need(resource, name, access)
-                .map_err(agent_node::Error::from)?),
-            None => Ok(()),
-        }
+        let checked = self.permissions().need(resource, name, access);
+        Ok(checked.map_err(agent_node::Error::from)?)
+    }
+
+    /// Checks a [`Permission::Host`] for the token of `api`.
+    pub(super) async fn authorize_host(
+        &self,
+        api: &A,
+        resource: Resource,
+        access: Access,
+    ) -> Result<(), Error> {
+        let checked =
+            api.host_permissions()
+                .await?
+                .need(resource, &self.settings().node_name, access);
+        Ok(checked.map_err(agent_node::Error::from)?)
     }
 
     /// Lets the other datacenter check what the handler's own requests would not, by a read that needs that permission.
@@ -250,76 +309,35 @@ impl<A: Api> Server<A> {
     /// Ends an endless response when its token may no longer read this agent.
     pub(crate) fn until_denied(
         &self,
+        route: AgentRoute,
         lines: impl Stream<Item = Bytes> + Send + 'static,
     ) -> BoxStream<'static, Bytes> {
-        if !self.settings().acl {
+        if self.settings().server && !self.has_acls() {
             return lines.boxed();
         }
         let server = self.for_datacenter(self.datacenter());
         // A server knows without a request. No line waits for one, because the log matters most in an outage.
         let lines = lines.take_while(move |_| {
             let is_denied =
-                server.settings().server && server.is_denied().now_or_never() == Some(true);
+                server.settings().server && server.is_denied(route).now_or_never() == Some(true);
             std::future::ready(!is_denied)
         });
         let server = self.for_datacenter(self.datacenter());
         let denied = async move {
-            while !server.is_denied().await {
+            while !server.is_denied(route).await {
                 tokio::time::sleep(RECHECK_INTERVAL).await;
             }
         };
         lines.take_until(denied).boxed()
     }
 
-    async fn is_denied(&self) -> bool {
-        let now = self.with_current_permissions().await;
-        let checked =
-            now.and_then(|now| now.authorize(Resource::Agent, &self.settings().node_name, Read));
+    async fn is_denied(&self, route: AgentRoute) -> bool {
+        let checked = if let Host(resource, access) = agent_permission(route) {
+            self.authorize_host(self.api(), resource, access).await
+        } else {
+            let now = self.with_current_permissions().await;
+            now.and_then(|now| now.authorize(Resource::Agent, &self.settings().node_name, Read))
+        };
         checked.is_err_and(|error| error.status == StatusCode::FORBIDDEN)
-    }
-
-    /// Whether the request's token may read this. Used to filter lists.
-    pub(crate) fn can_read(&self, resource: Resource, name: &str) -> bool {
-        let may = |holder: &SharedResolvedToken| holder.may(resource, name, Read);
-        self.holder().is_none_or(may)
-    }
-
-    /// Checks that the token may write a service by name, or this agent's node if the name is empty.
-    pub(crate) fn authorize_service_write(&self, service: &str) -> Result<(), Error> {
-        match service {
-            "" => self.authorize(Resource::Node, &self.settings().node_name, Write),
-            service => self.authorize(Resource::Service, service, Write),
-        }
-    }
-
-    /// Checks that the token may register a service, and replace what has its id or the ids of its checks.
-    pub(crate) fn authorize_registration(
-        &self,
-        definition: &ServiceDefinition,
-    ) -> Result<(), Error> {
-        let service = &definition.service;
-        if let Some(holder) = self.holder() {
-            let checked = holder.check_service_names(service);
-            checked.map_err(agent_node::Error::from)?;
-        }
-        self.authorize_service_id_write(&service.id)?;
-        let mut checks = definition.checks.iter();
-        checks.try_for_each(|check| self.authorize_check_write(&check.id))
-    }
-
-    /// Checks that the token may write what a check belongs to. An unknown check passes: the handler reports it.
-    pub(crate) fn authorize_check_write(&self, id: &str) -> Result<(), Error> {
-        match self.api().local().check(id) {
-            Some(check) => self.authorize_service_write(&check.row.service_name),
-            None => Ok(()),
-        }
-    }
-
-    /// Checks that the token may write a service by id. An unknown service passes: the handler reports it.
-    pub(crate) fn authorize_service_id_write(&self, id: &str) -> Result<(), Error> {
-        match self.api().local().service(id) {
-            Some(own) => self.authorize_service_write(&own.row.service),
-            None => Ok(()),
-        }
     }
 }

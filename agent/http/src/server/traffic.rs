@@ -81,10 +81,10 @@ impl<A: Api> Server<A> {
         id: &str,
         status: CheckStatus,
     ) -> Result<(), Error> {
-        let current = || self.api().local().check(id);
+        let current = self.local().reported_status(id)?;
         refuse_if(
             request,
-            request.is_over_limit && current().is_none_or(|check| status <= check.row.status),
+            request.is_over_limit && current.is_none_or(|current| status <= current),
         )
     }
 }

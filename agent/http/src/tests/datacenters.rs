@@ -102,7 +102,15 @@ async fn every_family_is_forwarded_to_the_requested_datacenter() {
     assert_eq!(renewed.json()[0]["ID"], id.as_str());
     bench.put("/v1/event/fire/deploy?dc=dc2", "x").await.json();
     assert_eq!(
-        (bench.fake.events.list().len(), dc2.events.list().len()),
+        (
+            bench
+                .fake
+                .events
+                .list(None, &Permissions::Unrestricted)
+                .rows
+                .len(),
+            dc2.events.list(None, &Permissions::Unrestricted).rows.len()
+        ),
         (0, 1)
     );
     bench

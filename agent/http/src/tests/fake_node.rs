@@ -1,7 +1,9 @@
 //! The fake node's side of the API.
 
 use super::*;
-use agent_node::{CacheControl, Found};
+use agent_acl::{Access, Resource};
+use agent_local::LocalView;
+use agent_node::{CacheControl, Found, Members};
 
 impl Api for Arc<FakeNode> {
     fn with_token(&self, _: &str) -> Self {
@@ -43,16 +45,16 @@ impl Api for Arc<FakeNode> {
         self.call(format!("token {of:?} {secret}"))
     }
 
-    async fn holder(&self) -> Result<Option<SharedResolvedToken>, NodeError> {
-        self.holder.lock().unwrap().clone()
+    async fn permissions(&self) -> Result<Permissions, NodeError> {
+        self.permissions.lock().unwrap().clone()
     }
 
-    async fn holder_in_datacenter(&self) -> Result<Option<SharedResolvedToken>, NodeError> {
-        self.holder().await
+    async fn permissions_in_datacenter(&self) -> Result<Permissions, NodeError> {
+        self.permissions().await
     }
 
-    async fn holder_of_report(&self) -> Result<Option<SharedResolvedToken>, NodeError> {
-        self.holder().await
+    async fn permissions_of_report(&self) -> Result<Permissions, NodeError> {
+        self.permissions().await
     }
 
     fn for_datacenter(&self, datacenter: &str) -> Self {
@@ -81,8 +83,16 @@ impl Api for Arc<FakeNode> {
         None
     }
 
-    fn wan_members(&self) -> Vec<Arc<Member>> {
-        vec![member("a.dc1", 8302, Status::Alive)]
+    fn has_acls(&self) -> bool {
+        false
+    }
+
+    fn inherits_policy(&self) -> bool {
+        false
+    }
+
+    async fn host_permissions(&self) -> Result<Permissions, NodeError> {
+        self.permissions().await
     }
 
     async fn join_wan(&self, at: &str) -> Result<usize, JoinError> {
@@ -120,24 +130,26 @@ impl Api for Arc<FakeNode> {
         if self.silent.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
         }
-        let holder = self.holder.lock().unwrap().clone()?;
+        let permissions = self.permissions.lock().unwrap().clone()?;
         if options.min_index > 0 {
             let changed = self.shared.changed(query, options.min_index);
             let _ = tokio::time::timeout(options.wait, changed).await;
         }
         Ok(Found::in_state(
             self.shared.load(),
-            holder,
+            query,
+            permissions,
             true,
             Duration::from_millis(7),
-        ))
+        )?)
     }
 
-    fn members(&self) -> Vec<Arc<Member>> {
-        vec![
+    fn pools(&self) -> Members {
+        let lan = vec![
             member("a", 8301, Status::Alive),
             member("b", 8302, Status::Left),
-        ]
+        ];
+        Members::new(lan, vec![member("a.dc1", 8302, Status::Alive)])
     }
 
     fn local_member(&self) -> Arc<Member> {
@@ -282,7 +294,10 @@ impl Api for Arc<FakeNode> {
         Ok(agent_rpc::ProxyList::default())
     }
 
-    async fn observe_cluster(&self) -> Result<ClusterObservations, NodeError> {
+    async fn observe_cluster(
+        &self,
+        permissions: &Permissions,
+    ) -> Result<ClusterObservations, NodeError> {
         let health = match self.health().await {
             Err(NodeError::NoLeader) => None,
             health => Some(health?),
@@ -300,14 +315,14 @@ impl Api for Arc<FakeNode> {
             cluster_id: store.cluster_id(),
             health,
             configuration: vec![server],
-            members: self.members(),
+            members: self.pools().lan(permissions).rows,
             history: store.history().to_vec(),
             ..ClusterObservations::default()
         })
     }
 
-    fn local(&self) -> &Local {
-        &self.local
+    fn view(&self, permissions: Permissions) -> LocalView<'_> {
+        self.local.view(permissions)
     }
 
     async fn fire(&self, event: UserEvent) -> Result<(), NodeError> {
@@ -388,10 +403,12 @@ impl Api for Arc<FakeNode> {
 
     async fn leaf(
         &self,
+        permissions: &Permissions,
         service: &str,
         min_index: u64,
         wait: Duration,
     ) -> Result<(SharedLeaf, bool), NodeError> {
+        permissions.need(Resource::Service, service, Access::Write)?;
         self.call(format!("leaf {service} {min_index} {wait:?}"))?;
         connect::leaf(&self.shared.load(), service)
     }

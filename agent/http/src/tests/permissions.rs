@@ -14,13 +14,13 @@ impl TestServer {
             expires_ms: None,
         };
         let token = ResolvedToken::new(&granted, DefaultPolicy::Deny, false).unwrap();
-        *self.fake.holder.lock().unwrap() = Ok(Some(Arc::new(token)));
+        *self.fake.permissions.lock().unwrap() = Ok(Permissions::Token(Arc::new(token)));
     }
 
     /// Deletes the token of every request.
     fn revoke(&self) {
         let deleted = NodeError::Denied("ACL not found".into());
-        *self.fake.holder.lock().unwrap() = Err(deleted);
+        *self.fake.permissions.lock().unwrap() = Err(deleted);
     }
 }
 

@@ -395,3 +395,27 @@ fn client_keeps_its_own_service_with_the_id_of_the_servers() {
     apply(&mut store, Command::Register(own));
     assert_eq!(settle(&mut store, &client), 0);
 }
+
+#[test]
+fn only_a_serf_check_of_the_node_gets_it_reaped() {
+    for (service_id, remaining) in [("web", 1), ("", 0)] {
+        let Command::Register(mut rows) = external("db1", None) else {
+            panic!()
+        };
+        rows.services.push(Service {
+            id: "web".into(),
+            service: "web".into(),
+            ..Service::default()
+        });
+        rows.checks.push(Check {
+            check_id: SERF_HEALTH.into(),
+            service_id: service_id.into(),
+            ..Check::default()
+        });
+        let mut store = Store::default();
+        apply(&mut store, Command::Register(rows));
+
+        settle(&mut store, &[]);
+        assert_eq!(names(&store).len(), remaining);
+    }
+}

@@ -4,15 +4,20 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::{LocalCheck, Table};
+use super::{LocalCheck, Table, owner_of};
+use agent_acl::Access;
 use agent_config::service_definition::{CheckDefinition, Kind};
 use agent_state::{Check, CheckStatus};
+
+/// Output of a failing alias whose registration may not read the cause.
+pub(crate) const WITHOUT_DETAILS: &str =
+    "The aliased node or service is failing or missing. Details need a token that can read it";
 
 impl Table {
     /// Updates all of them.
     pub(super) fn refresh_aliases(&mut self, now: Instant) {
         let results = self.checks.iter().filter_map(|(id, check)| {
-            Some((id.clone(), self.health_of(self.alias_target(check)?)))
+            Some((id.clone(), self.health_of(check, self.alias_target(check)?)))
         });
         for (id, ((status, output), awaits_result)) in results.collect::<Vec<_>>() {
             let Some(check) = self.checks.get_mut(&id) else {
@@ -29,28 +34,50 @@ impl Table {
 
     /// The worst of the checks of a service and the node, and of the services that their own aliases refer to. With it,
     /// whether only checks without a result are that bad.
-    fn health_of(&self, service: &str) -> ((CheckStatus, String), bool) {
+    fn health_of(&self, alias: &LocalCheck, service: &str) -> ((CheckStatus, String), bool) {
         let (mut services, mut sources) = (vec![service, ""], Vec::new());
         let mut next = 0;
+        let mut follows_hidden_alias = false;
+        let hidden = |status| (status, WITHOUT_DETAILS.to_owned());
         while let Some(&service) = services.get(next) {
             next += 1;
             if !self.has_owner(service) {
+                if follows_hidden_alias {
+                    return (hidden(CheckStatus::Critical), false);
+                }
                 return (missing(service, &self.node.node), false);
             }
             for check in self.checks_of(service) {
                 match self.alias_target(check) {
                     Some(target) if services.contains(&target) => {}
-                    Some(target) => services.push(target),
+                    Some(target) => {
+                        follows_hidden_alias |= !self.may_quote(alias, check);
+                        services.push(target);
+                    }
                     None => sources.push(check),
                 }
             }
         }
         sources.sort_by_key(|check| &check.row.check_id);
-        let health = worst(sources.iter().map(|check| &*check.row));
+        let mut health = worst(sources.iter().map(|check| &*check.row));
+        let cause = sources.iter().find(|check| check.row.status == health.0);
+        if health.0 != CheckStatus::Passing
+            && cause.is_some_and(|cause| !self.may_quote(alias, cause))
+        {
+            health = hidden(health.0);
+        }
         let awaits_result = sources
             .iter()
             .all(|check| check.awaits_result || check.row.status < health.0);
         (health, awaits_result)
+    }
+
+    /// Whether the output of an alias may repeat the name and output of another check.
+    fn may_quote(&self, alias: &LocalCheck, other: &LocalCheck) -> bool {
+        let (resource, name) = owner_of(&other.row);
+        // After a restart, only a common token shows that the registration may read the check.
+        alias.registrant.may(resource, name, Access::Read)
+            || self.token_of_check(&alias.row.check_id) == self.token_of_check(&other.row.check_id)
     }
 
     /// The service that a check is a local alias of; empty for the node.

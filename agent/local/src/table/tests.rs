@@ -8,7 +8,7 @@ use super::results::NoHeartbeat;
 use super::{CatalogToken, Table, TableSettings};
 use crate::definitions::Definitions;
 use crate::sync::{Inventory, Pacing, SyncState, Write};
-use agent_acl::{DefaultPolicy, ResolvedToken, TokenRules};
+use agent_acl::{DefaultPolicy, Permissions, ResolvedToken, TokenRules};
 use agent_config::service_definition::{RawDefinition, ServiceDefinition};
 use agent_rpc::Error;
 use agent_state::{
@@ -131,13 +131,12 @@ impl TestTable {
     /// Returns whether the catalog must be read again.
     fn send(&mut self, writes: Vec<Write>) -> bool {
         let round = writes.into_iter().map(|write| {
-            let command = match write.command(&self.table.node) {
+            let mut command = match write.command(&self.table.node) {
                 Ok(command) => command,
                 Err(error) => return (write, Err(error)),
             };
-            let denied = self
-                .holder(&write.token)
-                .check_command(&self.store, &command)
+            let denied = Permissions::Token(self.holder(&write.token).into())
+                .authorize(&self.store, &mut command)
                 .err();
             let error = (self.refuse)(&command).or(denied.map(Error::from));
             (

@@ -24,6 +24,7 @@ fn stored(definition: Value) -> String {
 
 async fn put(local: &Local, definition: Value) {
     local
+        .open_view()
         .register_service(&service(&definition), false)
         .await
         .unwrap();
@@ -47,12 +48,17 @@ async fn checks_from_inside_a_service_stay_kept_removed_or_replaced() {
     put(&local, json!({"name": "kept", "tags": ["v2"]})).await;
     let replacement =
         check(json!({"Name": "state", "ServiceID": "state", "TTL": "1h", "Notes": "new"}));
-    local.register_check(&replacement).await.unwrap();
     local
+        .open_view()
+        .register_check(&replacement)
+        .await
+        .unwrap();
+    local
+        .open_view()
         .heartbeat("kept", Passing, "", &NO_TOKEN)
         .await
         .unwrap();
-    local.deregister_check("removed").await.unwrap();
+    local.open_view().deregister_check("removed").await.unwrap();
     assert_eq!(local.store_error(), None);
     disk.crash(Keep::Nothing);
     let local = agent.restart(&[]).await;
@@ -74,9 +80,13 @@ async fn no_power_loss_leaves_a_service_without_its_checks() {
             disk.cut_power_after(operations);
             let local = agent.local();
             if local.open(&[], &[]).await.is_ok()
-                && local.register_service(&service(&web), false).await.is_ok()
+                && local
+                    .open_view()
+                    .register_service(&service(&web), false)
+                    .await
+                    .is_ok()
             {
-                local.deregister_service("web").await.unwrap();
+                local.open_view().deregister_service("web").await.unwrap();
             }
             disk.crash(Keep::Nothing);
             let (services, checks) = ids(&agent.restart(&[]).await);
@@ -156,7 +166,7 @@ async fn damaged_check_is_critical_until_its_repair() {
     )
     .await;
     let separate = check(json!({"Name": "b", "ServiceID": "api", "TTL": "1h"}));
-    local.register_check(&separate).await.unwrap();
+    local.open_view().register_check(&separate).await.unwrap();
     let paths = ["/data/checks/a", "/data/checks/b"];
     let intact = agent.env.disk.read(Path::new(paths[0])).unwrap();
     paths.iter().for_each(|path| write(&agent, path, "{"));
@@ -170,9 +180,13 @@ async fn damaged_check_is_critical_until_its_repair() {
     }
     write(&agent, paths[0], str::from_utf8(&intact).unwrap());
     let local = agent.restart(&files).await;
-    local.register_check(&separate).await.unwrap();
+    local.open_view().register_check(&separate).await.unwrap();
     for id in ["a", "b"] {
-        local.heartbeat(id, Passing, "", &NO_TOKEN).await.unwrap();
+        local
+            .open_view()
+            .heartbeat(id, Passing, "", &NO_TOKEN)
+            .await
+            .unwrap();
     }
 }
 
@@ -201,18 +215,21 @@ async fn full_disk_takes_bad_news_and_refuses_registrations() {
     register(&local, "gone").await;
     disk.set_capacity(Some(0));
     let refused = local
+        .open_view()
         .register_service(&service(&json!({"name": "new"})), false)
         .await;
     assert!(matches!(refused, Err(Error::Disk { .. })));
     local
+        .open_view()
         .set_maintenance(None, Some("repairs"), "")
         .await
         .unwrap();
     local
+        .open_view()
         .heartbeat("service:web", Critical, "", &NO_TOKEN)
         .await
         .unwrap();
-    local.deregister_service("gone").await.unwrap();
+    local.open_view().deregister_service("gone").await.unwrap();
     assert!(local.store_error().is_some());
 
     let mut crashed = TestAgent::new();
@@ -251,7 +268,8 @@ async fn registration_that_waits_for_the_disk_does_not_undo_a_later_deregistrati
     let local = agent.restart(&[]).await;
     register(&local, "web").await;
     let busy_disk = local.inner.persistence.lock().await;
-    let (_, deregistered, ()) = tokio::join!(biased; register(&local, "web"), local.deregister_service("web"), async { drop(busy_disk) });
+    let view = local.open_view();
+    let (_, deregistered, ()) = tokio::join!(biased; register(&local, "web"), view.deregister_service("web"), async { drop(busy_disk) });
     deregistered.unwrap();
     assert!(local.service("web").is_none() && agent.restart(&[]).await.service("web").is_none());
 }
@@ -261,10 +279,7 @@ async fn request_for_an_unknown_service_waits_for_its_registration() {
     let local = TestAgent::new().restart(&[]).await;
     let busy_disk = local.inner.persistence.lock().await;
     let lookup = async {
-        local
-            .wait_if_unknown(&crate::Row::Service("web".into()))
-            .await;
-        assert!(local.service("web").is_some());
+        local.open_view().deregister_service("web").await.unwrap();
     };
     tokio::join!(biased; register(&local, "web"), lookup, async { drop(busy_disk) });
 }
@@ -298,6 +313,7 @@ async fn no_power_loss_gives_a_replaced_check_its_new_initial_status() {
         put(&local, web("critical")).await;
         disk.cut_power_after(operations);
         let _ = local
+            .open_view()
             .register_service(&service(&web("passing")), false)
             .await;
         disk.crash(Keep::Everything);

@@ -1,11 +1,14 @@
-//! Failed members that are not Raft peers.
+//! Problems of members that are not Raft peers.
 
 use super::servers::retry_join;
 use super::{NAMES_MAX, force_leave, list};
 use crate::ClusterObservations;
+use crate::membership::visible::HIDDEN_NAME;
+use crate::security::access::policy::Announced;
 use agent_gossip::Status;
 use agent_gossip::affiliation::CLUSTER;
 use agent_leader::autopilot::ServerHealth;
+use agent_leader::peers::server_addr;
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
 /// The problem of all these members. Failed peers are reported one by one.
@@ -40,11 +43,69 @@ pub(super) fn failed(observed: &ClusterObservations, servers: &[ServerHealth]) -
         [only] if join.is_empty() => format!("Start the agent on {only} again."),
         _ => format!("Start their agents again{join}."),
     }));
-    steps.extend(names.iter().take(NAMES_MAX).map(|name| force_leave(name)));
+    let visible = names.iter().filter(|name| **name != HIDDEN_NAME);
+    steps.extend(visible.take(NAMES_MAX).map(|name| force_leave(name)));
+    steps.extend(reveal(&names));
     Some(Problem::new(
         Kind::FailedMembers,
         Severity::Warning,
         what,
         steps,
     ))
+}
+
+/// The problem of all live clients whose `acl.enabled` or `acl.default_policy` differs from that of the servers.
+pub(super) fn acl_mismatch(observed: &ClusterObservations) -> Option<Problem> {
+    let wanted = Announced::by_servers(&observed.members)?;
+    let differs = |own| match (own, wanted) {
+        (Announced::Enabled(own), Announced::Enabled(wanted)) => {
+            own.zip(wanted).is_some_and(|(own, wanted)| own != wanted)
+        }
+        (own, wanted) => own != wanted,
+    };
+    let names: Vec<&str> = observed
+        .members
+        .iter()
+        .filter(|member| member.status == Status::Alive && server_addr(member).is_none())
+        .filter(|client| differs(Announced::by(client)))
+        .map(|client| client.name.as_str())
+        .collect();
+    if names.is_empty() {
+        return None;
+    }
+
+    let remedy = match wanted {
+        Announced::Disabled => {
+            "Enable ACLs on all servers, or disable them on these clients".to_owned()
+        }
+        Announced::Enabled(None) => {
+            "On these clients, set `acl.enabled = true` and the servers' `acl.default_policy`"
+                .to_owned()
+        }
+        Announced::Enabled(Some(policy)) => format!(
+            "On these clients, set `acl.enabled = true` and `acl.default_policy = {:?}`",
+            policy.name()
+        ),
+    };
+    let mut steps = vec![Step::manual(format!(
+        "{remedy}. Restart each agent that you change."
+    ))];
+    steps.extend(reveal(&names));
+    let what = format!(
+        "The ACL settings of these clients differ from those of the servers: {}. A client's own settings decide who may administer it, and whether its proxies accept connections that match no intention.",
+        list(&names)
+    );
+    Some(Problem::new(
+        Kind::AclMismatch,
+        Severity::Warning,
+        what,
+        steps,
+    ))
+}
+
+/// The step that shows hidden names, if there are any.
+fn reveal(names: &[&str]) -> Option<Step> {
+    names
+        .contains(&HIDDEN_NAME)
+        .then(|| Step::manual("To see the hidden names, use a token with node:read."))
 }

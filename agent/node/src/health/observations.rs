@@ -6,18 +6,21 @@ use std::time::Duration;
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use crate::membership::visible::{node_in_wan, redacted};
 use crate::membership::wan::PRIMARY_DATACENTER;
 use crate::{
     Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions, Server,
     UnreachableDatacenter,
 };
+use agent_acl::Permissions;
 use agent_ca::user_provided_validity;
 use agent_client::tls::pem::Validity;
 use agent_data_dir::takeover;
 use agent_env::PendingCall;
-use agent_gossip::Member;
+use agent_gossip::{Member, Status};
 use agent_leader::all_servers_support;
 use agent_leader::autopilot::ClusterHealth;
+use agent_leader::peers::server_addr;
 use agent_local::SyncReport;
 use agent_rpc::{ProxyStatus, ReplicationProblems, Request, ServerStatus, StateUsage};
 use agent_state::{Answer, CaRoot, Feature, HistoryEntry, Query};
@@ -102,7 +105,10 @@ impl Node {
     ///
     /// # Errors
     /// If the caller may not read it, or no server of another datacenter can be reached.
-    pub async fn observe_cluster(&self) -> Result<ClusterObservations, Error> {
+    pub async fn observe_cluster(
+        &self,
+        permissions: &Permissions,
+    ) -> Result<ClusterObservations, Error> {
         // The overview is needed most when a limit is exceeded.
         let node = self.clone().unlimited();
         let members = node.members_of_datacenter();
@@ -170,10 +176,10 @@ impl Node {
                 observations.pending_root = user_provided_validity(&config.connect.ca.settings);
             }
             observations.datacenter.clone_from(&config.datacenter);
-            observations.sync = node.visible_sync_report().await;
+            observations.sync = node.visible_sync_report(permissions);
             observations.store_error = node.local().store_error();
             observations.damaged_files = node.local().damaged_files();
-            observations.has_acls = config.acl.enabled;
+            observations.has_acls = node.has_acls();
             observations.owner = crate::pod::of_process();
             observations.disk_stall = node.env().disk.activity().stall();
             observations.stuck = node.own_health().not_live();
@@ -189,7 +195,42 @@ impl Node {
                 observations.shortage = space.borrow().lacking().cloned();
             }
         }
+        node.redact_members(&mut observations, permissions).await;
         Ok(observations)
+    }
+
+    /// Hides the names that need `node:read`. For the servers that make up the cluster, `operator:read` is enough.
+    async fn redact_members(
+        &self,
+        observations: &mut ClusterObservations,
+        permissions: &Permissions,
+    ) {
+        let is_remote = self.scope.remote_datacenter.is_some();
+        let permissions = if is_remote {
+            let resolved = timeout(ASK_TIMEOUT, self.permissions_in_datacenter()).await;
+            &resolved
+                .ok()
+                .and_then(Result::ok)
+                .unwrap_or(Permissions::Unresolved)
+        } else {
+            permissions
+        };
+
+        for member in &mut observations.members {
+            let is_removed = |health: &ClusterHealth| {
+                member.status == Status::Failed
+                    && health.servers.iter().all(|server| server.id != member.id)
+            };
+            if server_addr(member).is_none() || observations.health.as_ref().is_some_and(is_removed)
+            {
+                let node = if is_remote {
+                    node_in_wan(member)
+                } else {
+                    &member.name
+                };
+                *member = redacted(member, node, permissions);
+            }
+        }
     }
 
     /// Whether all living servers of this handle's datacenter announce a feature by its gossip tag.

@@ -91,14 +91,13 @@ impl Server {
     async fn catalog_health(&self, caller: &Caller) -> Result<CatalogHealth, Error> {
         self.check_request(caller, &Request::Status { catalog: true })?;
         let store = self.shared.load();
-        let holder = self.holder(&store, caller)?;
-        let limited = holder.filter(|holder| !holder.sees_catalog());
+        let permissions = self.permissions(&store, caller)?;
+        let sees_all = permissions.sees_catalog();
         if store.is_large(&Query::NodeInfos { node: None }) {
             agent_env::move_to_pool().await;
         }
         let sees = |resource: Resource, name: &str| {
-            let holder = limited.as_ref();
-            holder.is_none_or(|holder| holder.may(resource, name, Access::Read))
+            sees_all || permissions.may(resource, name, Access::Read)
         };
         let (services, nodes) = store
             .health_counts(&|name| sees(Resource::Service, name), &|name| {
@@ -108,7 +107,7 @@ impl Server {
             services,
             nodes,
             stale: !self.consensus.has_active_leader(),
-            filtered_by_acls: limited.is_some(),
+            filtered_by_acls: !sees_all,
         })
     }
 }

@@ -135,8 +135,10 @@ impl Limiter {
     fn is_within_limits(&self, caller: impl FnOnce() -> Caller, address: Option<IpAddr>) -> bool {
         let accessor = || {
             let server = self.server.as_ref()?;
-            let holder = server.holder(&server.shared.load(), &caller());
-            Some(holder.ok()??.accessor())
+            server
+                .permissions(&server.shared.load(), &caller())
+                .ok()?
+                .accessor()
         };
         self.rates.count_client(accessor, address)
     }

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::Operation;
 use super::reserve::{PendingWrite, Reserve};
 use crate::{Caller, Error, Gauge, Server};
-use agent_acl::{Access, Resource};
+use agent_acl::Resource;
 use agent_config::Quota;
 use agent_rpc::StateUsage;
 use agent_state::entries::rate_limit;
@@ -186,8 +186,10 @@ impl Server {
             }
             _ => return Some(PendingWrite::default()),
         };
-        let holder = self.holder(store, caller).ok().flatten();
-        let token = holder.map(|holder| holder.accessor());
+        let token = self
+            .permissions(store, caller)
+            .ok()
+            .and_then(|permissions| permissions.accessor());
         let quota = self.quota.lock().usage.quota_bytes.unwrap_or(0);
         let mut reserve = self.quota.reserve();
         reserve.admit(&rows, token, quota, Instant::now(), || self.shared.load())
@@ -197,7 +199,7 @@ impl Server {
     pub(crate) async fn detailed_usage(&self, caller: &Caller) -> Result<StateUsage, Error> {
         let mut last = self.quota.detailed.lock().await;
         let store = self.shared.load();
-        let holder = self.holder(&store, caller)?;
+        let permissions = self.permissions(&store, caller)?;
         let mut usage = self.quota.usage(&store);
         let is_current = |(at, old): &&(Instant, StateUsage)| {
             at.elapsed() < LARGEST_AGE_MAX && old.bytes.abs_diff(usage.bytes) <= usage.bytes / 100
@@ -221,12 +223,13 @@ impl Server {
                 last.insert((Instant::now(), found)).1.clone()
             }
         };
-        (usage.prefixes, usage.services) = (found.prefixes, found.services);
+        usage.prefixes = permissions
+            .filter(found.prefixes, |part| (Resource::Key, &part.name))
+            .rows;
+        usage.services = permissions
+            .filter(found.services, |part| (Resource::Service, &part.name))
+            .rows;
         usage.added_within_seconds = found.added_within_seconds;
-        if let Some(holder) = holder {
-            (usage.prefixes).retain(|one| holder.may(Resource::Key, &one.name, Access::Read));
-            (usage.services).retain(|one| holder.may(Resource::Service, &one.name, Access::Read));
-        }
         Ok(usage)
     }
 

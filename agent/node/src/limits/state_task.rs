@@ -45,7 +45,7 @@ impl Server {
 
 /// Runs on each server, and works while that leads.
 pub(crate) async fn watch_state_size(server: Arc<Server>, router: Arc<Router>) {
-    let (server, scope) = (&server, Scope::default());
+    let (server, scope) = (&server, Scope::of(Caller::Agent));
     let mut roles = server.consensus.watch();
     let (mut others, mut warned) = (Others::new(), None);
     loop {

@@ -60,7 +60,7 @@ impl Membership {
             if !last.is_due(&coordinate, now) {
                 continue;
             }
-            let scope = Scope::default().with_caller(tokens.agent());
+            let scope = Scope::of(tokens.agent());
             let request =
                 Request::UpdateCoordinate(self.config.node_name.clone(), Box::new(coordinate));
             match router.route(&scope).call_leader(request).await {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use agent_acl::{Access, ResolvedToken, Resource};
+use agent_acl::{Access, Permissions, Resource};
 use agent_rpc::{ProxyList, ProxyState, ProxyStatus};
 use agent_state::RegisteredProxy;
 
@@ -39,7 +39,7 @@ pub(super) fn is_more_current(one: &ProxyStatus, other: &ProxyStatus) -> bool {
 pub(super) fn join<'a>(
     registered: impl Iterator<Item = RegisteredProxy<'a>>,
     reported: impl Iterator<Item = &'a ProxyStatus>,
-    token: Option<&ResolvedToken>,
+    permissions: &Permissions,
 ) -> ProxyList {
     let mut reports: BTreeMap<_, &ProxyStatus> = BTreeMap::new();
     for report in reported {
@@ -50,14 +50,12 @@ pub(super) fn join<'a>(
             *best = report;
         }
     }
-    let may =
-        |resource, name: &str, access| token.is_none_or(|one| one.may(resource, name, access));
-    let sees_catalog = token.is_none_or(ResolvedToken::sees_catalog);
+    let sees_catalog = permissions.sees_catalog();
     let mut list = ProxyList::default();
     for proxy in registered {
         let (node, service) = (proxy.node, proxy.service);
-        if !may(Resource::Node, node, Access::Read)
-            || !may(Resource::Service, &service.service, Access::Read)
+        if !permissions.may(Resource::Node, node, Access::Read)
+            || !permissions.may(Resource::Service, &service.service, Access::Read)
         {
             list.is_filtered = true;
             continue;
@@ -75,7 +73,7 @@ pub(super) fn join<'a>(
             service: identity.to_owned(),
             ..status
         };
-        if !sees_catalog && !may(Resource::Service, identity, Access::Write) {
+        if !sees_catalog && !permissions.may(Resource::Service, identity, Access::Write) {
             hide_details(&mut status);
         }
         list.proxies.push(status);
@@ -190,7 +188,12 @@ mod tests {
             is_running: true,
         });
         let reports = [row("n", "n", InSync, 1)];
-        let proxies = join(registered.into_iter(), reports.iter(), None).proxies;
+        let proxies = join(
+            registered.into_iter(),
+            reports.iter(),
+            &Permissions::Unrestricted,
+        )
+        .proxies;
         assert_eq!([proxies[0].state, proxies[1].state], [Unknown, InSync]);
         assert_eq!(proxies[0].reason, NO_REPORT);
     }

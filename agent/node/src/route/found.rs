@@ -3,14 +3,15 @@
 //! Waiting, consistency and permissions are settled by then. So requests that have found the same can share one answer,
 //! and a large one can be built on the pool.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
 
-use agent_acl::{ResolvedToken, SharedResolvedToken};
+use agent_acl::{Denied, Permissions};
 use agent_rpc::Reply;
-use agent_state::{Answer, Outcome, Query, SMALL_ROWS_MAX, Store, TxnOp};
+use agent_state::{Node, Query, SMALL_ROWS_MAX, Service, ServiceHealth, Store};
 
 /// Estimated memory of a row in an answer: pointers into the state or the name of a key, and a decoded copy.
 const STATE_ROW_BYTES: usize = 48;
@@ -31,7 +32,7 @@ pub struct Found {
 
 enum Source {
     /// A version of this server's state, and the token that limits the answer.
-    State(Arc<Store>, Option<SharedResolvedToken>),
+    State(Arc<Store>, Permissions),
     /// The reply of another agent, which other reads may have too.
     Reply(Arc<Reply>),
 }
@@ -40,7 +41,7 @@ enum Source {
 #[derive(Clone)]
 pub enum Version {
     /// The index of the answer's last change, and the token unless it makes no difference.
-    State(u64, Option<SharedResolvedToken>),
+    State(u64, Permissions),
     /// One reply of another agent.
     Reply(Weak<Reply>),
 }
@@ -48,9 +49,8 @@ pub enum Version {
 impl PartialEq for Version {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::State(index, None), Self::State(other, None)) => index == other,
-            (Self::State(index, Some(token)), Self::State(other, Some(other_token))) => {
-                index == other && token.has_permissions_of(other_token)
+            (Self::State(index, own), Self::State(other, theirs)) => {
+                index == other && own.are_same_as(theirs)
             }
             (Self::Reply(reply), Self::Reply(other)) => reply.ptr_eq(other),
             _ => false,
@@ -82,20 +82,25 @@ impl From<Arc<Reply>> for Found {
 }
 
 impl Found {
-    /// A version of the state, for a token that may run the query.
+    /// A version of the state, for a query.
+    ///
+    /// # Errors
+    /// If the caller may not run the query.
     pub fn in_state(
         store: Arc<Store>,
-        holder: Option<SharedResolvedToken>,
+        query: &Query,
+        permissions: Permissions,
         known_leader: bool,
         last_contact: Duration,
-    ) -> Self {
-        Self {
-            source: Source::State(store, holder),
+    ) -> Result<Self, Denied> {
+        permissions.check(|token| token.check_query(query))?;
+        Ok(Self {
+            source: Source::State(store, permissions),
             known_leader,
             last_contact,
             cache_age: None,
             permit: None,
-        }
+        })
     }
 
     /// Whether building and encoding the answer would hold up other requests.
@@ -133,26 +138,23 @@ impl Found {
     /// The version of the answer.
     pub fn version(&self, query: &Query) -> Version {
         match &self.source {
-            Source::State(store, holder) => {
-                let matters = |holder: &&SharedResolvedToken| {
-                    !(query.is_of_catalog() && holder.sees_catalog())
+            Source::State(store, permissions) => {
+                let relevant = if query.is_of_catalog() && permissions.sees_catalog() {
+                    Permissions::Unrestricted
+                } else {
+                    permissions.clone()
                 };
-                Version::State(
-                    store.changed_index(query),
-                    holder.as_ref().filter(matters).cloned(),
-                )
+                Version::State(store.changed_index(query), relevant)
             }
             Source::Reply(reply) => Version::Reply(Arc::downgrade(reply)),
         }
     }
 
-    /// The state, if this server has it and the token may read all nodes and services.
-    pub fn whole_catalog(&self) -> Option<&Store> {
+    /// The catalog, if this server has it and the token may read all nodes and services.
+    pub fn whole_catalog(&self) -> Option<WholeCatalog<'_>> {
         match &self.source {
-            Source::State(store, holder)
-                if holder.as_ref().is_none_or(|holder| holder.sees_catalog()) =>
-            {
-                Some(store)
+            Source::State(store, permissions) if permissions.sees_catalog() => {
+                Some(WholeCatalog(store))
             }
             Source::State(..) | Source::Reply(_) => None,
         }
@@ -168,8 +170,8 @@ impl Found {
 
     /// Builds the answer on the calling thread, without what the token may not read.
     pub fn reply_here(self, query: &Query) -> Reply {
-        let (store, holder) = match self.source {
-            Source::State(store, holder) => (store, holder),
+        let (store, permissions) = match self.source {
+            Source::State(store, permissions) => (store, permissions),
             Source::Reply(reply) => {
                 return Reply {
                     known_leader: self.known_leader,
@@ -178,15 +180,7 @@ impl Found {
                 };
             }
         };
-        let limited = holder.as_ref().and_then(|holder| match query {
-            Query::Txn(ops) => match refused_txn(holder, &store, ops)? {
-                Outcome::TxnFailed(errors) => Some(Answer::Txn(Err(errors))),
-                _ => None,
-            },
-            query => holder.broader_query(query).map(|other| store.query(&other)),
-        });
-        let mut answer = limited.unwrap_or_else(|| store.query(query));
-        let filtered = holder.is_some_and(|holder| holder.filter(query, &mut answer));
+        let (answer, filtered) = permissions.answer(&store, query);
         Reply {
             answer,
             index: store.index_of(query),
@@ -197,8 +191,31 @@ impl Found {
     }
 }
 
-/// The refusal of a transaction with operations that the token does not allow, if so.
-pub(crate) fn refused_txn(holder: &ResolvedToken, store: &Store, ops: &[TxnOp]) -> Option<Outcome> {
-    let errors = holder.check_txn(store, ops);
-    (!errors.is_empty()).then_some(Outcome::TxnFailed(errors))
+/// The nodes and services of a state, for a caller who may read all of them. It gives access to no other table.
+#[derive(Clone, Copy)]
+pub struct WholeCatalog<'a>(&'a Store);
+
+impl<'a> WholeCatalog<'a> {
+    /// See [`Store::service_names`].
+    pub fn service_names(self) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {
+        self.0.service_names()
+    }
+
+    /// See [`Store::instances`].
+    pub fn instances(
+        self,
+        meta: &'a BTreeMap<String, String>,
+    ) -> impl Iterator<Item = (&'a Node, &'a Service)> {
+        self.0.instances(meta)
+    }
+
+    /// See [`Store::service_versions`].
+    pub fn service_versions(self) -> BTreeMap<Arc<str>, [u64; 2]> {
+        self.0.service_versions()
+    }
+
+    /// See [`Store::instances_and_proxies`].
+    pub fn instances_and_proxies(self, service: &str) -> Vec<ServiceHealth> {
+        self.0.instances_and_proxies(service)
+    }
 }

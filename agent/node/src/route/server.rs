@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::TryFutureExt as _;
 use futures::future::Either;
 use tokio::time::{Instant, Timeout};
 use uuid::Uuid;
@@ -14,6 +15,8 @@ use crate::security::access::Admitted;
 use crate::{
     Caller, Consistency, Error, Found, PeerRef, Phase, RaftServer, ReadOptions, Route, Server,
 };
+use agent_acl::UnfilteredOutcome;
+use agent_leader::RowLocks;
 use agent_leader::autopilot::ClusterHealth;
 use agent_raft as raft;
 use agent_rpc::{Answer, Request, Response};
@@ -101,10 +104,17 @@ impl Server {
             // A new leader may not have applied the rows yet that forbid a bootstrap.
             Box::pin(self.up_to_date(deadline)).await?;
         }
+        // A key names its owner itself, so the most frequent write needs no lock.
+        let precondition = match &self.row_locks {
+            Some(locks) if !Stamped::is_kv(&command) => {
+                Box::pin(self.lock_rows(locks, &command, deadline)).await?
+            }
+            Some(_) | None => None,
+        };
         let (command, is_bootstrap) = match self.admit(caller, command)? {
             Admitted::Command(command) => (command, false),
             Admitted::Bootstrap(command) => (command, true),
-            Admitted::Refused(outcome) => return Ok(outcome),
+            Admitted::Refused(outcome) => return Ok(self.filter_outcome(caller, outcome)),
         };
         // Its outcome would be unknown until the quorum is back.
         if !self.consensus.has_active_leader() {
@@ -114,7 +124,7 @@ impl Server {
             // Boxed, to keep the future of other proposals small.
             let refusal = Box::pin(self.refuse_entry(change, deadline)).await?;
             if let Some(refusal) = refusal {
-                return Ok(refusal);
+                return Ok(self.filter_outcome(caller, refusal));
             }
         }
         if let Some(undo) = Stamped::undo(&command)
@@ -130,31 +140,37 @@ impl Server {
                 else {
                     return Err(self.quota_refusal(caller).await);
                 };
-                Ok(self.submit(caller, command, deadline)?.await)
+                Ok(self.submit(caller, command, precondition, deadline)?.await)
             })
             .await?
         } else {
             // Two statements, or the future would keep room for the proposal twice.
-            let proposal = self.submit(caller, command, deadline)?;
+            let proposal = self.submit(caller, command, precondition, deadline)?;
             proposal.await
         };
-        match proposed {
-            Ok(Ok(Outcome::Done)) if is_bootstrap => {
-                self.after_acl_bootstrap();
-                Ok(Outcome::Done)
-            }
-            Ok(Ok(Outcome::Txn(mut results))) => {
-                match self.holder(&self.shared.load(), caller) {
-                    Ok(None) => {}
-                    Ok(Some(holder)) => results.retain(|result| holder.sees_result(result)),
-                    // The token has ended meanwhile, but the writes were applied.
-                    Err(_) => results.clear(),
-                }
-                Ok(Outcome::Txn(results))
-            }
-            Ok(result) => Ok(result?),
-            Err(_) => Err(Error::Unknown),
+        let outcome = self.filter_outcome(caller, proposed.map_err(|_| Error::Unknown)??);
+        if is_bootstrap && outcome == Outcome::Done {
+            self.after_acl_bootstrap();
         }
+        Ok(outcome)
+    }
+
+    /// Locks the rows on which the authorization of a command depends.
+    async fn lock_rows(
+        &self,
+        locks: &RowLocks,
+        command: &Bytes,
+        deadline: Instant,
+    ) -> Result<Option<Box<raft::Precondition>>, Error> {
+        if !self.consensus.has_active_leader() {
+            return Err(Error::NoLeader);
+        }
+        let stamped =
+            Stamped::decode_shared(command).map_err(|error| Error::Refused(error.to_string()))?;
+        let locked = locks.lock(&self.consensus, &self.shared, &stamped.command);
+        Ok(tokio::time::timeout_at(deadline, locked)
+            .await
+            .map_err(|_| Error::NoLeader)??)
     }
 
     /// Carries out an undo that has ephemeral keys, without them. `None` if it has none.
@@ -182,8 +198,8 @@ impl Server {
         };
         let unix_ms = self.env.clock.unix_ms();
         let command = Stamped { unix_ms, command }.encode();
-        let proposed = self.submit(caller, command, deadline)?.await;
-        let outcome = proposed.map_err(|_| Error::Unknown)??;
+        let proposed = self.submit(caller, command, None, deadline)?.await;
+        let outcome = self.filter_outcome(caller, proposed.map_err(|_| Error::Unknown)??);
         Ok(Some(Outcome::Bool(matches!(outcome, Outcome::Txn(_)))))
     }
 
@@ -192,18 +208,19 @@ impl Server {
         &self,
         caller: &Caller,
         command: Bytes,
+        precondition: Option<Box<raft::Precondition>>,
         deadline: Instant,
-    ) -> Result<Timeout<impl Future<Output = Result<Outcome, raft::Error>>>, Error> {
+    ) -> Result<Timeout<impl Future<Output = Result<UnfilteredOutcome, raft::Error>>>, Error> {
         let store = self.shared.load();
         let writer = match store.revision_settings() {
-            Some(_) => self.holder(&store, caller)?.map(|holder| holder.accessor()),
+            Some(_) => self.permissions(&store, caller)?.accessor(),
             None => None,
         };
         let command = Stamped::attribute(command, writer, self.env.clock.unix_ms());
-        let proposed = self
-            .features
-            .propose(&self.consensus, &self.shared, command)?;
-        Ok(tokio::time::timeout_at(deadline, proposed))
+        let proposed =
+            self.features
+                .propose(&self.consensus, &self.shared, command, precondition)?;
+        Ok(tokio::time::timeout_at(deadline, proposed.ok_into()))
     }
 
     /// The refusal of a change that would break the discovery chain of another service, if so.
@@ -211,7 +228,7 @@ impl Server {
         &self,
         change: ConfigEntryCommand,
         deadline: Instant,
-    ) -> Result<Option<Outcome>, Error> {
+    ) -> Result<Option<UnfilteredOutcome>, Error> {
         // A new leader may not have applied the entries that the change builds on.
         self.up_to_date(deadline).await?;
         let store = self.shared.load();
@@ -222,7 +239,7 @@ impl Server {
             }
             store.refuse_entry(&change)
         });
-        Ok(check.await)
+        Ok(check.await.map(UnfilteredOutcome::from))
     }
 
     /// The reply to a read that needs neither a wait nor another server; `None` for all others.
@@ -405,7 +422,9 @@ impl Server {
                 removed.await.unwrap_or(Err(Error::Unknown))
             }
             Request::TransferLeader(to) => self.transfer_leader(*to, &status, deadline).await,
-            Request::RenewSession(id) => self.renew_session(*id, deadline).await,
+            Request::RenewSession(id) => {
+                self.renew_session(&route.scope.caller, *id, deadline).await
+            }
             Request::UpdateCoordinate(name, coordinate) => {
                 match self.coordinates.update(name, **coordinate) {
                     true => Ok(Answer::Done),
@@ -454,10 +473,20 @@ impl Server {
             )
     }
 
-    async fn renew_session(&self, id: Uuid, deadline: Instant) -> Result<Answer, Error> {
+    async fn renew_session(
+        &self,
+        caller: &Caller,
+        id: Uuid,
+        deadline: Instant,
+    ) -> Result<Answer, Error> {
         self.linearize(false, deadline).await?;
         let were_running = self.timers.are_running();
-        let known = self.shared.load().session(&id);
+        let store = self.shared.load();
+        let known = store.session(&id);
+        if let Some(session) = &known {
+            self.permissions(&store, caller)?
+                .check(|token| token.check_session(session))?;
+        }
         let renewed = known.filter(|session| self.timers.renew(session, Instant::now()));
         // The caller must try again, and not take its session for lost.
         if renewed.is_none() && !(were_running && self.timers.are_running()) {

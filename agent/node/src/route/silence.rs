@@ -16,7 +16,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::CALL_TIMEOUT;
-use crate::{Error, LimitedBy, Router, Scope, Server};
+use crate::{Caller, Error, LimitedBy, Router, Scope, Server};
 use agent_env::for_all_requests;
 use agent_raft::transport::{self, Pool};
 use agent_rpc::{Answer, Request};
@@ -119,7 +119,7 @@ impl Router {
             }
             let scope = Scope {
                 limited_by: LimitedBy::Nobody,
-                ..Scope::default()
+                ..Scope::of(Caller::Agent)
             };
             let route = self.route(&scope);
             let deadline = Instant::now() + CALL_TIMEOUT;

@@ -1,5 +1,6 @@
 //! ACL checks. Each handle of a node has a caller; the server that answers a request checks the caller's permissions.
 
+pub(crate) mod policy;
 mod primary;
 pub(crate) mod resolver;
 mod waiting;
@@ -11,11 +12,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use crate::route::found::refused_txn;
 use crate::{Caller, Error, Found, Server};
 use agent_acl::login::{AuthMethodConfig, check_binding_rule};
 use agent_acl::replication::is_of_primary;
-use agent_acl::{Access, Denied, Resolver, Resource, SharedResolvedToken, TokenRules};
+use agent_acl::{
+    Access, Decision, Denied, Permissions, Resolver, Resource, TokenRules, UnfilteredOutcome,
+};
 use agent_ca as ca;
 use agent_config::AclReplication;
 use agent_env::Env;
@@ -56,7 +58,7 @@ pub(crate) enum Admitted {
     /// Propose this ACL bootstrap, and delete the reset file when it has succeeded.
     Bootstrap(Bytes),
     /// Return this outcome without a proposal.
-    Refused(Outcome),
+    Refused(UnfilteredOutcome),
 }
 
 impl Authorizer {
@@ -215,26 +217,18 @@ fn allow_all_rules() -> TokenRules {
 }
 
 impl Server {
-    /// Resolves the caller's token; `None` if everything is allowed.
-    pub(crate) fn holder(
-        &self,
-        store: &Store,
-        caller: &Caller,
-    ) -> Result<Option<SharedResolvedToken>, Error> {
+    /// Resolves the caller's token.
+    pub(crate) fn permissions(&self, store: &Store, caller: &Caller) -> Result<Permissions, Error> {
         let (Some(authorizer), Caller::Token(secret)) = (&self.authorizer, caller) else {
-            return Ok(None);
+            return Ok(Permissions::Unrestricted);
         };
         self.resolve(authorizer, store, secret, authorizer.env.clock.unix_ms())
     }
 
-    /// As [`Server::holder`], and records the duration. Further checks of the same request use [`Server::holder`].
-    fn timed_holder(
-        &self,
-        store: &Store,
-        caller: &Caller,
-    ) -> Result<Option<SharedResolvedToken>, Error> {
+    /// As [`Server::permissions`], and records the duration. Further checks of the same request use [`Server::permissions`].
+    fn timed_permissions(&self, store: &Store, caller: &Caller) -> Result<Permissions, Error> {
         let (Some(authorizer), Caller::Token(secret)) = (&self.authorizer, caller) else {
-            return Ok(None);
+            return Ok(Permissions::Unrestricted);
         };
         let now_ms = authorizer.env.clock.unix_ms();
         let started = Instant::now();
@@ -251,12 +245,16 @@ impl Server {
         store: &Store,
         secret: &str,
         now_ms: u64,
-    ) -> Result<Option<SharedResolvedToken>, Error> {
+    ) -> Result<Permissions, Error> {
         if authorizer.uses_fetched_token(store, secret) {
-            return authorizer.primary_holder(store, secret).map(Some);
+            return authorizer
+                .primary_holder(store, secret)
+                .map(Permissions::Token);
         }
         let holder = authorizer.resolver.resolve(store.acl(), secret, now_ms);
-        Ok(Some(holder.map_err(|denied| self.unless_behind(denied))?))
+        Ok(Permissions::Token(
+            holder.map_err(|denied| self.unless_behind(denied))?,
+        ))
     }
 
     /// A token is reported as unknown only by a server that has caught up with a leader (safety rule 15).
@@ -308,41 +306,40 @@ impl Server {
             return Ok(Admitted::Command(bytes));
         };
         let store = self.shared.load();
-        let Some(holder) = self.timed_holder(&store, caller)? else {
-            return Ok(Admitted::Command(bytes));
-        };
+        let permissions = self.timed_permissions(&store, caller)?;
         let stamped = Stamped::decode_shared(&bytes);
         let mut stamped = stamped.map_err(|error| Error::Refused(error.to_string()))?;
-        holder.check_command(&store, &stamped.command)?;
-        let outcome = match &mut stamped.command {
-            Command::Txn(ops) => refused_txn(&holder, &store, ops),
-            Command::Acl(step) => match (authorizer.invalid(&store, step), step) {
-                (Some(text), _) => Some(Outcome::Error {
-                    code: agent_state::Refusal::InvalidAcl,
-                    text,
-                }),
-                (None, AclCommand::Bootstrap { reset, .. }) => {
-                    *reset = authorizer.reset_index();
-                    if ![0, *reset].contains(&store.acl().reset_index()) {
-                        return Ok(Admitted::Refused(store.acl().bootstrap_refusal()));
-                    }
-                    return Ok(Admitted::Bootstrap(stamped.encode()));
-                }
-                (None, AclCommand::DeleteTokens(accessors)) => {
-                    self.acl_duty.warn_of_deletion(store.acl(), accessors);
-                    None
-                }
-                (None, _) => None,
-            },
-            Command::Prepared(step) => match holder.restore_hidden_token(&store, step)? {
-                true => return Ok(Admitted::Command(stamped.encode())),
-                false => None,
-            },
-            _ => None,
+        match permissions.authorize(&store, &mut stamped.command)? {
+            Decision::Propose => {}
+            Decision::ProposeChanged => return Ok(Admitted::Command(stamped.encode())),
+            Decision::Respond(outcome) => return Ok(Admitted::Refused(outcome)),
+        }
+
+        let Command::Acl(step) = &mut stamped.command else {
+            return Ok(Admitted::Command(bytes));
         };
-        Ok(match outcome {
-            Some(outcome) => Admitted::Refused(outcome),
-            None => Admitted::Command(bytes),
+        if let Some(text) = authorizer.invalid(&store, step) {
+            let code = agent_state::Refusal::InvalidAcl;
+            return Ok(Admitted::Refused(Outcome::Error { code, text }.into()));
+        }
+        if let AclCommand::Bootstrap { reset, .. } = step {
+            *reset = authorizer.reset_index();
+            if ![0, *reset].contains(&store.acl().reset_index()) {
+                return Ok(Admitted::Refused(store.acl().bootstrap_refusal().into()));
+            }
+            return Ok(Admitted::Bootstrap(stamped.encode()));
+        }
+        if let AclCommand::DeleteTokens(accessors) = step {
+            self.acl_duty.warn_of_deletion(store.acl(), accessors);
+        }
+        Ok(Admitted::Command(bytes))
+    }
+
+    /// The outcome of a write as its caller may see it. If the token has ended meanwhile, that is no row.
+    pub(crate) fn filter_outcome(&self, caller: &Caller, outcome: UnfilteredOutcome) -> Outcome {
+        outcome.filter(|| {
+            self.permissions(&self.shared.load(), caller)
+                .unwrap_or(Permissions::Unresolved)
         })
     }
 
@@ -373,33 +370,32 @@ impl Server {
         known_leader: bool,
     ) -> Result<Found, Error> {
         let store = self.shared.load();
-        let holder = self.timed_holder(&store, caller)?;
-        if let Some(holder) = &holder {
-            holder.check_query(query)?;
-        }
+        let permissions = self.timed_permissions(&store, caller)?;
         if let (Query::Acl(AclQuery::Tokens(_)), Some(authorizer)) = (query, &self.authorizer)
             && let Some(why) = authorizer.awaits_tokens(store.acl())
         {
+            self.check_query(caller, query)?;
             return Err(Error::Refused(why));
         }
-        Ok(Found::in_state(store, holder, known_leader, last_contact))
+        Ok(Found::in_state(
+            store,
+            query,
+            permissions,
+            known_leader,
+            last_contact,
+        )?)
     }
 
     /// Checks the caller's permission for a query, before a blocking query waits.
     pub(crate) fn check_query(&self, caller: &Caller, query: &Query) -> Result<(), Error> {
-        match self.holder(&self.shared.load(), caller)? {
-            Some(holder) => Ok(holder.check_query(query)?),
-            None => Ok(()),
-        }
+        let permissions = self.permissions(&self.shared.load(), caller)?;
+        Ok(permissions.check(|token| token.check_query(query))?)
     }
 
     /// Whether the caller may read the whole catalog, so that nothing is filtered from answers.
     pub(crate) fn sees_catalog(&self, caller: &Caller) -> bool {
-        match self.holder(&self.shared.load(), caller) {
-            Ok(Some(holder)) => holder.sees_catalog(),
-            Ok(None) => true,
-            Err(_) => false,
-        }
+        self.permissions(&self.shared.load(), caller)
+            .is_ok_and(|permissions| permissions.sees_catalog())
     }
 
     /// Checks the caller's permissions for a request other than a read or a proposal.
@@ -415,10 +411,11 @@ impl Server {
             return Ok(());
         }
         let store = self.shared.load();
-        let Some(holder) = self.holder(&store, caller)? else {
+        let permissions = self.permissions(&store, caller)?;
+        if matches!(permissions, Permissions::Unrestricted) {
             return Ok(());
-        };
-        let need = |resource, name: &str, access| Ok(holder.need(resource, name, access)?);
+        }
+        let need = |resource, name: &str, access| Ok(permissions.need(resource, name, access)?);
         match request {
             Request::RaftConfiguration(_)
             | Request::Health
@@ -431,14 +428,12 @@ impl Server {
             | Request::VerifyState
             | Request::SetCa(_)
             | Request::SignIntermediate(_) => need(Resource::Operator, "", Access::Write),
-            Request::RenewSession(id) => match store.session(id) {
-                Some(session) => need(Resource::Session, &session.node, Access::Write),
-                None => Ok(()),
-            },
             // A snapshot contains all keys and tokens.
             Request::Save { .. } => need(Resource::Acl, "", Access::Write),
             Request::UpdateCoordinate(node, _) | Request::ReportProxies { agent: node, .. } => {
-                need(Resource::Node, node, Access::Write)
+                Ok(permissions.check(|token| {
+                    token.need_on_node(&store, Resource::Node, node, Access::Write)
+                })?)
             }
             Request::Keyring { op, .. } => {
                 let access = match op {
@@ -459,6 +454,7 @@ impl Server {
             // Checked elsewhere, allowed to everybody, or used between servers.
             Request::Propose(_)
             | Request::Read(..)
+            | Request::RenewSession(_)
             | Request::InDatacenter { .. }
             | Request::WithToken { .. }
             | Request::TokenRules(_)

@@ -115,7 +115,7 @@ fn keys_of(answer: Answer) -> Result<Vec<PoolKeys>, Error> {
 }
 
 /// The warning about failed members, whose keys are not changed; `None` if there are none.
-pub fn skipped_by_keyring(members: &[Arc<Member>]) -> Option<String> {
+pub(crate) fn skipped_by_keyring(members: &[Arc<Member>]) -> Option<String> {
     let mut failed = members
         .iter()
         .filter(|member| member.status == Status::Failed);

@@ -153,8 +153,8 @@ impl Server {
     ) -> Result<Answer, Error> {
         let none = || Error::Denied("ACL not found".into());
         self.up_to_date(deadline).await?;
-        let holder = self.holder(&self.shared.load(), &route.scope.caller)?;
-        let accessor = holder.ok_or_else(none)?.accessor();
+        let permissions = self.permissions(&self.shared.load(), &route.scope.caller)?;
+        let accessor = permissions.accessor().ok_or_else(none)?;
         if accessor == ANONYMOUS_ACCESSOR {
             return Err(none());
         }

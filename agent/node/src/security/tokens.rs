@@ -144,7 +144,15 @@ impl AgentTokens {
     pub(crate) fn for_catalog(&self, token: &CatalogToken) -> Caller {
         match token {
             CatalogToken::Agent => self.agent(),
-            CatalogToken::Files => Caller::Token(self.active.load().for_config_files().into()),
+            CatalogToken::Files => {
+                let tokens = self.active.load();
+                // Whoever writes the files of an agent also chooses its token, so no caller gains a permission.
+                if !self.config.acl.enabled && tokens.config_file_service_registration.0.is_empty()
+                {
+                    return self.agent();
+                }
+                Caller::Token(tokens.for_config_files().into())
+            }
             CatalogToken::Default => self.or_default(""),
             CatalogToken::Explicit(secret) => self.or_default(&secret.0),
         }

@@ -97,7 +97,11 @@ async fn former_federation(fixture: &Fixture) -> (Store, Store) {
 /// Waits until a secondary reports a new primary for this data. It must keep the entry `old` meanwhile.
 async fn until_paused(secondary: &Node, paused: &[Replicated]) {
     until("the new primary is reported", async || {
-        let problems = secondary.observe_cluster().await.unwrap().replication;
+        let problems = secondary
+            .observe_cluster(&agent_acl::Permissions::Unrestricted)
+            .await
+            .unwrap()
+            .replication;
         assert!(state(secondary).entry(KIND, "old").is_some());
         let is_paused =
             |data| matches!(problems.get(data), Some(ReplicationProblem::NewPrimary(_)));

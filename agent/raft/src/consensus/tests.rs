@@ -119,7 +119,7 @@ async fn log_with_few_but_large_entries_is_compacted() {
             unix_ms: 0,
             command,
         };
-        consensus.propose(stamped.encode()).await.unwrap();
+        consensus.propose(stamped.encode(), None).await.unwrap();
     }
     let purged = consensus.wait_until(|status| status.purged);
     let purged = tokio::time::timeout(Duration::from_secs(60), purged).await;

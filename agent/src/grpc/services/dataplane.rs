@@ -104,14 +104,16 @@ pub(crate) async fn bootstrap_params(
     request: BootstrapRequest,
 ) -> Result<BootstrapResponse, Status> {
     check_scope(&request.namespace, &request.partition)?;
-    node.holder().await?;
+    let permissions = node.permissions().await?;
     let agent = node.as_agent();
     let found = services_of_node(&agent, &request).await?;
     let mut services = found.services.iter();
     let service = services.find(|service| service.id.eq_ignore_ascii_case(&request.service_id));
     let service = service.ok_or_else(|| Status::not_found("Service not found"))?;
-    let allowed = node.need(Resource::Service, &service.service, Access::Read);
-    allowed.await?;
+    let owner = (Resource::Service, service.service.as_str());
+    let allowed =
+        permissions.check(|token| token.need_owner(owner, &request.service_id, Access::Read));
+    allowed.map_err(agent_rpc::Error::from)?;
 
     let proxy = service.mesh.as_ref().map(|mesh| mesh.proxy.as_str());
     let proxy: Value = serde_json::from_str(proxy.unwrap_or_default()).unwrap_or_default();

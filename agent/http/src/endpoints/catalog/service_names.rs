@@ -13,9 +13,10 @@ use crate::response::Response;
 use crate::result_filter::ResultFilter;
 use crate::server::ResponseFuture;
 use crate::{Api, Server};
+use agent_node::WholeCatalog;
 use agent_state::filter::schema;
 use agent_state::views::CatalogService;
-use agent_state::{Answer, Node, PREFETCH_ROWS, Query, Service, Store, prefetch};
+use agent_state::{Answer, Node, PREFETCH_ROWS, Query, Service, prefetch};
 
 pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
     let params = request.params;
@@ -38,7 +39,7 @@ impl Kept for Selection {
         &self,
         server: &Server<A>,
         params: &Params,
-        store: &Store,
+        store: WholeCatalog<'_>,
     ) -> Option<Response> {
         let meta = node_meta(params);
         Some(match self.0.matches_all() && meta.is_empty() {
@@ -72,7 +73,7 @@ impl Selection {
 }
 
 /// The names and tags of a whole catalog.
-struct AllNames<'a>(&'a Store);
+struct AllNames<'a>(WholeCatalog<'a>);
 
 impl Serialize for AllNames<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

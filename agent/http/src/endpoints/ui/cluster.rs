@@ -24,7 +24,7 @@ pub(crate) async fn cluster<A: Api>(
     request: &Request,
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
-    let observed = server.api().observe_cluster().await?;
+    let observed = server.api().observe_cluster(server.permissions()).await?;
     let servers = servers(&observed);
     let shown = Overview::of(&observed, &servers, server.datacenter(), server.unix_ms());
     Ok(server.json(&request.params, &shown))

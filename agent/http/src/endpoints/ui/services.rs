@@ -21,12 +21,13 @@ use crate::response::{Body, Response};
 use crate::result_filter::ResultFilter;
 use crate::server::ResponseFuture;
 use crate::{Api, Server};
+use agent_node::WholeCatalog;
 use agent_state::entries::central_config::Modes;
 use agent_state::entries::gateways::{API, INGRESS, TERMINATING};
 use agent_state::filter::schema;
 use agent_state::name::fold;
 use agent_state::views::HealthView;
-use agent_state::{Answer, NodeInfo, Query, ServiceHealth, Store};
+use agent_state::{Answer, NodeInfo, Query, ServiceHealth};
 
 /// Time without a request after which the summaries are dropped. Longer than the blocking queries of a page.
 const UNUSED_TIME_MAX: Duration = Duration::from_secs(120);
@@ -45,7 +46,7 @@ struct Cached {
 
 impl SummaryCache {
     /// The summaries of all services in this state, in no order.
-    fn of(&self, store: &Store) -> Vec<SharedSummary> {
+    fn of(&self, store: WholeCatalog<'_>) -> Vec<SharedSummary> {
         let mut cached = self.lock();
         if cached.is_none() {
             tokio::spawn(self.clone().drop_when_unused());
@@ -89,7 +90,7 @@ impl SummaryCache {
     }
 }
 
-fn summaries_of(store: &Store, name: &str) -> Vec<SharedSummary> {
+fn summaries_of(store: WholeCatalog<'_>, name: &str) -> Vec<SharedSummary> {
     let instances = store.instances_and_proxies(name);
     let own = summaries(instances.iter()).into_values();
     let own = own.filter(|summary| fold(&summary.name) == name);

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::Api;
+use agent_acl::Permissions;
 use agent_log::audit::timestamp;
 use agent_node::{Error, ReadOptions};
 use agent_state::{ANONYMOUS_SECRET, AclQuery, Answer, Query};
@@ -59,11 +60,13 @@ pub(super) struct Identities(Mutex<HashMap<Uuid, (Instant, Value)>>);
 impl Identities {
     /// Looks up the token of `api`.
     pub(super) async fn of<A: Api>(&self, api: &A) -> Identity {
-        match api.holder().await {
-            Ok(Some(holder)) => Identity::Found(self.describe(api, holder.accessor()).await),
-            Ok(None) => Identity::Unchecked,
+        match api.permissions().await {
+            Ok(Permissions::Token(token)) => {
+                Identity::Found(self.describe(api, token.accessor()).await)
+            }
+            Ok(Permissions::Unrestricted) => Identity::Unchecked,
             Err(Error::Denied(_)) => Identity::Missing,
-            Err(_) => Identity::Unknown,
+            Ok(Permissions::Unresolved) | Err(_) => Identity::Unknown,
         }
     }
 

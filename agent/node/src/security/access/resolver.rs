@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::policy::EffectivePolicy;
 use super::{
     UNKNOWN_SECRET_BYTES_MAX, UNKNOWN_TTL_MAX, allow_all_rules, new_resolver, resolve_timer,
 };
 use crate::limits::Operation;
 use crate::{AgentTokens, Caller, Error, Membership, Route, Server};
-use agent_acl::{DefaultPolicy, ResolvedToken, SharedResolvedToken, TokenRules};
+use agent_acl::{DefaultPolicy, Permissions, ResolvedToken, SharedResolvedToken, TokenRules};
 use agent_config::{Config, DownPolicy};
 use agent_env::Env;
 use agent_gossip::affiliation::CLUSTER;
@@ -38,6 +39,8 @@ pub(crate) struct TokenResolver {
     config: Arc<Config>,
     membership: Arc<Membership>,
     tokens: Arc<AgentTokens>,
+    pub(crate) policy: Arc<EffectivePolicy>,
+    /// Its tokens have the default policy of this agent's configuration.
     cache: TokenCache,
     resolve_time: Timer,
 }
@@ -48,6 +51,7 @@ impl TokenResolver {
         config: &Arc<Config>,
         membership: &Arc<Membership>,
         tokens: &Arc<AgentTokens>,
+        policy: &Arc<EffectivePolicy>,
         metrics: &Metrics,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -55,25 +59,45 @@ impl TokenResolver {
             config: config.clone(),
             membership: membership.clone(),
             tokens: tokens.clone(),
+            policy: policy.clone(),
             cache: TokenCache::default(),
             resolve_time: resolve_timer(metrics),
         })
     }
 
-    /// Resolves the caller's token; `None` if everything is allowed.
-    pub(crate) async fn holder(
+    /// See [`Node::permissions`](crate::Node::permissions).
+    pub(crate) async fn permissions(
         self: &Arc<Self>,
         route: Route<'_>,
-    ) -> Result<Option<SharedResolvedToken>, Error> {
-        let acl = &self.config.acl;
-        let Caller::Token(secret) = &route.scope.caller else {
-            return Ok(None);
-        };
-        if !acl.enabled {
-            return Ok(None);
+    ) -> Result<Permissions, Error> {
+        match self.policy.get() {
+            Some(policy) => Ok(self.resolve(route).await?.limited_to(policy)),
+            None => Ok(Permissions::Unrestricted),
         }
-        if let Some(holder) = self.recovery(secret) {
-            return Ok(Some(holder));
+    }
+
+    /// See [`Node::host_permissions`](crate::Node::host_permissions).
+    pub(crate) async fn host_permissions(
+        self: &Arc<Self>,
+        route: Route<'_>,
+    ) -> Result<Permissions, Error> {
+        if self.config.acl.enabled {
+            self.resolve(route).await
+        } else {
+            Ok(Permissions::Unrestricted)
+        }
+    }
+
+    /// Resolves the caller's token with the default policy of this agent's configuration.
+    async fn resolve(self: &Arc<Self>, route: Route<'_>) -> Result<Permissions, Error> {
+        let secret = match &route.scope.caller {
+            Caller::Token(secret) => secret,
+            Caller::Agent if self.config.server => return Ok(Permissions::Unrestricted),
+            // The servers treat a client without a token as anonymous, too.
+            Caller::Agent => &Arc::from(""),
+        };
+        if let Some(token) = self.recovery(secret) {
+            return Ok(Permissions::Token(token));
         }
         match route.server() {
             Some(server) => {
@@ -81,61 +105,59 @@ impl TokenResolver {
                 if server.consensus.state_age().is_none() {
                     return Box::pin(self.resolve_while_behind(route, server, secret))
                         .await
-                        .map(Some);
+                        .map(Permissions::Token);
                 }
-                server.timed_holder(&server.shared.load(), &route.scope.caller)
+                server.timed_permissions(&server.shared.load(), &route.scope.caller)
             }
             None => {
                 let started = Instant::now();
                 let holder = self.resolve_on_servers(route, secret).await;
                 self.resolve_time.record(started.elapsed());
-                holder.map(Some)
+                holder.map(Permissions::Token)
             }
         }
     }
 
-    /// As [`Self::holder`], with the rules that the token has in the route's datacenter.
-    pub(crate) async fn holder_in_datacenter(
+    /// As [`Self::permissions`], with the rules that the token has in the route's datacenter.
+    pub(crate) async fn permissions_in_datacenter(
         self: &Arc<Self>,
         route: Route<'_>,
-    ) -> Result<Option<SharedResolvedToken>, Error> {
+    ) -> Result<Permissions, Error> {
         let Some(datacenter) = &route.scope.remote_datacenter else {
-            return self.holder(route).await;
+            return self.permissions(route).await;
         };
         route.check_rate_limit(|| Operation::GRANT)?;
         match route.token_rules().await {
             Ok(Answer::TokenRules(granted)) => {
                 let resolver = new_resolver(&self.config.acl, datacenter);
-                Ok(Some(Arc::new(resolver.compile(&granted)?)))
+                Ok(self.with_effective_policy(Arc::new(resolver.compile(&granted)?)))
             }
             Ok(_) => Err(Error::Unknown),
-            Err(Error::AclDisabled) => Ok(None),
+            Err(Error::AclDisabled) => Ok(Permissions::Unrestricted),
             // Servers of 0.4.0 do not tell another datacenter.
-            Err(Error::Refused(_)) => self.holder(route).await,
+            Err(Error::Refused(_)) => self.permissions(route).await,
             Err(error) => Err(error),
         }
     }
 
     /// Resolves the token of a TTL report without waiting for absent servers, or the TTL would expire meanwhile.
-    pub(crate) async fn holder_of_report(
+    pub(crate) async fn permissions_of_report(
         self: &Arc<Self>,
         route: Route<'_>,
-    ) -> Result<Option<SharedResolvedToken>, Error> {
+    ) -> Result<Permissions, Error> {
         let Caller::Token(secret) = &route.scope.caller else {
-            return Ok(None);
+            return self.permissions(route).await;
         };
         let (acl, now_ms) = (&self.config.acl, self.env.clock.unix_ms());
         let applies = !self.config.server
+            && self.policy.get().is_some()
             && matches!(acl.down_policy, DownPolicy::ExtendCache | DownPolicy::Allow);
         let known = self.cache.find(secret);
         let stale = known.filter(|known| applies && known.since.elapsed() >= acl.token_ttl);
         let cached = stale.clone().and_then(|known| known.holder);
-        if cached
-            .as_ref()
-            .is_none_or(|holder| holder.is_expired(now_ms))
-        {
-            return self.holder(route).await;
-        }
+        let Some(cached) = cached.filter(|token| !token.is_expired(now_ms)) else {
+            return self.permissions(route).await;
+        };
         let (resolver, secret) = (self.clone(), secret.clone());
         let (router, agent) = (route.router.clone(), route.scope.with_caller(Caller::Agent));
         let refresh = tokio::spawn(async move {
@@ -146,13 +168,16 @@ impl TokenResolver {
                 .await;
             resolver.cache_token_rules(&secret, response)
         });
-        match tokio::time::timeout(REPORT_WAIT_MAX, refresh).await {
-            Ok(Ok(Err(error))) if !is_response(&error) => {
-                self.without_servers(stale, error).map(Some)
-            }
-            Ok(Ok(refreshed)) => refreshed.map(Some),
-            _ => Ok(cached),
-        }
+        let token = match tokio::time::timeout(REPORT_WAIT_MAX, refresh).await {
+            Ok(Ok(Err(error))) if !is_response(&error) => self.without_servers(stale, error)?,
+            Ok(Ok(refreshed)) => refreshed?,
+            Ok(Err(_)) | Err(_) => cached,
+        };
+        Ok(self.with_effective_policy(token))
+    }
+
+    fn with_effective_policy(&self, token: SharedResolvedToken) -> Permissions {
+        Permissions::Token(token).limited_to(self.policy.get().unwrap_or(DefaultPolicy::Allow))
     }
 
     /// Marks a token as deleted in the cache.
@@ -167,7 +192,9 @@ impl TokenResolver {
         server: &Server,
         secret: &str,
     ) -> Result<SharedResolvedToken, Error> {
-        if let Ok(Some(holder)) = server.holder(&server.shared.load(), &route.scope.caller) {
+        if let Ok(Permissions::Token(holder)) =
+            server.permissions(&server.shared.load(), &route.scope.caller)
+        {
             return Ok(holder);
         }
         let request = Request::TokenRules(Secret(secret.to_owned()));

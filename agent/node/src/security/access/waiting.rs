@@ -6,18 +6,18 @@ use tokio::time::Instant;
 
 use super::Caller;
 use crate::Server;
-use agent_acl::ResolvedToken;
+use agent_acl::{Permissions, ResolvedToken};
 use agent_state::{Acl, AclQuery, Query};
 
 impl Server {
     /// Waits until a query's answer may have changed for the caller: its data has changed, or the caller's permissions.
     pub(crate) async fn changed(&self, caller: &Caller, query: &Query, beyond: u64) {
         let store = self.shared.load();
-        let before = match self.holder(&store, caller) {
-            Ok(Some(before)) => before,
-            Ok(None) => return self.shared.changed(query, beyond).await,
+        let before = match self.permissions(&store, caller) {
+            Ok(Permissions::Token(before)) => before,
+            Ok(Permissions::Unrestricted) => return self.shared.changed(query, beyond).await,
             // The token was deleted since the request was checked.
-            Err(_) => return,
+            Ok(Permissions::Unresolved) | Err(_) => return,
         };
         let mut grants_index = store.acl().grants_index();
         let recheck = self.recheck_time(store.acl(), caller);
@@ -29,8 +29,8 @@ impl Server {
                 () = self.shared.changed_uncounted(&Query::Acl(AclQuery::Grants), grants_index) => {
                     let store = self.shared.load();
                     grants_index = store.acl().grants_index();
-                    match self.holder(&store, caller) {
-                        Ok(Some(now)) if now == before => {}
+                    match self.permissions(&store, caller) {
+                        Ok(Permissions::Token(now)) if now == before => {}
                         _ => return,
                     }
                 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tokio_rustls::rustls;
 
-use crate::{AgentTokens, Error, Health, Membership, ReadOptions, Router, Scope};
+use crate::{AgentTokens, Caller, Error, Health, Membership, ReadOptions, Router, Scope};
 use agent_ca::{self as ca, Signed, spiffe};
 use agent_config::Config;
 use agent_env::{Backoff, Env, with_jitter};
@@ -127,7 +127,7 @@ impl CertificateRenewal {
     }
 
     async fn request_certificate(&self, server: SocketAddr, pool: &Pool) -> Result<Signed, String> {
-        let own = Scope::default()
+        let own = Scope::of(Caller::Agent)
             .without_rate_limits()
             .with_caller(self.tokens.agent());
         let own = self.router.route(&own);
@@ -190,7 +190,7 @@ impl CertificateRenewal {
         let env = &self.env;
         let (now, random) = (env.clock.unix_ms(), env.random.next_u64());
         let renew_at = ca::renewal_time(now, signed.valid_before_ms, random);
-        let own = Scope::default()
+        let own = Scope::of(Caller::Agent)
             .without_rate_limits()
             .with_caller(self.tokens.agent());
         let own = self.router.route(&own);

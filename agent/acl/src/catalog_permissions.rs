@@ -1,0 +1,233 @@
+//! The permissions that writes to the catalog need. Each stored row that is read here must be among the `RowUses`.
+
+use super::command_permissions::Rejection;
+use super::rows::{check_row, node_row, service_row};
+use super::{Access, Denied, ResolvedToken, Resource};
+use agent_state::{Check, CheckStatus, Deregister, Node, Register, SERF_HEALTH, Service, Store};
+
+use Access::{Read, Write};
+
+/// Id of the check that represents the node's maintenance mode.
+pub const NODE_MAINTENANCE: &str = "_node_maintenance";
+/// Prefix of the ids of checks that represent a service's maintenance mode; the service's id follows.
+pub const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+
+/// The ID of the service that a check ID is reserved for, which is empty for the node. `None` for an ordinary check ID.
+pub fn reserved_for(check_id: &str) -> Option<&str> {
+    match check_id {
+        SERF_HEALTH | NODE_MAINTENANCE => Some(""),
+        other => other.strip_prefix(SERVICE_MAINTENANCE),
+    }
+}
+
+impl ResolvedToken {
+    /// Requires access by the name of a node, also in the spelling that the catalog has.
+    ///
+    /// # Errors
+    /// [`Denied`] with the missing permission.
+    pub fn need_on_node(
+        &self,
+        store: &Store,
+        resource: Resource,
+        node: &str,
+        access: Access,
+    ) -> Result<(), Denied> {
+        self.need(resource, node, access)?;
+        node_row(store, node).map_or(Ok(()), |stored| self.need(resource, &stored.node, access))
+    }
+
+    /// Checks whether the token may register a service with this name. A proxy is found as an instance of its destination,
+    /// so it needs `service:write` on both.
+    ///
+    /// # Errors
+    /// [`Denied`] with the missing permission.
+    pub fn check_service_names(&self, service: &Service) -> Result<(), Denied> {
+        self.need(Resource::Service, &service.service, Write)?;
+        match service.mesh.as_deref() {
+            Some(mesh) if !mesh.destination.is_empty() => {
+                self.need(Resource::Service, &mesh.destination, Write)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// An unchanged node needs no `node:write`, so that an agent can register services with a token for services only.
+    pub(super) fn check_register(
+        &self,
+        store: &Store,
+        register: &Register,
+    ) -> Result<(), Rejection> {
+        let node = &register.node.node;
+        // Whoever may remove the instances of a node may also report them as failed, and take that back.
+        if self.may_write_node(store, node) && has_only_failures_and_recoveries(store, register) {
+            return Ok(());
+        }
+
+        let stays = node_row(store, node).is_some_and(|known| {
+            register.skip_node_update || has_same_content(&known, &register.node)
+        });
+        if !stays {
+            self.check_node(store, &register.node)?;
+        }
+        for service in &register.services {
+            self.check_service(store, node, service)?;
+        }
+        for check in &register.checks {
+            self.check_check(store, node, check, &register.services)?;
+        }
+        Ok(())
+    }
+
+    /// Keeps a registration without `node:write` from writing its node. Returns whether that changes the registration.
+    pub(super) fn protect_node(&self, store: &Store, register: &mut Register) -> bool {
+        let must_skip =
+            !register.skip_node_update && !self.may_write_node(store, &register.node.node);
+        register.skip_node_update |= must_skip;
+        must_skip
+    }
+
+    /// Needs `node:write`, also for a node with another name that has the same id: it would be renamed.
+    pub(super) fn check_node(&self, store: &Store, node: &Node) -> Result<(), Denied> {
+        self.need_on_node(store, Resource::Node, &node.node, Write)?;
+        let renamed = node.id.and_then(|id| store.node_with_id(&id));
+        renamed.map_or(Ok(()), |old| {
+            self.need_owner((Resource::Node, &old.node), "", Write)
+        })
+    }
+
+    /// Needs `service:write`, also for an existing service with another name that has the same id.
+    pub(super) fn check_service(
+        &self,
+        store: &Store,
+        node: &str,
+        service: &Service,
+    ) -> Result<(), Denied> {
+        self.check_service_names(service)?;
+        service_row(store, node, &service.id).map_or(Ok(()), |old| self.check_stored_service(&old))
+    }
+
+    /// Needs write access to the owner of a check. `new_services` are authorized, and are written before the check.
+    pub(super) fn check_check(
+        &self,
+        store: &Store,
+        node: &str,
+        check: &Check,
+        new_services: &[Service],
+    ) -> Result<(), Rejection> {
+        if check.service_id.is_empty() {
+            self.need_on_node(store, Resource::Node, node, Write)?;
+        } else if new_services.iter().all(|new| new.id != check.service_id) {
+            let service = service_row(store, node, &check.service_id).ok_or(Rejection::Missing)?;
+            self.check_stored_service(&service)?;
+        }
+
+        // The check takes its ID away from these owners.
+        let old = check_row(store, node, &check.check_id);
+        let owners = [
+            old.as_ref().map(|old| old.service_id.as_str()),
+            reserved_for(&check.check_id),
+        ];
+        for owner in owners
+            .into_iter()
+            .flatten()
+            .filter(|owner| *owner != check.service_id)
+        {
+            self.check_removal(store, node, owner, &check.check_id)?;
+        }
+
+        // The servers write the ID of the session into the output of such a check.
+        let is_unchanged =
+            old.is_some_and(|old| old.kind == check.kind && old.definition == check.definition);
+        if check.kind == "session" && !is_unchanged {
+            self.need_on_node(store, Resource::Session, node, Read)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_deregister(
+        &self,
+        store: &Store,
+        deregister: &Deregister,
+    ) -> Result<(), Denied> {
+        match deregister {
+            Deregister::Node { node } => self.need_on_node(store, Resource::Node, node, Write),
+            Deregister::Service { node, id } => self.check_removal(store, node, id, id),
+            Deregister::Check { node, id } => {
+                let check = check_row(store, node, id);
+                let service_id = check.as_ref().map_or("", |check| &check.service_id);
+                self.check_removal(store, node, service_id, id)
+            }
+        }
+    }
+
+    /// The removal of the row `id` needs write access to its node, or to its service if that exists.
+    fn check_removal(
+        &self,
+        store: &Store,
+        node: &str,
+        service_id: &str,
+        id: &str,
+    ) -> Result<(), Denied> {
+        self.need_on_node(store, Resource::Node, node, Write)
+            .or_else(|denied| {
+                let service =
+                    service_row(store, node, service_id).filter(|_| !service_id.is_empty());
+                self.need_owner(
+                    (Resource::Service, &service.ok_or(denied)?.service),
+                    id,
+                    Write,
+                )
+            })
+    }
+
+    fn check_stored_service(&self, service: &Service) -> Result<(), Denied> {
+        self.need_owner((Resource::Service, &service.service), &service.id, Write)
+    }
+
+    fn may_write_node(&self, store: &Store, node: &str) -> bool {
+        self.may(Resource::Node, node, Write)
+            && self
+                .need_on_node(store, Resource::Node, node, Write)
+                .is_ok()
+    }
+}
+
+/// Whether a registration has only checks of an existing node, each of which fails or ends its own failure.
+///
+/// Who wrote that failure does not matter: `node:write` may overwrite it with its own, or remove the check.
+fn has_only_failures_and_recoveries(store: &Store, register: &Register) -> bool {
+    let node = &register.node.node;
+    let is_allowed = |check: &Check| {
+        let is_failure_or_recovery = match check_row(store, node, &check.check_id) {
+            Some(old) if check.status < old.status => {
+                old.service_id == check.service_id && old.definition.is_empty()
+            }
+            _ => check.status != CheckStatus::Passing,
+        };
+        // An external monitor would run a definition, with its own permissions.
+        is_failure_or_recovery && check.definition.is_empty()
+    };
+    register.skip_node_update
+        && register.services.is_empty()
+        && register.checks.iter().all(is_allowed)
+        && node_row(store, node).is_some()
+}
+
+fn has_same_content(known: &Node, new: &Node) -> bool {
+    let Node {
+        id,
+        node,
+        address,
+        datacenter: _,
+        tagged_addresses,
+        meta,
+        create_index: _,
+        modify_index: _,
+    } = new;
+    known.id == *id
+        && known.node.eq_ignore_ascii_case(node)
+        && known.address == *address
+        && (known.tagged_addresses == *tagged_addresses
+            || (known.tagged_addresses.is_blank() && tagged_addresses.is_blank()))
+        && known.meta == *meta
+}

@@ -1,0 +1,173 @@
+//! What the caller of a request may do (safety rule 23).
+
+#![deny(clippy::wildcard_enum_match_arm)]
+
+use std::sync::{Arc, LazyLock};
+
+use uuid::Uuid;
+
+use super::{Access, DefaultPolicy, Denied, ResolvedToken, Resource, SharedResolvedToken};
+use agent_state::{Answer, Outcome, Query, Store};
+
+/// The permissions of a caller. There is no default: whoever creates a value must know which case applies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Permissions {
+    /// Everything is allowed: ACLs are disabled, or a server acts for itself.
+    Unrestricted,
+    /// The rules of this token apply.
+    Token(SharedResolvedToken),
+    /// Nobody has resolved the caller's token, so everything is denied.
+    Unresolved,
+}
+
+/// The rows of a list that a caller may read.
+#[derive(Debug)]
+pub struct Filtered<T> {
+    /// The readable rows.
+    pub rows: Vec<T>,
+    /// Whether ACLs hide other rows.
+    pub is_partial: bool,
+}
+
+/// The outcome of a write. Only [`UnfilteredOutcome::filter`] gives access to it.
+pub struct UnfilteredOutcome(Outcome);
+
+impl Permissions {
+    /// The token that identifies the caller. Its absence grants nothing.
+    pub fn token(&self) -> Option<&SharedResolvedToken> {
+        match self {
+            Self::Token(token) => Some(token),
+            Self::Unrestricted | Self::Unresolved => None,
+        }
+    }
+
+    /// The accessor ID of [`Permissions::token`].
+    pub fn accessor(&self) -> Option<Uuid> {
+        self.token().map(|token| token.accessor())
+    }
+
+    /// These permissions, without those that only a more lenient default policy than `policy` grants.
+    #[must_use]
+    pub fn limited_to(self, policy: DefaultPolicy) -> Self {
+        let token = self.token().filter(|_| policy == DefaultPolicy::Deny);
+        let stricter = token.and_then(|token| token.denying_by_default());
+        stricter.map_or(self, |token| Self::Token(Arc::new(token)))
+    }
+
+    /// Whether the caller's rules pass a test.
+    pub fn satisfy(&self, test: impl FnOnce(&ResolvedToken) -> bool) -> bool {
+        self.rules().is_none_or(test)
+    }
+
+    /// Applies a check to the caller's rules.
+    ///
+    /// # Errors
+    /// The denial of `check`.
+    pub fn check(
+        &self,
+        check: impl FnOnce(&ResolvedToken) -> Result<(), Denied>,
+    ) -> Result<(), Denied> {
+        self.rules().map_or(Ok(()), check)
+    }
+
+    /// See [`ResolvedToken::may`].
+    pub fn may(&self, resource: Resource, name: &str, access: Access) -> bool {
+        self.satisfy(|token| token.may(resource, name, access))
+    }
+
+    /// Requires an access level on a resource.
+    ///
+    /// # Errors
+    /// [`Denied`] with the missing permission.
+    pub fn need(&self, resource: Resource, name: &str, access: Access) -> Result<(), Denied> {
+        self.check(|token| token.need(resource, name, access))
+    }
+
+    /// See [`ResolvedToken::sees_catalog`].
+    pub fn sees_catalog(&self) -> bool {
+        self.satisfy(ResolvedToken::sees_catalog)
+    }
+
+    /// Whether another caller may read and write the same.
+    pub fn are_same_as(&self, other: &Self) -> bool {
+        match (self.rules(), other.rules()) {
+            (Some(own), Some(other)) => own.has_permissions_of(other),
+            (own, other) => own.is_none() && other.is_none(),
+        }
+    }
+
+    /// Keeps the rows whose owner the caller may read.
+    pub fn filter<T>(
+        &self,
+        mut rows: Vec<T>,
+        owner: impl Fn(&T) -> (Resource, &str),
+    ) -> Filtered<T> {
+        let total = rows.len();
+        rows.retain(|row| {
+            let (resource, name) = owner(row);
+            self.may(resource, name, Access::Read)
+        });
+        let is_partial = rows.len() < total;
+        Filtered { rows, is_partial }
+    }
+
+    /// Answers a query that has passed [`ResolvedToken::check_query`]. Also returns whether ACLs hide a part.
+    #[inline]
+    pub fn answer(&self, store: &Store, query: &Query) -> (Answer, bool) {
+        let Some(token) = self.rules() else {
+            return (store.query(query), false);
+        };
+        if let Query::Txn(ops) = query {
+            let denied = token.check_txn(store, ops);
+            if !denied.is_empty() {
+                return (Answer::Txn(Err(denied)), false);
+            }
+        }
+
+        let mut answer = store.query(token.broader_query(query).as_ref().unwrap_or(query));
+        let is_partial = token.filter(query, &mut answer);
+        (answer, is_partial)
+    }
+
+    /// The rules that limit the caller. Not public, so that no other crate can take a missing token for a permission.
+    pub(super) fn rules(&self) -> Option<&ResolvedToken> {
+        static NO_RULES: LazyLock<ResolvedToken> =
+            LazyLock::new(ResolvedToken::without_permissions);
+        match self {
+            Self::Unrestricted => None,
+            Self::Token(token) => Some(token),
+            Self::Unresolved => Some(&NO_RULES),
+        }
+    }
+}
+
+impl From<Outcome> for UnfilteredOutcome {
+    fn from(outcome: Outcome) -> Self {
+        Self(outcome)
+    }
+}
+
+impl UnfilteredOutcome {
+    /// Removes what the writer may not read. `permissions` is called only for an outcome with rows.
+    pub fn filter(mut self, permissions: impl FnOnce() -> Permissions) -> Outcome {
+        match &mut self.0 {
+            Outcome::Txn(results) => {
+                let permissions = permissions();
+                results.retain(|result| permissions.satisfy(|token| token.sees_result(result)));
+            }
+            Outcome::Virtual {
+                found: _,
+                taken_from,
+            } => {
+                let permissions = permissions();
+                taken_from.retain(|name| permissions.may(Resource::Service, name, Access::Read));
+            }
+            Outcome::Done
+            | Outcome::Bool(_)
+            | Outcome::SessionId(_)
+            | Outcome::Error { .. }
+            | Outcome::TxnFailed(_) => {}
+        }
+        self.0
+    }
+}

@@ -1,0 +1,124 @@
+//! Keeps the authorization of a write true until the write is applied (safety rule 23).
+//!
+//! The leader authorizes a write against its applied state, which lacks the writes in flight. So each write first locks
+//! its [`RowUses`]: exclusively where it changes the owner of a row, and shared where it only relies on that owner.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
+
+use agent_acl::{RowKey, RowUse, RowUses};
+use agent_raft::{Consensus, Error, Precondition, SharedStore};
+use agent_state::Command;
+
+/// Number of entries below which unused locks stay in the table.
+const SWEEP_ENTRIES_MIN: usize = 64;
+
+/// The locks of the rows that writes in flight use.
+#[derive(Default)]
+pub struct RowLocks(Mutex<Table>);
+
+#[derive(Default)]
+struct Table {
+    locks: BTreeMap<RowKey, Weak<RwLock<()>>>,
+    /// Number of entries after the last removal of unused locks.
+    swept_entries: usize,
+}
+
+#[derive(Default)]
+struct Guards {
+    shared: Vec<OwnedRwLockReadGuard<()>>,
+    exclusive: Vec<OwnedRwLockWriteGuard<()>>,
+}
+
+impl RowLocks {
+    /// Waits until the state shows the owners that a command will meet; `None` if the command depends on no row.
+    ///
+    /// # Errors
+    /// If this server is not the leader. Nothing was proposed then.
+    pub async fn lock(
+        &self,
+        consensus: &Consensus,
+        shared: &SharedStore,
+        command: &Command,
+    ) -> Result<Option<Box<Precondition>>, Error> {
+        let mut uses = RowUses::of(&shared.load(), command);
+        if uses.is_empty() {
+            return Ok(None);
+        }
+
+        // The writes of earlier terms hold no locks, so they must be applied first.
+        let term = consensus.term();
+        consensus.linearize(false).await?;
+        loop {
+            let guards = self.acquire(&uses).await;
+            // The writes that held the locks may have changed which rows this command uses.
+            let current = RowUses::of(&shared.load(), command);
+            if current == uses {
+                let locks = Box::new(guards);
+                return Ok(Some(Box::new(Precondition { term, locks })));
+            }
+            uses = current;
+        }
+    }
+
+    /// All writes lock in the order of the keys, which rules out a deadlock.
+    async fn acquire(&self, uses: &RowUses) -> Guards {
+        let mut guards = Guards::default();
+        for (lock, row_use) in self.locks_of(uses) {
+            match row_use {
+                RowUse::KeepsOwner => guards.shared.push(lock.read_owned().await),
+                RowUse::ChangesOwner => guards.exclusive.push(lock.write_owned().await),
+            }
+        }
+        guards
+    }
+
+    fn locks_of(&self, uses: &RowUses) -> Vec<(Arc<RwLock<()>>, RowUse)> {
+        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if table.locks.len() >= SWEEP_ENTRIES_MIN.max(2 * table.swept_entries) {
+            table.locks.retain(|_, lock| lock.strong_count() > 0);
+            table.swept_entries = table.locks.len();
+        }
+
+        let locks = uses.iter().map(|(key, row_use)| {
+            let entry = table.locks.entry(key.clone()).or_default();
+            let lock = entry.upgrade().unwrap_or_default();
+            *entry = Arc::downgrade(&lock);
+            (lock, row_use)
+        });
+        locks.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+    use agent_state::{Deregister, Store};
+
+    #[test]
+    fn write_waits_only_while_another_changes_one_of_its_rows() {
+        let locks = RowLocks::default();
+        let try_lock = |row| {
+            let uses = RowUses::of(&Store::default(), &Command::Deregister(row));
+            locks.acquire(&uses).now_or_never()
+        };
+        let service = |id: usize| Deregister::Service {
+            node: "n".into(),
+            id: id.to_string(),
+        };
+        let node = || Deregister::Node { node: "N".into() };
+
+        let held = try_lock(service(0));
+        assert!((1..1000).all(|id| try_lock(service(id)).is_some()));
+        assert!(locks.0.lock().unwrap().locks.len() <= SWEEP_ENTRIES_MIN);
+        assert!(try_lock(service(0)).is_none() && try_lock(node()).is_none());
+
+        drop(held);
+        assert!(try_lock(service(0)).is_some());
+        assert!(try_lock(node()).is_some());
+    }
+}

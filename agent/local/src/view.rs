@@ -1,0 +1,129 @@
+//! The services and checks as the caller of a request may read them. Its writes are in `register.rs`.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::table::owner_of;
+use super::{Error, Local, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
+use agent_acl::{Access, Filtered, Permissions, Resource};
+use agent_state::{Check, CheckStatus, Service};
+
+/// Access to the table with the permissions of a caller. The HTTP API has no other.
+pub struct LocalView<'a> {
+    pub(super) local: &'a Local,
+    pub(super) permissions: Permissions,
+}
+
+/// An instance with its health, which follows from its own checks and those of the node.
+pub struct InstanceHealth {
+    /// The instance.
+    pub service: Arc<Service>,
+    /// The checks that the caller may read.
+    pub checks: Filtered<Arc<Check>>,
+    /// The worst status of all checks, including hidden ones.
+    pub status: CheckStatus,
+    /// Whether the instance or the node is in maintenance mode.
+    pub is_in_maintenance: bool,
+}
+
+impl Local {
+    /// Access to the table with these permissions.
+    pub fn view(&self, permissions: Permissions) -> LocalView<'_> {
+        LocalView {
+            local: self,
+            permissions,
+        }
+    }
+}
+
+impl LocalView<'_> {
+    /// The services, by ID.
+    pub fn services(&self) -> Filtered<Arc<Service>> {
+        let rows: Vec<_> = self
+            .local
+            .table()
+            .services
+            .values()
+            .map(|own| own.row.clone())
+            .collect();
+        self.permissions
+            .filter(rows, |row| (Resource::Service, &row.service))
+    }
+
+    /// The checks, by ID.
+    pub fn checks(&self) -> Filtered<Arc<Check>> {
+        let rows: Vec<_> = self
+            .local
+            .table()
+            .checks
+            .values()
+            .map(|own| own.row.clone())
+            .collect();
+        self.permissions.filter(rows, |row| owner_of(row))
+    }
+
+    /// One service.
+    ///
+    /// # Errors
+    /// Without `service:read`.
+    pub fn service(&self, id: &str) -> Result<Option<Arc<Service>>, Error> {
+        let table = self.local.table();
+        table.authorize_service(&self.permissions, id, Access::Read)?;
+        Ok(table.services.get(id).map(|own| own.row.clone()))
+    }
+
+    /// The health of one instance.
+    ///
+    /// # Errors
+    /// Without `service:read`.
+    pub fn health_by_id(&self, id: &str) -> Result<Option<InstanceHealth>, Error> {
+        Ok(self.service(id)?.map(|service| self.health_of(service)))
+    }
+
+    /// The health of each instance of a service.
+    ///
+    /// # Errors
+    /// Without `service:read`.
+    pub fn health_by_name(&self, name: &str) -> Result<Vec<InstanceHealth>, Error> {
+        self.permissions
+            .need(Resource::Service, name, Access::Read)?;
+        let instances = self
+            .services()
+            .rows
+            .into_iter()
+            .filter(|row| row.service == name);
+        Ok(instances.map(|service| self.health_of(service)).collect())
+    }
+
+    /// The status that a report would replace.
+    ///
+    /// # Errors
+    /// If the caller may not report for this check.
+    pub fn reported_status(&self, id: &str) -> Result<Option<CheckStatus>, Error> {
+        let table = self.local.table();
+        table.authorize_check(&self.permissions, id)?;
+        Ok(table.checks.get(id).map(|own| own.row.status))
+    }
+
+    /// See [`Local::watch`].
+    pub fn watch(&self) -> watch::Receiver<u64> {
+        self.local.watch()
+    }
+
+    fn health_of(&self, service: Arc<Service>) -> InstanceHealth {
+        let checks = self.local.checks_for(&service.id);
+        let is_maintenance =
+            |id: &str| id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE);
+        InstanceHealth {
+            service,
+            status: checks
+                .iter()
+                .map(|check| check.status)
+                .max()
+                .unwrap_or(CheckStatus::Passing),
+            is_in_maintenance: checks.iter().any(|check| is_maintenance(&check.check_id)),
+            checks: self.permissions.filter(checks, |row| owner_of(row)),
+        }
+    }
+}

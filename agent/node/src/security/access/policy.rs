@@ -1,0 +1,129 @@
+//! The default policy that an agent applies to the cluster's data. A client denies by default if its own configuration or
+//! any server does (safety rule 23).
+//!
+//! A policy of `None` means that ACLs are disabled. It is less strict than any other.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use agent_acl::DefaultPolicy;
+use agent_config::Config;
+use agent_env::{Env, write_atomic};
+use agent_gossip::{Gossip, Member, Status};
+use agent_leader::peers::server_addr;
+use agent_raft::run_blocking;
+
+/// Gossip tag with `acl.default_policy` of an agent that has ACLs enabled.
+pub(crate) const POLICY_TAG: &str = "acl_policy";
+
+/// The ACL settings that a member announces. The stricter ones are the greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Announced {
+    Disabled,
+    /// Agents before 0.6.0 do not announce their default policy.
+    Enabled(Option<DefaultPolicy>),
+}
+
+/// The policy in force on this agent.
+pub(crate) struct EffectivePolicy {
+    own: Option<DefaultPolicy>,
+    /// The servers' policy while it is stricter. Only a client has this channel.
+    stricter: Option<watch::Sender<Option<DefaultPolicy>>>,
+    /// Keeps `stricter`, so that a restarted client is not open until it has joined.
+    file: PathBuf,
+}
+
+impl Announced {
+    pub(crate) fn by(member: &Member) -> Self {
+        if member.tags.get("acls") == Some("1") {
+            Self::Enabled(member.tags.get(POLICY_TAG).and_then(DefaultPolicy::parse))
+        } else {
+            Self::Disabled
+        }
+    }
+
+    /// The strictest settings of any server, so that neither a misconfigured server nor an outage opens the clients.
+    pub(crate) fn by_servers(members: &[Arc<Member>]) -> Option<Self> {
+        let servers = members
+            .iter()
+            .filter(|member| member.status != Status::Left && server_addr(member).is_some());
+        servers.map(|server| Self::by(server)).max()
+    }
+}
+
+impl EffectivePolicy {
+    pub(crate) fn load(env: &Env, config: &Config) -> Arc<Self> {
+        let file = config.data_dir.join("acl-server-policy");
+        let stricter = (!config.server)
+            .then(|| watch::Sender::new(env.disk.exists(&file).then_some(DefaultPolicy::Deny)));
+        Arc::new(Self {
+            own: config.acl.enabled.then_some(config.acl.default_policy),
+            stricter,
+            file,
+        })
+    }
+
+    pub(crate) fn get(&self) -> Option<DefaultPolicy> {
+        self.own
+            .max(self.stricter.as_ref().and_then(|policy| *policy.borrow()))
+    }
+
+    /// Whether the servers' policy replaces that of this agent's configuration.
+    pub(crate) fn is_inherited(&self) -> bool {
+        self.get() != self.own
+    }
+
+    /// Follows the servers of a client until gossip ends. During an outage, their last policy stays in force.
+    pub(crate) async fn follow(self: Arc<Self>, env: Env, lan: Gossip) {
+        let Some(stricter) = &self.stricter else {
+            return;
+        };
+        let mut unstored = stricter.subscribe();
+        // Separate, so that a stalled disk delays no change of the policy.
+        let store = async {
+            while unstored.changed().await.is_ok() {
+                let policy = *unstored.borrow_and_update();
+                self.store(&env, policy).await;
+            }
+        };
+
+        let mut servers = lan.watch_servers();
+        servers.mark_changed();
+        let update = async {
+            while servers.changed().await.is_ok() {
+                let policy = match Announced::by_servers(&lan.servers()) {
+                    None | Some(Announced::Enabled(None)) => continue,
+                    // While the servers allow by default, a client without ACLs must keep working in an outage.
+                    Some(Announced::Disabled | Announced::Enabled(Some(DefaultPolicy::Allow))) => {
+                        None
+                    }
+                    Some(Announced::Enabled(deny)) => deny.filter(|_| deny != self.own),
+                };
+                stricter.send_if_modified(|known| std::mem::replace(known, policy) != policy);
+            }
+        };
+        tokio::select! {
+            biased;
+            () = update => {}
+            () = store => {}
+        }
+    }
+
+    async fn store(&self, env: &Env, policy: Option<DefaultPolicy>) {
+        if let Some(name) = policy.map(DefaultPolicy::name) {
+            tracing::warn!(target: "acl", "applying the stricter ACL settings of the servers: set acl.enabled = true and acl.default_policy = {name:?} on this client");
+        }
+
+        let disk = env.disk.clone();
+        let file = self.file.clone();
+        let stored = run_blocking(disk.wants_threads(), move || match policy {
+            Some(policy) => write_atomic(&*disk, &file, policy.name().as_bytes()),
+            None => disk.remove_file(&file),
+        });
+        if let Ok(Err(error)) = stored.await {
+            tracing::warn!(target: "acl", "failed to store the default policy of the servers in {}: {error}", self.file.display());
+        }
+    }
+}
