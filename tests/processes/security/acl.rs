@@ -5,6 +5,7 @@ use std::fs;
 use serde_json::Value;
 use tests::{Cluster, Http, Reply, SERVERS};
 
+mod client_policy;
 mod consul_snapshot;
 mod dns;
 mod letter_case;
@@ -13,6 +14,7 @@ mod login;
 mod replication;
 mod restore;
 mod round_trips;
+mod row_owners;
 mod sync;
 mod tokens;
 mod ui;

@@ -1,0 +1,258 @@
+//! The servers' policy counts on a client whose `acl` block is missing or partial.
+
+use serde_json::{Value, json};
+use tests::{Cluster, LAST_RELEASE, Reply, eventually, released_agent};
+
+use super::{AclServer, MANAGEMENT_TOKEN as ROOT, request};
+
+const ALLOW: &str = "enabled = true";
+const DENY: &str = r#"enabled = true default_policy = "deny""#;
+
+/// Starts or restarts the server A or the client D with these ACL settings, and the management token as its own.
+fn restart(cluster: &mut Cluster, name: &str, settings: &str) {
+    let acl = format!(
+        r#"-hcl=acl {{ {settings} tokens {{ initial_management = "{ROOT}" agent = "{ROOT}" }} }}"#
+    );
+    let join = format!("-retry-join={}", cluster.address("A"));
+    if cluster[name].is_running() {
+        cluster[name].kill();
+    }
+    match name {
+        "A" => cluster[name].start(&["-server", "-bootstrap", &acl]),
+        _ => cluster[name].start(&[&join, &acl]),
+    }
+    cluster[name].wait_until_up();
+}
+
+/// Sends `METHOD PATH` to the client.
+fn send(cluster: &Cluster, token: &str, line: &str, body: &Value) -> Reply {
+    let (method, path) = line.split_once(' ').expect("a method and a path");
+    let sign = if path.contains('?') { '&' } else { '?' };
+    request(
+        cluster,
+        "D",
+        method,
+        &format!("/v1/{path}{sign}token={token}"),
+        &body.to_string(),
+    )
+}
+
+fn status(cluster: &Cluster, token: &str, line: &str) -> u16 {
+    send(cluster, token, line, &Value::Null).status
+}
+
+#[track_caller]
+fn wait_for(cluster: &Cluster, token: &str, line: &str, wanted: u16) {
+    eventually(&format!("{line} returns {wanted}"), || {
+        let status = status(cluster, token, line);
+        (status == wanted).then_some(()).ok_or(status)
+    });
+}
+
+/// Registers a service with the client, and waits until the catalog lists it.
+#[track_caller]
+fn register(cluster: &Cluster, token: &str, service: &Value) {
+    let reply = send(cluster, token, "PUT agent/service/register", service);
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    let name = service["Name"].as_str().expect("a name");
+    eventually(&format!("{name} is listed"), || {
+        is_listed(cluster, name).then_some(()).ok_or("not yet")
+    });
+}
+
+fn is_listed(cluster: &Cluster, name: &str) -> bool {
+    cluster["A"].json(&format!("/v1/catalog/service/{name}?token={ROOT}")) != json!([])
+}
+
+/// Waits until the status of the server has this kind of problem or lacks it. Returns the problem as JSON text.
+#[track_caller]
+fn wait_for_problem(cluster: &Cluster, token: &str, kind: &str, is_wanted: bool) -> String {
+    eventually(&format!("{kind} is reported: {is_wanted}"), || {
+        let status = cluster["A"].json(&format!("/v1/internal/ui/cluster?token={token}"));
+        let mut problems = status["Problems"].as_array().expect("a list").iter();
+        let found = problems
+            .find(|problem| problem["Kind"] == kind)
+            .map(Value::to_string);
+        (found.is_some() == is_wanted)
+            .then(|| found.unwrap_or_default())
+            .ok_or(status)
+    })
+}
+
+fn identity(server: &AclServer, service: &str) -> String {
+    server
+        .create_token(&[
+            "acl",
+            "token",
+            "create",
+            &format!("-service-identity={service}"),
+        ])
+        .secret
+}
+
+#[test]
+fn client_without_the_default_policy_protects_the_data_of_the_cluster() {
+    for settings in ["", ALLOW] {
+        let mut server = AclServer::new();
+        let web = identity(&server, "web");
+        let db = identity(&server, "db");
+        let cluster = &mut server.cluster;
+        restart(cluster, "D", settings);
+        wait_for(cluster, &db, "GET agent/connect/ca/leaf/db", 200);
+        wait_for(cluster, "", "GET agent/connect/ca/leaf/db", 403);
+
+        register(cluster, &db, &json!({"Name": "db", "Check": {"TTL": "1h"}}));
+        register(cluster, "", &json!({"Name": "web", "Token": web}));
+        assert_eq!(
+            send(
+                cluster,
+                "",
+                "PUT agent/service/register",
+                &json!({"Name": "other"})
+            )
+            .status,
+            403
+        );
+        for line in [
+            "GET agent/connect/ca/leaf/db",
+            "PUT event/fire/deploy",
+            "GET operator/raft/configuration",
+            "PUT agent/check/fail/service:db",
+            "PUT agent/maintenance?enable=true",
+        ] {
+            assert_eq!(
+                ["", &web, ROOT].map(|token| status(cluster, token, line)),
+                [403, 403, 200],
+                "{line}"
+            );
+        }
+        for (line, secret) in [
+            ("GET event/list", "deploy"),
+            ("GET agent/checks", "service:db"),
+        ] {
+            let shows = |token| {
+                send(cluster, token, line, &Value::Null)
+                    .text()
+                    .contains(secret)
+            };
+            eventually(line, || shows(ROOT).then_some(()).ok_or("not yet"));
+            assert!(!shows(""), "{line}");
+        }
+        if settings == ALLOW {
+            let set = |token| {
+                send(
+                    cluster,
+                    token,
+                    "PUT agent/token/agent_recovery",
+                    &json!({"Token": "mine"}),
+                )
+                .status
+            };
+            assert_eq!(["", ROOT].map(set), [403, 200]);
+        }
+        for line in ["GET agent/self", "GET agent/metrics", "PUT agent/reload"] {
+            assert_eq!(status(cluster, "", line), 200, "{line}");
+        }
+    }
+}
+
+#[test]
+fn client_keeps_the_policy_without_servers_and_drops_it_with_them() {
+    let mut server = AclServer::new();
+    let cluster = &mut server.cluster;
+    let line = "PUT agent/maintenance?enable=false";
+    restart(cluster, "D", "");
+    let file = cluster["D"].data.join("acl-server-policy");
+    eventually("the policy is stored", || {
+        file.exists().then_some(()).ok_or("not yet")
+    });
+
+    cluster["A"].kill();
+    restart(cluster, "D", "");
+    assert_eq!(status(cluster, "", line), 403);
+
+    restart(cluster, "A", "");
+    cluster["D"].cli(&["join", &cluster.address("A")]).success();
+    wait_for(cluster, "", line, 200);
+}
+
+#[test]
+fn status_names_differing_and_failed_clients_only_with_node_read() {
+    let mut server = AclServer::new();
+    let operator = server.token("operator", r#"operator = "read""#).secret;
+    let cluster = &mut server.cluster;
+    let assert_named = |cluster: &Cluster, kind| {
+        for (token, is_named) in [(ROOT, true), (&operator, false)] {
+            let problem = wait_for_problem(cluster, token, kind, true);
+            assert_eq!(problem.contains(" D"), is_named, "{problem}");
+        }
+    };
+    for settings in ["", ALLOW] {
+        restart(cluster, "D", settings);
+        assert_named(cluster, "acl-mismatch");
+        restart(cluster, "D", DENY);
+        wait_for_problem(cluster, ROOT, "acl-mismatch", false);
+    }
+
+    cluster["D"].kill();
+    assert_named(cluster, "failed-members");
+}
+
+/// Follows the steps of the manual. After each restart, the application's first request must succeed.
+fn enable_acls(mut cluster: Cluster, order: [&str; 2]) {
+    restart(&mut cluster, "A", "");
+    restart(&mut cluster, "D", "");
+    wait_for(&cluster, "", "PUT kv/ready", 200);
+    for (step, (settings, token)) in [(ALLOW, ""), (DENY, ROOT)].into_iter().enumerate() {
+        for name in order {
+            restart(&mut cluster, name, settings);
+            wait_for(&cluster, ROOT, "PUT kv/ready", 200);
+            register(
+                &cluster,
+                token,
+                &json!({"Name": format!("web-{step}-{name}")}),
+            );
+            for line in ["PUT kv/app", "PUT event/fire/deploy"] {
+                assert_eq!(status(&cluster, token, line), 200, "{line}");
+            }
+        }
+    }
+    assert!(is_listed(&cluster, "web-0-A"));
+    assert_eq!(status(&cluster, "", "PUT event/fire/deploy"), 403);
+}
+
+#[test]
+fn acls_are_enabled_without_a_refusal_in_either_order() {
+    for order in [["A", "D"], ["D", "A"]] {
+        enable_acls(Cluster::new(), order);
+    }
+}
+
+#[test]
+#[ignore = "make test-e2e"]
+fn acls_are_enabled_while_one_agent_runs_the_last_release() {
+    for name in ["A", "D"] {
+        let mut cluster = Cluster::new();
+        cluster[name].set_program(&released_agent(LAST_RELEASE));
+        enable_acls(cluster, ["A", "D"]);
+    }
+}
+
+#[test]
+#[ignore = "make test-e2e"]
+fn client_without_acls_passes_tokens_to_a_server_of_the_last_release() {
+    let mut cluster = Cluster::new();
+    cluster["A"].set_program(&released_agent(LAST_RELEASE));
+    restart(&mut cluster, "A", DENY);
+    restart(&mut cluster, "D", "");
+    wait_for(&cluster, ROOT, "PUT kv/ready", 200);
+
+    send(
+        &cluster,
+        "",
+        "PUT agent/service/register",
+        &json!({"Name": "db"}),
+    );
+    register(&cluster, ROOT, &json!({"Name": "web"}));
+    assert!(!is_listed(&cluster, "db"));
+}
