@@ -61,6 +61,35 @@ struct S3Flags {
     aws_s3_path_style: Option<bool>,
 }
 
+/// Server-side encryption of the objects that a command writes to S3.
+#[derive(Debug, Args)]
+struct EncryptionFlags {
+    /// Ask S3 to encrypt snapshots with its own keys (AES256)
+    #[arg(long)]
+    aws_s3_server_side_encryption: Option<bool>,
+    /// Ask S3 to encrypt snapshots with a KMS key instead (aws:kms)
+    #[arg(long)]
+    aws_s3_enable_kms: Option<bool>,
+    /// ID, alias or ARN of the KMS key; implies -aws-s3-enable-kms [default: the key aws/s3]
+    #[arg(long)]
+    aws_s3_kms_key: Option<String>,
+}
+
+impl EncryptionFlags {
+    /// The encryption that the flags ask for.
+    fn read(&self) -> Result<Option<s3::Encryption>, String> {
+        let is_key = |key: &str| {
+            (1..=2048).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic())
+        };
+        match (self.aws_s3_enable_kms, &self.aws_s3_kms_key) {
+            (Some(false), Some(_)) => Err("-aws-s3-kms-key contradicts -aws-s3-enable-kms=false: remove one of them".into()),
+            (_, Some(key)) if !is_key(key) => Err("-aws-s3-kms-key must be the ID, alias or ARN of a key: 1 to 2048 characters without spaces".into()),
+            (Some(true), key) | (None, key @ Some(_)) => Ok(Some(s3::Encryption::Kms(key.clone()))),
+            _ => Ok(crate::flags::on(self.aws_s3_server_side_encryption).then_some(s3::Encryption::Aes256)),
+        }
+    }
+}
+
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let (command, args) = command::parse("snapshot", args)?;

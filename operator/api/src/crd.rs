@@ -61,7 +61,7 @@ pub use snapshot::{
     ConsulRestore, ConsulRestoreSpec, ConsulRestoreStatus, ConsulSnapshot, ConsulSnapshotSchedule,
     ConsulSnapshotScheduleSpec, ConsulSnapshotScheduleStatus, ConsulSnapshotSpec,
     ConsulSnapshotStatus, Destination, JobPhase, PvcDestination, RestoreSource, RestoreTest,
-    RestoreTestStatus, S3Destination, SnapshotRetention,
+    RestoreTestStatus, S3Destination, ServerSideEncryption, SnapshotRetention,
 };
 pub use spec::{
     Acl, Gossip, MoveAside, PauseBefore, PodMetadata, PullPolicy, Recovery, Retain, Retention,

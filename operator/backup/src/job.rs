@@ -312,6 +312,9 @@ fn arguments(request: &JobRequest<'_>) -> Vec<String> {
         format!("-report={REPORT}"),
     ];
     all.extend(location::flags(&request.location.destination));
+    if let (Some(s3), "save") = (&request.location.destination.s3, request.verb) {
+        all.extend(location::encryption_flags(s3));
+    }
     all.extend(request.flags.iter().cloned());
     all.push(request.location.argument());
     all

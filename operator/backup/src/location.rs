@@ -1,6 +1,6 @@
 //! Location of a snapshot, for the agent's command line and for users. Pure.
 
-use operator_api::crd::{Destination, PvcDestination};
+use operator_api::crd::{Destination, PvcDestination, S3Destination, ServerSideEncryption};
 
 /// Mount path of the volume in the Job's pod.
 pub const MOUNT: &str = "/backup";
@@ -66,6 +66,19 @@ pub fn flags(destination: &Destination) -> Vec<String> {
         flags.push(format!("-aws-s3-path-style={style}"));
     }
     flags
+}
+
+/// Flags of `snapshot save` for the encryption. S3 decrypts without being asked.
+pub(crate) fn encryption_flags(s3: &S3Destination) -> impl Iterator<Item = String> {
+    let algorithm = s3.server_side_encryption.map(|algorithm| match algorithm {
+        ServerSideEncryption::Aes256 => "-aws-s3-server-side-encryption".to_owned(),
+        ServerSideEncryption::Kms => "-aws-s3-enable-kms".to_owned(),
+    });
+    let key = s3
+        .kms_key_id
+        .as_ref()
+        .map(|key| format!("-aws-s3-kms-key={key}"));
+    algorithm.into_iter().chain(key)
 }
 
 #[cfg(test)]

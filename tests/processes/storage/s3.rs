@@ -21,6 +21,7 @@ pub(crate) const TOKEN: &str = "eyJhbGciOiJSUzI1NiJ9.e30.token-of-the-pod";
 
 /// Serves the folders in `root` as buckets until the test ends, and returns the address on which it listens. The file
 /// `faults` there lists requests that fail, each once: `METHOD STATUS CODE`. The method `GetObject` is a GET of a snapshot.
+/// If the file `encryption` exists, each write must ask for the algorithm and the KMS key in it.
 pub(crate) fn serve(root: &Path, at: &str) -> SocketAddr {
     let root = root.to_owned();
     let files = s3s_fs::FileSystem::new(&root).expect("a folder");
@@ -44,6 +45,7 @@ pub(crate) fn serve(root: &Path, at: &str) -> SocketAddr {
                 let gets_object = request.method() == Method::GET && path.ends_with(".snap");
                 let failed = next_fault(&root, request.method().as_str())
                     .or_else(|| gets_object.then(|| next_fault(&root, "GetObject"))?);
+                let is_allowed = meets_encryption_policy(&root, &request);
                 let is_sts = request.method() == Method::POST && path == "/";
                 let bucket = path.split('/').nth(1).map(|name| root.join(name));
                 let there = bucket.is_some_and(|folder| folder.is_dir());
@@ -51,6 +53,7 @@ pub(crate) fn serve(root: &Path, at: &str) -> SocketAddr {
                 async move {
                     match failed {
                         Some((status, code)) => Ok(refuse(status, &code)),
+                        None if !is_allowed => Ok(refuse(StatusCode::FORBIDDEN, "AccessDenied")),
                         None if is_sts => Ok(issue(request.into_body()).await),
                         None if there => {
                             let answered = Service::call(&service, request);
@@ -69,6 +72,25 @@ pub(crate) fn serve(root: &Path, at: &str) -> SocketAddr {
         });
     });
     address
+}
+
+fn meets_encryption_policy(root: &Path, request: &Request<Incoming>) -> bool {
+    let header = |suffix| {
+        request
+            .headers()
+            .get(format!("x-amz-server-side-encryption{suffix}"))?
+            .to_str()
+            .ok()
+    };
+    let asked: Vec<_> = ["", "-aws-kms-key-id"]
+        .into_iter()
+        .filter_map(header)
+        .collect();
+    match std::fs::read_to_string(root.join("encryption")) {
+        Ok(demanded) if request.method() == Method::PUT => asked.join(" ") == demanded,
+        // S3 refuses these headers in reads.
+        _ => asked.is_empty(),
+    }
 }
 
 fn refuse(status: StatusCode, code: &str) -> Response<s3s::Body> {

@@ -326,3 +326,85 @@ fn a_report_names_every_deleted_snapshot_and_is_never_too_long() {
     assert!((1..10).contains(&named), "{text}");
     assert_eq!(output.matches("\nDeleted ").count(), named, "{output}");
 }
+
+#[test]
+fn a_bucket_that_demands_encryption_gets_it_with_every_write() {
+    let fixture = Fixture::new();
+    let folder = fixture.cluster.folder();
+    let object = "s3://keep/nightly/a.snap";
+    let succeeds = |arguments: &[&str]| {
+        let output = fixture.snapshot(arguments);
+        assert_eq!(output.code, Some(0), "{arguments:?}: {}", output.stderr);
+    };
+    for (demanded, flag, setting) in [
+        (
+            "AES256",
+            "-aws-s3-server-side-encryption",
+            "s3_server_side_encryption = true",
+        ),
+        ("aws:kms", "-aws-s3-enable-kms", "s3_enable_kms = true"),
+        (
+            "aws:kms alias/a",
+            "-aws-s3-kms-key=alias/a",
+            "s3_kms_key = \"alias/a\"",
+        ),
+    ] {
+        std::fs::write(folder.join("buckets/encryption"), demanded).expect("written");
+        assert!(
+            fixture
+                .snapshot(&["save", object])
+                .stderr
+                .contains("AccessDenied")
+        );
+        // From the second round on, this replaces the object through a copy.
+        succeeds(&["save", flag, object]);
+        succeeds(&["inspect", object]);
+
+        let file = folder.join("snapshots.hcl");
+        let prefix = demanded.len();
+        let config = format!(
+            "snapshot_agent {{ aws_storage {{ s3_bucket = \"keep\" s3_key_prefix = \"{prefix}\" {setting} }} }}"
+        );
+        std::fs::write(&file, config).expect("written");
+        succeeds(&[
+            "agent",
+            "-interval=0",
+            &format!("-config-file={}", file.display()),
+        ]);
+    }
+
+    let local = folder.join("local").display().to_string();
+    for (arguments, message) in [
+        (
+            &["save", "-aws-s3-enable-kms", &local][..],
+            "does not apply to a file",
+        ),
+        (
+            &[
+                "agent",
+                "-interval=0",
+                "-aws-s3-enable-kms",
+                "-local-path",
+                &local,
+            ],
+            "set -aws-s3-bucket",
+        ),
+        (&["save", "-aws-s3-kms-key=a b", object], "without spaces"),
+        (
+            &[
+                "save",
+                "-aws-s3-kms-key=a",
+                "-aws-s3-enable-kms=false",
+                object,
+            ],
+            "contradicts",
+        ),
+    ] {
+        let output = fixture.snapshot(arguments);
+        assert!(
+            output.code != Some(0) && output.stderr.contains(message),
+            "{}",
+            output.stderr
+        );
+    }
+}

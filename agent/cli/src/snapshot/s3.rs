@@ -24,6 +24,27 @@ use agent_env::RealNet;
 /// Longest message of the server that is shown. The report of a Job has 4 KiB.
 const MESSAGE_CHARS_MAX: usize = 300;
 
+/// Server-side encryption of an object.
+#[derive(Clone)]
+pub(super) enum Encryption {
+    /// With the keys of S3.
+    Aes256,
+    /// With this KMS key, or the default one.
+    Kms(Option<String>),
+}
+
+impl Encryption {
+    fn headers(&self) -> Vec<(&'static str, String)> {
+        let (algorithm, key) = match self {
+            Encryption::Aes256 => ("AES256", None),
+            Encryption::Kms(key) => ("aws:kms", key.clone()),
+        };
+        let mut headers = vec![("x-amz-server-side-encryption", algorithm.to_owned())];
+        headers.extend(key.map(|key| ("x-amz-server-side-encryption-aws-kms-key-id", key)));
+        headers
+    }
+}
+
 /// A bucket and the credentials for it.
 #[derive(Clone)]
 pub(super) struct S3 {
@@ -32,6 +53,8 @@ pub(super) struct S3 {
     endpoint: String,
     transport: Transport,
     retries: Retries,
+    /// Requested with every write, because a copy does not inherit the encryption of its source.
+    pub(super) encryption: Option<Encryption>,
 }
 
 impl S3 {
@@ -73,6 +96,7 @@ impl S3 {
             endpoint,
             transport,
             retries,
+            encryption: None,
         })
     }
 
@@ -193,7 +217,11 @@ impl S3 {
     ) -> Result<bool, String> {
         // Buckets with Object Lock need a checksum. Every server that is compatible with S3 knows this one.
         let checksum = ("content-md5", STANDARD.encode(Md5::digest(&body)));
-        let headers = &[headers, &[checksum]].concat();
+        let encryption = self
+            .encryption
+            .as_ref()
+            .map_or_else(Vec::new, Encryption::headers);
+        let headers = &[headers, &[checksum], &encryption].concat();
         let sign = |keys: &Credentials| signed(self.bucket.put_object(Some(keys), key), headers);
         let answer = self.send(Method::PUT, sign, headers, body).await?;
         match answer.status {

@@ -7,7 +7,7 @@ use clap::{Parser, ValueEnum};
 
 use super::location::Location;
 use super::report::{self, Report};
-use super::{S3_HELP, S3Flags, one_file, retry};
+use super::{EncryptionFlags, S3_HELP, S3Flags, one_file, retry};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::{CommandResult, Failure, Io, flags};
 use agent_client::archive;
@@ -28,6 +28,8 @@ struct Flags {
     server: ServerFlags,
     #[command(flatten)]
     s3: S3Flags,
+    #[command(flatten)]
+    encryption: EncryptionFlags,
     /// Append these to the name of FILE, before its extension: version (of Consul's API), dc; separated by commas
     #[arg(long, value_delimiter = ',')]
     append_filename: Vec<NamePart>,
@@ -66,7 +68,15 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         Location::new(text, &flags.s3, is_job, io).map_err(Failure::because(failed))
     };
     // All arguments are checked before the download.
-    let target = location(file, flags.report.is_some(), io)?;
+    let mut target = location(file, flags.report.is_some(), io)?;
+    let encryption = flags.encryption.read().map_err(Failure::Usage)?;
+    if let Location::Object { s3, .. } = &mut target {
+        s3.encryption = encryption;
+    } else if encryption.is_some() {
+        return Err(Failure::Usage(
+            "Server-side encryption does not apply to a file: save to s3://BUCKET/KEY".into(),
+        ));
+    }
     let mut older = Vec::new();
     for text in &flags.delete {
         if text == file {

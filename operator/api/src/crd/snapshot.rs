@@ -83,8 +83,9 @@ pub struct PvcDestination {
 }
 
 /// A key prefix in an S3-compatible bucket.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[x_kube(validation = Rule::new("!has(self.kmsKeyID) || (has(self.serverSideEncryption) && self.serverSideEncryption == 'aws:kms')").message("kmsKeyID needs serverSideEncryption: aws:kms"))]
 pub struct S3Destination {
     /// Name of the bucket. It must exist.
     #[schemars(
@@ -129,6 +130,24 @@ pub struct S3Destination {
     /// certificates in the agent image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_secret_ref: Option<SecretRef>,
+    /// Encryption of new snapshots. Default: the bucket's setting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_side_encryption: Option<ServerSideEncryption>,
+    /// ID, alias or ARN of the KMS key. Default: `aws/s3`.
+    #[serde(default, rename = "kmsKeyID", skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 2048), regex(pattern = r"^[!-~]+$"))]
+    pub kms_key_id: Option<String>,
+}
+
+/// Encryption of new snapshots. Default: the bucket's setting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum ServerSideEncryption {
+    /// With keys that S3 manages.
+    #[serde(rename = "AES256")]
+    Aes256,
+    /// With a KMS key.
+    #[serde(rename = "aws:kms")]
+    Kms,
 }
 
 /// Phase of a snapshot or restore.

@@ -7,12 +7,12 @@ use serde_json::Value;
 
 use crate::api::{ApiFlags, ServerFlags};
 use crate::document_file::DocumentFile;
-use crate::snapshot::{S3_HELP, S3Flags};
+use crate::snapshot::{EncryptionFlags, S3_HELP, S3Flags};
 use crate::{Failure, Io, flags};
 use agent_types::duration::GoDuration;
 
 /// Each key of the block `snapshot_agent`, and the flag that it stands for.
-const KEYS: [(&str, &str); 24] = [
+const KEYS: [(&str, &str); 27] = [
     ("http_addr", "http-addr"),
     ("token", "token"),
     ("token_file", "token-file"),
@@ -37,6 +37,12 @@ const KEYS: [(&str, &str); 24] = [
     ("aws_storage.s3_region", "aws-s3-region"),
     ("aws_storage.s3_endpoint", "aws-s3-endpoint"),
     ("aws_storage.s3_force_path_style", "aws-s3-force-path-style"),
+    (
+        "aws_storage.s3_server_side_encryption",
+        "aws-s3-server-side-encryption",
+    ),
+    ("aws_storage.s3_enable_kms", "aws-s3-enable-kms"),
+    ("aws_storage.s3_kms_key", "aws-s3-kms-key"),
 ];
 
 /// How keys begin that are meant for the snapshot agent, also if they are misplaced.
@@ -107,6 +113,8 @@ pub(super) struct Settings {
     pub(super) aws_secret_access_key: Option<String>,
     #[command(flatten)]
     pub(super) s3: S3Flags,
+    #[command(flatten)]
+    pub(super) encryption: EncryptionFlags,
 }
 
 impl Settings {

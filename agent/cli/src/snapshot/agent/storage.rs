@@ -70,10 +70,18 @@ impl Storage {
                 .find_map(|name| agent_cloud::variable(io.env, name)),
             _ => (io.env)(name),
         };
+        let encryption = settings.encryption.read()?;
         let place = match &settings.aws_s3_bucket {
+            None if encryption.is_some() => {
+                return Err(
+                    "server-side encryption does not apply to a directory: set -aws-s3-bucket"
+                        .into(),
+                );
+            }
             None => Place::Directory(settings.local_path.as_deref().unwrap_or(".").into()),
             Some(bucket) => {
-                let s3 = S3::new(bucket, &settings.s3, &env, Retries::COMMAND)?;
+                let mut s3 = S3::new(bucket, &settings.s3, &env, Retries::COMMAND)?;
+                s3.encryption = encryption;
                 let prefix = format!("{}/", settings.aws_s3_key_prefix.trim_end_matches('/'));
                 let prefix = prefix.trim_start_matches('/');
                 s3.check_key(prefix)?;
