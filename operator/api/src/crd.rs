@@ -27,7 +27,8 @@ mod validate;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    Affinity, LocalObjectReference, ResourceRequirements, Toleration, TopologySpreadConstraint,
+    Affinity, LocalObjectReference, PodDNSConfig, PodSecurityContext, ResourceRequirements,
+    SecurityContext, Toleration, TopologySpreadConstraint,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::{CustomResource, KubeSchema};
@@ -53,7 +54,8 @@ pub use lenient::read_lenient;
 pub use manifest::{ReadError, UNOBSERVED, manifests, read};
 pub use mesh::Mesh;
 pub use pods::{
-    ClientPods, JobPods, KubernetesObject, OPERATOR_FOLDER, OPERATOR_VARIABLES, OPERATOR_VOLUMES,
+    ClientPods, DnsPolicy, JobPods, KubernetesObject, OPERATOR_FOLDER, OPERATOR_VARIABLES,
+    OPERATOR_VOLUMES, RoleSettings,
 };
 pub use quantity::quantity;
 pub use service::{Dns, ServiceOptions, ServiceType, TrafficPolicy};
@@ -126,6 +128,12 @@ pub const OPERATOR_KEYS: [&str; 20] = [
     "dev_mode",
 ];
 
+/// Configuration keys that a field of the spec may set, with that field. Only the shared `config` can have them.
+const SHARED_KEYS: [(&str, &str); 2] = [
+    ("advertise_addr_wan", "externalAccess"),
+    ("primary_datacenter", "federation"),
+];
+
 /// Desired state of a Consul cluster: its servers and, optionally, client agents.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[kube(
@@ -181,6 +189,8 @@ pub const OPERATOR_KEYS: [&str; 20] = [
     validation = Rule::new(external_access::POLICY_RULE).message(external_access::POLICY_MESSAGE),
     validation = Rule::new(external_access::POLICY_CHANGE_RULE).message(external_access::POLICY_CHANGE_MESSAGE),
     validation = Rule::new(external_access::ADVERTISE_RULE).message(external_access::ADVERTISE_MESSAGE),
+    validation = Rule::new(pods::DNS_RULE).message(pods::DNS_MESSAGE),
+    validation = Rule::new(pods::ROOT_RULE).message(pods::ROOT_MESSAGE),
     validation = Rule::new(mesh::ARGUMENTS_RULE).message(mesh::ARGUMENTS_MESSAGE),
     validation = Rule::new(mesh::PORT_RULE).message(mesh::PORT_MESSAGE),
     validation = Rule::new(federation::ACCESS_RULE).message(federation::ACCESS_MESSAGE),
@@ -373,6 +383,27 @@ pub struct ConsulClusterSpec {
     #[schemars(schema_with = "pods::sidecars")]
     pub sidecars: Vec<KubernetesObject>,
 
+    /// Init containers of all agent pods.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "pods::init_containers")]
+    pub init_containers: Vec<KubernetesObject>,
+
+    /// Overrides fields in the security context of all pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_security_context: Option<PodSecurityContext>,
+
+    /// Overrides fields in the security context of agent and Job containers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container_security_context: Option<SecurityContext>,
+
+    /// DNS policy of all pods. Default: `ClusterFirst`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns_policy: Option<DnsPolicy>,
+
+    /// Resolver settings of all pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns_config: Option<PodDNSConfig>,
+
     /// CPU and memory requests and limits of each server. New clusters request 100m and 128Mi by default;
     /// `{}` requests nothing. Running servers are resized in place where Kubernetes supports it. Otherwise
     /// they restart one at a time.
@@ -389,6 +420,10 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
+
+    /// Settings of the servers alone. A change restarts them one at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_pods: Option<RoleSettings>,
 
     /// Settings of the pods of client agents. A change restarts the clients one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -572,10 +607,7 @@ fn config_schema(_: &mut SchemaGenerator) -> Schema {
             ((*key).to_owned(), schema)
         })
         .collect();
-    for (key, field) in [
-        ("advertise_addr_wan", "externalAccess"),
-        ("primary_datacenter", "federation"),
-    ] {
+    for (key, field) in SHARED_KEYS {
         let text = format!("Not allowed with `{field}`, which sets it.");
         named.insert(
             key.to_owned(),
@@ -595,6 +627,19 @@ fn config_schema(_: &mut SchemaGenerator) -> Schema {
             "message": format!("config must not contain keys that the operator sets itself: {}", OPERATOR_KEYS.join(", ")),
         }],
     })
+}
+
+/// Schema of a role's `config`, which cannot have [`SHARED_KEYS`] either.
+fn role_config_schema(generator: &mut SchemaGenerator) -> Schema {
+    let rule = |key: &str, message: &str| serde_json::json!({"rule": format!("!has(self.{key})"), "fieldPath": format!(".{key}"), "message": message});
+    let own = OPERATOR_KEYS.map(|key| rule(key, "remove keys that the operator sets"));
+    let shared = SHARED_KEYS.map(|(key, _)| rule(key, "move federation keys to spec.config"));
+    let mut schema = config_schema(generator);
+    schema.insert(
+        "x-kubernetes-validations".to_owned(),
+        own.into_iter().chain(shared).collect(),
+    );
+    schema
 }
 
 #[cfg(test)]

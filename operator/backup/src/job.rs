@@ -252,7 +252,7 @@ fn add_temporary_server(
         args: Vec::from(args.map(str::to_owned)),
         resources: resources.or(command.resources.as_ref()).cloned(),
         volume_mounts: vec![data],
-        security_context: pods::container_security_context(),
+        security_context: command.security_context.clone(),
     }};
     push(&mut template.pod().init_containers, server);
 }

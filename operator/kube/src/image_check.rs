@@ -16,7 +16,7 @@ use super::read::{or_refusal, pod_refusal};
 use super::revisions::Wanted;
 use super::trial::good_template;
 use super::{Error, Kube, names, observe, pod_status, targets};
-use operator_api::crd::condition;
+use operator_api::crd::{KubernetesObject, condition};
 use operator_backup::job_status;
 use operator_plan::live_settings::Settings;
 use operator_plan::observe::{
@@ -25,7 +25,7 @@ use operator_plan::observe::{
 use operator_plan::plan::Mode;
 use operator_plan::plan::rollout::check::{CheckResult, CheckSize, Obstacle};
 use operator_plan::plan::rollout::{Probe, Role};
-use operator_plan::pods::Manifest;
+use operator_plan::pods::{Manifest, has_name};
 
 /// Time after which a Job without a pod gets none, for example because of a quota.
 const POD_SECONDS_MAX: f64 = 10.0;
@@ -98,6 +98,29 @@ fn result_of_pod(pod: &Pod, now: Timestamp) -> CheckResult {
         }
         None => CheckResult::Impossible("timed out after 10 minutes".to_owned()),
     }
+}
+
+/// The refusal by one of the spec's init containers, which a Job does not restart.
+fn result_of_init_containers(pod: &Pod, of_spec: &[KubernetesObject]) -> Option<CheckResult> {
+    // After an eviction or the agent's exit, the kubelet has stopped them.
+    pod_status::waiting(pod_status::agent_container(pod)?)?;
+    let status = pod
+        .status
+        .as_ref()
+        .filter(|status| status.reason.is_none())?;
+    status
+        .init_container_statuses
+        .iter()
+        .flatten()
+        .find_map(|init| {
+            let code = init.state.as_ref()?.terminated.as_ref()?.exit_code;
+            (code != 0 && has_name(of_spec, &init.name)).then(|| {
+                CheckResult::Refused(format!(
+                    "init container {} exited with code {code}",
+                    init.name
+                ))
+            })
+        })
 }
 
 fn result_of_container(ended: &ContainerStateTerminated) -> CheckResult {
@@ -328,7 +351,8 @@ impl Kube {
                 // An agent may be using that volume.
                 Some(why) if has_claim => CheckResult::Impossible(why.clone()),
                 Some(why) => CheckResult::Refused(why.clone()),
-                None => result_of_pod(pod, now),
+                None => result_of_init_containers(pod, &self.cluster.spec.init_containers)
+                    .unwrap_or_else(|| result_of_pod(pod, now)),
             });
         }
         let found = match or_refusal(self.api::<Job>().get_opt(job.name()).await)? {

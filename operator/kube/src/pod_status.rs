@@ -128,7 +128,16 @@ pub(super) fn last_crash(pod: &Pod, sidecars: &[String]) -> Option<Crash> {
         return None;
     }
 
+    // An init container is meant to exit.
+    let init = pod
+        .status
+        .as_ref()?
+        .init_container_statuses
+        .iter()
+        .flatten();
+    let failed = init.filter(|status| last_exit(status).is_some_and(|exit| exit.exit_code != 0));
     let watched = containers(pod)
+        .chain(failed)
         .filter(|status| status.name == names::CONTAINER || sidecars.contains(&status.name));
     let crashes = watched.filter_map(|status| {
         let exit = last_exit(status)?;
@@ -348,7 +357,7 @@ pub(super) fn start_problem(pod: &Pod, now: Timestamp) -> Option<String> {
     })
 }
 
-/// Why an init container fails. Admission adds them, often because of `spec.podMetadata`.
+/// Why an init container fails. It is from the spec, or admission has added it.
 fn init_problem(pod: &Pod) -> Option<String> {
     let all = pod.status.as_ref()?.init_container_statuses.as_ref()?;
     let failing = all.iter().find(|one| container_problem(one).is_some())?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use kube::api::LogParams;
 use kube::{Resource, ResourceExt as _};
 use operator_plan::observe::{Crash, Observed};
@@ -30,9 +30,14 @@ pub(super) fn changed_containers(workload: &(impl Resource + objects::Workload))
         .template()
         .into_iter()
         .flat_map(|template| &template.spec)
-        .flat_map(|pod| &pod.containers);
-    let changed = containers.filter(|container| !former.containers.contains(container));
+        .flat_map(all_containers);
+    let changed =
+        containers.filter(|container| all_containers(&former).all(|other| other != *container));
     changed.map(|container| container.name.clone()).collect()
+}
+
+fn all_containers(pod: &PodSpec) -> impl Iterator<Item = &Container> {
+    pod.init_containers.iter().flatten().chain(&pod.containers)
 }
 
 impl Kube {

@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::names;
 use operator_api::crd::{ConsulCluster, quantity};
-use operator_plan::agent_config::{configurations, field};
+use operator_plan::agent_config::{configurations, field, role_config};
+use operator_plan::plan::Mode;
 use operator_plan::security::{ClusterSecrets, agent_files};
 
 /// The reason and the note of each warning.
@@ -30,12 +31,21 @@ pub(super) fn all(
 }
 
 fn overridden(cluster: &ConsulCluster, secrets: &ClusterSecrets) -> Option<String> {
-    let config = Value::Object(cluster.spec.config.clone());
+    let spec = &cluster.spec;
     let files = agent_files::settings(cluster, secrets);
-    let keys: Vec<_> = files
-        .iter()
-        .flat_map(|file| differences(&config, file, "spec.config"))
-        .collect();
+    let mut keys = Vec::new();
+    for (path, config) in [
+        ("spec.config", Some(&spec.config)),
+        ("spec.serverPods.config", role_config(spec, Mode::Server)),
+        ("spec.clientPods.config", role_config(spec, Mode::Client)),
+    ] {
+        let config = serde_json::json!(config);
+        keys.extend(
+            files
+                .iter()
+                .flat_map(|file| differences(&config, file, path)),
+        );
+    }
     (!keys.is_empty()).then(|| {
         format!(
             "spec.gossip, spec.tls and spec.acl override these keys, so remove them: {}",

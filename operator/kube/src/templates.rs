@@ -41,10 +41,7 @@ impl Kube {
 
     /// The label that pods should have. That of the template while a change waits for its check.
     pub(super) fn wanted_revision(&self, mode: Mode) -> &str {
-        match mode {
-            Mode::Server => &self.desired.revision,
-            Mode::Client => &self.desired.client_revision,
-        }
+        self.desired.revision_of(mode)
     }
 
     /// Reverts manual changes of a StatefulSet, and gives it the template of the spec.

@@ -13,7 +13,7 @@ use operator_api::crd::ConsulCluster;
 use operator_api::names;
 use operator_driver::Driver;
 use operator_plan::observe::Agent;
-use operator_plan::plan::Launch;
+use operator_plan::plan::{Launch, Mode};
 
 /// Time limit for a stop, after which the agent is killed. The agent's own limit for a leave is 15
 /// s.
@@ -61,7 +61,10 @@ impl Local {
             return Ok(());
         }
         let cluster = self.resource_of(&launch.name);
-        let revision = self.desired_for(cluster).revision;
+        let revision = self
+            .desired_for(cluster)
+            .revision_of(self.mode(&launch.name))
+            .to_owned();
         let args = self.arguments(launch, cluster)?;
         self.replaced.take_if(|name| *name == launch.name);
         let log = self.cluster_dir.log(&launch.name);
@@ -104,7 +107,7 @@ impl Local {
         for (flag, value) in pairs {
             args.extend([flag.to_owned(), value.clone()]);
         }
-        for path in self.write_config(cluster)? {
+        for path in self.write_config(cluster, self.mode(&launch.name))? {
             args.extend(["-config-file".to_owned(), path.display().to_string()]);
         }
         if spec.has_mesh() {
@@ -116,10 +119,14 @@ impl Local {
 
     /// Writes the configuration files, which all agents with this revision share, and returns their
     /// paths in the order in which agents must read them.
-    pub(super) fn write_config(&self, cluster: &ConsulCluster) -> Result<[PathBuf; 2], Error> {
+    pub(super) fn write_config(
+        &self,
+        cluster: &ConsulCluster,
+        mode: Mode,
+    ) -> Result<[PathBuf; 2], Error> {
         let desired = self.desired_for(cluster);
         let spec = &cluster.spec;
-        let mut config = operator_plan::agent_config::file(spec);
+        let mut config = operator_plan::agent_config::role_file(spec, mode);
         if spec.domain != operator_api::crd::DEFAULT_DOMAIN {
             config.insert("domain".to_owned(), spec.domain.clone().into());
         }
@@ -127,7 +134,7 @@ impl Local {
             "" => json!({}),
             hash => json!({"node_meta": {names::LIVE_SETTINGS: hash}}),
         };
-        let revision = &desired.revision;
+        let revision = desired.revision_of(mode);
         let write = |name: &str, content: &Value| {
             let text = serde_json::to_vec_pretty(content).expect("plain data always encodes");
             self.cluster_dir.config(name, &text)

@@ -32,10 +32,11 @@ pub use tokens::{Error as TokensError, Tokens};
 
 use operator_api::crd::{ConsulCluster, ConsulClusterStatus};
 use operator_driver::{Driver, agent_query};
+use operator_plan::agent_config::role_revision;
 use operator_plan::live_settings::Settings;
 use operator_plan::observe::{Agent, BootstrapState, Hibernation, Observed};
 use operator_plan::plan::rollout::Role;
-use operator_plan::plan::{Desired, Slot, Step, hash};
+use operator_plan::plan::{Desired, Mode, Slot, Step, hash};
 
 /// Why a step was not carried out.
 #[derive(Debug, thiserror::Error)]
@@ -231,11 +232,15 @@ impl Local {
     }
 
     fn role(&self, name: &str) -> Role {
+        self.mode(name).into()
+    }
+
+    fn mode(&self, name: &str) -> Mode {
         let servers = &self.desired.server_slots;
         if servers.iter().any(|slot| slot.name == name) {
-            Role::Servers
+            Mode::Server
         } else {
-            Role::Clients
+            Mode::Client
         }
     }
 
@@ -291,10 +296,16 @@ pub fn desired_state(cluster: &ConsulCluster, base: Ipv4Addr) -> Desired {
     });
     // The agents of release 0.1.0 have the inner hash. They cannot reload, because they do not read
     // the files of `Local::write_config`, so they restart once.
-    let revision = hash(&format!("reloads {}", desired.revision));
+    let revision = |mode| {
+        hash(&format!(
+            "reloads {}{}",
+            desired.revision,
+            role_revision(&cluster.spec, mode)
+        ))
+    };
     Desired {
-        client_revision: revision.clone(),
-        revision,
+        client_revision: revision(Mode::Client),
+        revision: revision(Mode::Server),
         live_settings: settings.live_hash(),
         ..desired
     }
@@ -397,13 +408,13 @@ impl Driver for Local {
             Step::ReplaceServer { server } => self.stop(server, Signal::TERM)?,
             Step::Reload { agents } => {
                 for name in agents {
-                    self.write_config(self.resource_of(name))?;
+                    self.write_config(self.resource_of(name), self.mode(name))?;
                     let told = self.client(name)?.agent.reload().await;
                     // The agents share the file, so it must not keep a refused value.
                     if let (Err(_), Some(rollout)) =
                         (&told, self.state.rollouts.get(&Role::Servers))
                     {
-                        self.write_config(&rollout.good)?;
+                        self.write_config(&rollout.good, self.mode(name))?;
                     }
                     let rollout = self.state.rollouts.get_mut(&Role::Servers);
                     if let (Err(error @ agent_client::Error::Status { .. }), Some(trial)) =

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use k8s_openapi::jiff::Timestamp;
 use operator_api::crd::ConsulCluster;
 use operator_plan::observe::Observed;
-use operator_plan::plan::Desired;
 use operator_plan::plan::rollout::{self, Revision, Role, Trial, Workload};
+use operator_plan::plan::{Desired, Mode};
 use serde::{Deserialize, Serialize};
 
 use super::{Local, address, desired_state};
@@ -43,19 +43,19 @@ impl Local {
         self.desired = self.desired_for(&self.cluster);
         let workload = |(role, stored): (&Role, &Rollout)| {
             let good = self.desired_for(&stored.good);
-            let agents = if *role == Role::Servers {
-                &observed.servers
+            let (mode, agents) = if *role == Role::Servers {
+                (Mode::Server, &observed.servers)
             } else {
-                &observed.clients
+                (Mode::Client, &observed.clients)
             };
             let has_agents =
                 stored.trial.is_some() || agents.values().any(|agent| agent.running().is_some());
             let workload = Workload {
                 good: Revision {
-                    template: good.revision,
+                    template: good.revision_of(mode).to_owned(),
                     settings: (*role == Role::Servers).then_some(good.live_settings),
                 },
-                wanted: self.desired.revision.clone(),
+                wanted: self.desired.revision_of(mode).to_owned(),
                 trial: stored.trial.clone(),
                 is_guarded: has_agents && observed.hibernation.is_none(),
                 ..Workload::default()

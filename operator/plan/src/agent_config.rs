@@ -1,13 +1,62 @@
-//! The configuration that a spec gives to agents: `spec.config`, and `-hcl` in `spec.extraArgs`. Pure.
+//! The configuration that a spec gives to agents: `spec.config`, the role's own `config`, and `-hcl` in `spec.extraArgs`. Pure.
 
 use agent_types::document;
 use serde_json::{Map, Value, json};
 
+use crate::plan::Mode;
 use operator_api::crd::ConsulClusterSpec;
 
 /// `spec.config` with the fields of the spec that stand for one of its keys.
 pub fn file(spec: &ConsulClusterSpec) -> Map<String, Value> {
+    with_quota(spec.config.clone(), spec)
+}
+
+/// The same with the role's own configuration.
+pub fn role_file(spec: &ConsulClusterSpec, mode: Mode) -> Map<String, Value> {
+    with_quota(merged(spec, mode), spec)
+}
+
+/// The role's own configuration, unless it is empty.
+pub fn role_config(spec: &ConsulClusterSpec, mode: Mode) -> Option<&Map<String, Value>> {
+    let config = match mode {
+        Mode::Server => &spec.server_pods.as_ref()?.config,
+        Mode::Client => &spec.client_pods.as_ref()?.config,
+    };
+    (!config.is_empty()).then_some(config)
+}
+
+/// The text that a role's own configuration adds to its revision. It includes reloadable keys, because only the servers
+/// have a trial for reloads.
+pub fn role_revision(spec: &ConsulClusterSpec, mode: Mode) -> String {
+    role_config(spec, mode).map_or_else(String::new, |config| {
+        let mut config = json!(config);
+        config.sort_all_objects();
+        format!("\n{config}")
+    })
+}
+
+/// `spec.config` with the role's own configuration merged over it.
+pub(crate) fn merged(spec: &ConsulClusterSpec, mode: Mode) -> Map<String, Value> {
     let mut config = spec.config.clone();
+    if let Some(own) = role_config(spec, mode) {
+        merge(&mut config, own);
+    }
+    config
+}
+
+/// Merges objects key by key, in any letter case, and replaces all other values.
+fn merge(base: &mut Map<String, Value>, over: &Map<String, Value>) {
+    for (key, value) in over {
+        let known = base.keys().find(|known| known.eq_ignore_ascii_case(key));
+        let key = known.unwrap_or(key).clone();
+        match (base.entry(key).or_insert(Value::Null), value) {
+            (Value::Object(base), Value::Object(over)) => merge(base, over),
+            (base, _) => base.clone_from(value),
+        }
+    }
+}
+
+fn with_quota(mut config: Map<String, Value>, spec: &ConsulClusterSpec) -> Map<String, Value> {
     if let Some(quota) = &spec.state_quota {
         let limits = config.entry("limits").or_insert(json!({}));
         let block = match limits {
@@ -22,11 +71,11 @@ pub fn file(spec: &ConsulClusterSpec) -> Map<String, Value> {
     config
 }
 
-/// The configurations of a spec. Later ones have precedence.
+/// The configurations of the servers. Later ones have precedence.
 pub fn configurations(spec: &ConsulClusterSpec) -> Vec<Value> {
     // The agent reports what is wrong with a fragment.
     let fragments = fragments(&spec.extra_args).filter_map(|text| document::parse(text).ok());
-    let mut all = vec![Value::Object(spec.config.clone())];
+    let mut all = vec![Value::Object(merged(spec, Mode::Server))];
     all.extend(fragments.map(document::to_json));
     all
 }
@@ -71,7 +120,7 @@ pub fn splits_gossip(before: &ConsulClusterSpec, now: &ConsulClusterSpec) -> boo
     before.servers > 1 && !has_key(before) && has_key(now) && !is_staged
 }
 
-/// Path at which all agents serve the web interface. None if the spec does not turn it on.
+/// Path at which the servers serve the web interface. None if the spec does not turn it on.
 pub fn web_interface(spec: &ConsulClusterSpec) -> Option<String> {
     let flags = ["-ui", "--ui", "-ui=true", "--ui=true"];
     let mut args = spec.extra_args.iter();

@@ -7,6 +7,7 @@ mod manifest;
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::DeepMerge as _;
 use serde_json::Value;
 
 pub use manifest::{Manifest, Template, UserParts};
@@ -68,6 +69,12 @@ pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
         affinity,
         topology_spread_constraints,
         client_pods,
+        server_pods,
+        init_containers,
+        pod_security_context,
+        container_security_context,
+        dns_policy,
+        dns_config,
         tolerations,
         node_selector,
         priority_class_name,
@@ -118,6 +125,17 @@ pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
         resources: job_resources,
     } = jobs.clone().filter(|_| is_job).unwrap_or_default();
 
+    let role = match pod.kind {
+        PodKind::Server => server_pods.clone(),
+        PodKind::Client | PodKind::NodeClient => {
+            client_pods.as_ref().map(ClientPods::role_settings)
+        }
+        PodKind::Job(_) => None,
+    };
+    let role = role.unwrap_or_default();
+    let mut node_selector = node_selector.clone();
+    node_selector.extend(role.node_selector);
+
     let mut spec = typed! { PodSpec {
         restart_policy: is_job.then(|| "Never".to_owned()),
         service_account_name: cluster.spec.service_account(name),
@@ -129,15 +147,28 @@ pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
         containers: vec![pod.container],
         volumes: pod.volumes,
         image_pull_secrets: non_empty(image_pull_secrets),
-        tolerations: non_empty(tolerations),
-        node_selector: non_empty(node_selector),
-        priority_class_name: priority_class_name.clone(),
+        tolerations: non_empty(role.tolerations.as_ref().unwrap_or(tolerations)),
+        node_selector: non_empty(&node_selector),
+        priority_class_name: role.priority_class_name.or(priority_class_name.clone()),
+        dns_policy: variant(dns_policy),
+        dns_config: dns_config.clone(),
     }};
+    spec.security_context
+        .merge_from(pod_security_context.clone());
 
     let mut user = UserParts::default();
     let agent = &mut spec.containers[0];
     agent.image_pull_policy = variant(image_pull_policy);
+    agent
+        .security_context
+        .merge_from(container_security_context.clone());
     if !is_job {
+        if !init_containers.is_empty() {
+            user.init_containers = reserve(
+                spec.init_containers.get_or_insert_default(),
+                init_containers,
+            );
+        }
         user.env = reserve(agent.env.get_or_insert_default(), env);
         user.volume_mounts = reserve(agent.volume_mounts.get_or_insert_default(), volume_mounts);
         user.volumes = reserve(spec.volumes.get_or_insert_default(), volumes);
@@ -159,6 +190,11 @@ pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
                 host_ports: _,
                 host_path: _,
                 storage: _,
+                // Read through `role_settings`.
+                config: _,
+                node_selector: _,
+                tolerations: _,
+                priority_class_name: _,
             } = client_pods.clone().unwrap_or_default();
             agent.resources = resources;
             spec.affinity = affinity.is_some().then(Affinity::default);

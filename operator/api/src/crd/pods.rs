@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{ResourceRequirements, TopologySpreadConstraint};
+use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration, TopologySpreadConstraint};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -34,6 +34,51 @@ pub const OPERATOR_VARIABLES: [&str; 8] = [
     names::SET_ASIDE,
 ];
 
+pub(super) const DNS_RULE: &str = "has(self.dnsConfig) && has(self.dnsConfig.nameservers) && size(self.dnsConfig.nameservers) > 0 ? size(self.dnsConfig.nameservers) <= 3 : !has(self.dnsPolicy) || self.dnsPolicy != 'None'";
+pub(super) const DNS_MESSAGE: &str =
+    "dnsConfig.nameservers allows three addresses, and needs one with dnsPolicy: None";
+
+/// The container's settings take precedence over the pod's, and the operator sets `runAsNonRoot` in both.
+pub(super) const ROOT_RULE: &str = "(has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsUser) ? self.containerSecurityContext.runAsUser != 0 : !has(self.podSecurityContext) || !has(self.podSecurityContext.runAsUser) || self.podSecurityContext.runAsUser != 0) || (has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsNonRoot) && !self.containerSecurityContext.runAsNonRoot)";
+pub(super) const ROOT_MESSAGE: &str =
+    "runAsUser: 0 needs containerSecurityContext.runAsNonRoot: false";
+
+/// DNS policy of all pods. Default: `ClusterFirst`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum DnsPolicy {
+    /// The DNS of the Kubernetes cluster.
+    ClusterFirst,
+    /// The resolver of the Kubernetes node.
+    Default,
+    /// Only `dnsConfig`.
+    None,
+}
+
+/// Settings of the servers or of the clients, which take precedence over the shared ones.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct RoleSettings {
+    /// Merged over `spec.config`.
+    #[serde(
+        default,
+        skip_serializing_if = "Map::is_empty",
+        deserialize_with = "super::validate::config"
+    )]
+    #[schemars(schema_with = "super::role_config_schema")]
+    pub config: Map<String, Value>,
+    /// Merged over `spec.nodeSelector`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub node_selector: BTreeMap<String, String>,
+    /// Replaces `spec.tolerations`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 32))]
+    pub tolerations: Option<Vec<Toleration>>,
+    /// Replaces `spec.priorityClassName`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub priority_class_name: Option<String>,
+}
+
 /// Settings of the pods of Jobs.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -60,6 +105,25 @@ pub struct JobPods {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ClientPods {
+    /// Merged over `spec.config`.
+    #[serde(
+        default,
+        skip_serializing_if = "Map::is_empty",
+        deserialize_with = "super::validate::config"
+    )]
+    #[schemars(schema_with = "super::role_config_schema")]
+    pub config: Map<String, Value>,
+    /// Merged over `spec.nodeSelector`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub node_selector: BTreeMap<String, String>,
+    /// Replaces `spec.tolerations`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 32))]
+    pub tolerations: Option<Vec<Toleration>>,
+    /// Replaces `spec.priorityClassName`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub priority_class_name: Option<String>,
     /// CPU and memory requests and limits of each client agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
@@ -88,6 +152,18 @@ pub struct ClientPods {
     /// Default: none, so a replaced pod loses this data. Can only change while `clients` is 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<ClientStorage>,
+}
+
+impl ClientPods {
+    /// The fields that servers have, too. Serde cannot flatten a struct that refuses unknown fields.
+    pub fn role_settings(&self) -> RoleSettings {
+        RoleSettings {
+            config: self.config.clone(),
+            node_selector: self.node_selector.clone(),
+            tolerations: self.tolerations.clone(),
+            priority_class_name: self.priority_class_name.clone(),
+        }
+    }
 }
 
 fn affinity(_: &mut SchemaGenerator) -> Schema {
@@ -170,20 +246,48 @@ pub(super) fn volume_mounts(_: &mut SchemaGenerator) -> Schema {
 
 /// Schema of `sidecars`.
 pub(super) fn sidecars(_: &mut SchemaGenerator) -> Schema {
+    containers(format!(
+        "sidecars must not be named {}, which is the name of the server container",
+        names::CONTAINER
+    ))
+}
+
+/// Schema of `initContainers`.
+pub(super) fn init_containers(_: &mut SchemaGenerator) -> Schema {
+    containers(format!(
+        "initContainers must not be named {}",
+        names::CONTAINER
+    ))
+}
+
+fn containers(why: String) -> Schema {
     let fields = [
         ("name", "Name of the container."),
         ("image", "Container image, with a tag or a digest."),
     ];
     let rule = format!("self.all(c, c.name != '{}')", names::CONTAINER);
-    let why = format!(
-        "sidecars must not be named {}, which is the name of the server container",
-        names::CONTAINER
-    );
     list(8, 2, &fields, rule, why)
 }
 
 /// Checks the names in the lists.
 pub(super) fn validate(spec: &ConsulClusterSpec) -> Result<(), Invalid> {
+    for (field, config) in [
+        (
+            "spec.serverPods.config",
+            spec.server_pods.as_ref().map(|pods| &pods.config),
+        ),
+        (
+            "spec.clientPods.config",
+            spec.client_pods.as_ref().map(|pods| &pods.config),
+        ),
+    ] {
+        for (key, _) in super::SHARED_KEYS {
+            if config.is_some_and(|config| config.contains_key(key)) {
+                return Err(Invalid::new(field, format!("move {key} to spec.config")));
+            }
+        }
+    }
+
     check("spec.env", &spec.env, "name", |name| {
         let used = OPERATOR_VARIABLES.contains(&name);
         used.then_some("the operator sets this variable itself")
@@ -200,6 +304,14 @@ pub(super) fn validate(spec: &ConsulClusterSpec) -> Result<(), Invalid> {
             let rest = path.strip_prefix(OPERATOR_FOLDER);
             let used = rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
             used.then_some("the operator mounts its own volumes in /consul, use another directory")
+        },
+    )?;
+    check(
+        "spec.initContainers",
+        &spec.init_containers,
+        "name",
+        |name| {
+            (name == names::CONTAINER).then_some("this name is reserved for the agent's container")
         },
     )?;
     check("spec.sidecars", &spec.sidecars, "name", |name| {

@@ -6,7 +6,8 @@ use std::fmt::{self, Formatter};
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 
 use super::{
-    ConsulCluster, ConsulClusterSpec, OPERATOR_FLAGS, OPERATOR_KEYS, SERVER_COUNTS, TlsMode,
+    ClientPods, ConsulCluster, ConsulClusterSpec, OPERATOR_FLAGS, OPERATOR_KEYS, RoleSettings,
+    SERVER_COUNTS, TlsMode,
 };
 
 /// Maximum length of `metadata.name`: pod and Service names, which are DNS labels, contain it.
@@ -330,6 +331,12 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         affinity,
         topology_spread_constraints,
         client_pods,
+        server_pods,
+        init_containers,
+        pod_security_context,
+        container_security_context,
+        dns_policy,
+        dns_config,
         tolerations,
         node_selector,
         priority_class_name,
@@ -350,6 +357,21 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         .as_ref()
         .is_some_and(|tls| tls.mode != TlsMode::Disabled);
     let acl_on = acl.as_ref().is_some_and(|acl| acl.enabled);
+    let sets_server_pods = server_pods.as_ref().is_some_and(|pods| {
+        *pods
+            != RoleSettings {
+                config: pods.config.clone(),
+                ..RoleSettings::default()
+            }
+    });
+    let sets_client_pods = client_pods.as_ref().is_some_and(|pods| {
+        *pods
+            != ClientPods {
+                config: pods.config.clone(),
+                ..ClientPods::default()
+            }
+    });
+    let except_config = "it only applies to Kubernetes, except for its config";
     let fields = [
         ("spec.clientDaemonSet", *client_daemon_set, pods),
         ("spec.networkPolicy", *network_policy, pods),
@@ -389,7 +411,21 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
             !topology_spread_constraints.is_empty(),
             pods,
         ),
-        ("spec.clientPods", client_pods.is_some(), pods),
+        ("spec.serverPods", sets_server_pods, except_config),
+        ("spec.clientPods", sets_client_pods, except_config),
+        ("spec.initContainers", !init_containers.is_empty(), pods),
+        (
+            "spec.podSecurityContext",
+            pod_security_context.is_some(),
+            pods,
+        ),
+        (
+            "spec.containerSecurityContext",
+            container_security_context.is_some(),
+            pods,
+        ),
+        ("spec.dnsPolicy", dns_policy.is_some(), pods),
+        ("spec.dnsConfig", dns_config.is_some(), pods),
         ("spec.tolerations", !tolerations.is_empty(), pods),
         ("spec.nodeSelector", !node_selector.is_empty(), pods),
         (

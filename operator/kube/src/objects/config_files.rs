@@ -38,7 +38,7 @@ fn file_names(copy: impl std::fmt::Display) -> [String; 2] {
 }
 
 fn has_copies(cluster: &ConsulCluster, role: PodRole) -> bool {
-    role.is_server() && support::config_text(cluster).len() <= COPY_BYTES_MAX
+    role.is_server() && support::role_text(cluster, role).len() <= COPY_BYTES_MAX
 }
 
 /// The revision of the servers. Those that read the common copy have other arguments, so they need another label and
@@ -132,7 +132,7 @@ pub(crate) fn config_files(cluster: &ConsulCluster, role: PodRole, name: &str) -
     let mut map = typed! { ConfigMap { metadata: cluster.child_metadata(name) } };
     set_label(&mut map.metadata, names::ROLE, role.role());
     let hash = support::live_settings_text(cluster).unwrap_or_else(|| "{}".to_owned());
-    let texts = [hash, support::config_text(cluster)];
+    let texts = [hash, support::role_text(cluster, role)];
     let mut copies = vec![file_names(COMMON)];
     if has_copies(cluster, role) {
         copies.extend((0..MAX_SERVERS).map(file_names));

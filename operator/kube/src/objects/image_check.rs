@@ -23,7 +23,7 @@ const KEPT_SECONDS: i32 = 3600;
 /// Hash of what a check examines. Labels, annotations, sidecars and resources are not among that.
 pub(crate) fn check_hash(cluster: &ConsulCluster, image: &str, role: PodRole) -> String {
     let agent = agent_template(cluster, image, role);
-    let mut pod = check_template(cluster, agent, CheckSize::Small).to_json()["spec"].take();
+    let mut pod = check_template(cluster, role, agent, CheckSize::Small).to_json()["spec"].take();
     pod.sort_all_objects();
     operator_plan::plan::hash(&pod.to_string())
 }
@@ -37,7 +37,7 @@ pub(crate) fn check_job(
     size: CheckSize,
 ) -> Manifest<Job> {
     let agent = agent_template(cluster, image, role);
-    let template = check_template(cluster, agent.clone(), size);
+    let template = check_template(cluster, role, agent.clone(), size);
     let hash = job_hash::of_check(&template, agent, &cluster.spec, size);
     job(cluster, template, &hash)
 }
@@ -109,13 +109,18 @@ fn agent_template(cluster: &ConsulCluster, image: &str, role: PodRole) -> Templa
 }
 
 /// Turns an agent's template into one that validates the configuration of the spec.
-fn check_template(cluster: &ConsulCluster, agent: Template, size: CheckSize) -> Template {
+fn check_template(
+    cluster: &ConsulCluster,
+    role: PodRole,
+    agent: Template,
+    size: CheckSize,
+) -> Template {
     let mut template = job_template(cluster, agent);
     let pod = template.pod();
     pod.containers.truncate(1);
     for volume in pod.volumes.iter_mut().flatten() {
         if let ("config", Some(map)) = (&*volume.name, &mut volume.config_map) {
-            let key = support::unchecked_key(cluster);
+            let key = support::unchecked_key(cluster, role);
             let file = typed! { KeyToPath { key, path: support::CONFIG_FILE } };
             map.items = Some(vec![file]);
         }

@@ -13,6 +13,8 @@ use operator_api::k8s::{
     annotate, config_map_volume, empty_dir, field_variable, push, read_only_mount, variable,
 };
 use operator_api::typed;
+use operator_plan::agent_config;
+use operator_plan::plan::Mode;
 use operator_plan::pods::{self, Pod, PodKind, Template};
 use operator_plan::security;
 use operator_plan::security::agent_files::{self, HTTPS_PORT};
@@ -49,6 +51,14 @@ impl PodRole {
         }
     }
 
+    pub(super) fn mode(self) -> Mode {
+        if self.is_server() {
+            Mode::Server
+        } else {
+            Mode::Client
+        }
+    }
+
     pub(super) fn is_server(self) -> bool {
         matches!(self, PodRole::FirstServer | PodRole::Servers)
     }
@@ -75,8 +85,10 @@ pub(super) fn template(
     // restart.
     let mut lasting = lasting.to_json();
     lasting.sort_all_objects();
-    let hash =
-        |template: &str, config: &str| operator_plan::plan::hash(&format!("{template}\n{config}"));
+    let own = agent_config::role_revision(&cluster.spec, what.mode());
+    let hash = |template: &str, config: &str| {
+        operator_plan::plan::hash(&format!("{template}\n{config}{own}"))
+    };
     let restart = support::restart_text(cluster);
     let text = lasting.to_string();
     let current = hash(&text, &restart);

@@ -86,14 +86,20 @@ pub(super) fn live_settings_text(cluster: &ConsulCluster) -> Option<String> {
 }
 
 /// Key of the configuration file while it is checked. It stands for the content, so a check never reads a former one.
-pub(super) fn unchecked_key(cluster: &ConsulCluster) -> String {
-    let hash = operator_plan::plan::hash(&config_text(cluster));
+pub(super) fn unchecked_key(cluster: &ConsulCluster, role: PodRole) -> String {
+    let hash = operator_plan::plan::hash(&role_text(cluster, role));
     format!("{}{hash}", names::UNCHECKED)
 }
 
-/// Adds the configuration file of `unchecked` to the agents' ConfigMap.
+/// Adds the configuration files of `unchecked` to the agents' ConfigMap.
 pub(crate) fn add_unchecked_config(map: &mut ConfigMap, unchecked: &ConsulCluster) {
-    set_file(map, &unchecked_key(unchecked), &config_text(unchecked));
+    for role in [PodRole::Servers, PodRole::Clients] {
+        set_file(
+            map,
+            &unchecked_key(unchecked, role),
+            &role_text(unchecked, role),
+        );
+    }
 }
 
 /// Keeps the configuration files of the live ConfigMap.
@@ -109,7 +115,15 @@ pub(crate) fn keep_config(map: &mut ConfigMap, live: &ConfigMap) {
     }
 }
 
-/// The configuration file of the agents.
+/// The configuration file of a role.
+pub(super) fn role_text(cluster: &ConsulCluster, role: PodRole) -> String {
+    text(
+        operator_plan::agent_config::role_file(&cluster.spec, role.mode()),
+        cluster,
+    )
+}
+
+/// The configuration that all roles share.
 pub(super) fn config_text(cluster: &ConsulCluster) -> String {
     text(operator_plan::agent_config::file(&cluster.spec), cluster)
 }

@@ -120,6 +120,14 @@ impl Desired {
         &self.server_slots[..self.servers.min(self.server_slots.len())]
     }
 
+    /// Hash of the configuration of the servers or of the clients.
+    pub fn revision_of(&self, mode: Mode) -> &str {
+        match mode {
+            Mode::Server => &self.revision,
+            Mode::Client => &self.client_revision,
+        }
+    }
+
     /// Hash of everything that servers are started with, also of what a reload changes.
     pub fn full_revision(&self) -> String {
         format!("{}{}", self.revision, self.live_settings)
@@ -133,8 +141,7 @@ impl Desired {
 
 fn min_quorum(cluster: &ConsulCluster) -> u32 {
     let spec = &cluster.spec;
-    let said = spec
-        .config
+    let said = crate::agent_config::merged(spec, Mode::Server)
         .get("autopilot")
         .and_then(|block| block.get("min_quorum")?.as_u64())
         .and_then(|servers| u32::try_from(servers).ok());

@@ -27,6 +27,7 @@ pub struct UserParts {
     pub(super) env: Vec<KubernetesObject>,
     pub(super) volume_mounts: Vec<KubernetesObject>,
     pub(super) volumes: Vec<KubernetesObject>,
+    pub(super) init_containers: Vec<KubernetesObject>,
     pub(super) sidecars: Vec<KubernetesObject>,
     /// The affinity of clients. Its placeholder is an empty affinity.
     pub affinity: Option<KubernetesObject>,
@@ -89,6 +90,7 @@ impl UserParts {
             ("/containers/0/env", &self.env),
             ("/containers/0/volumeMounts", &self.volume_mounts),
             ("/containers", &self.sidecars),
+            ("/initContainers", &self.init_containers),
             ("/volumes", &self.volumes),
         ] {
             if let Some(Value::Array(list)) = pod.pointer_mut(path)

@@ -19,11 +19,15 @@ is set. Types with the prefix \"Kubernetes\" are Kubernetes' own; `kubectl expla
 ";
 
 /// Fields of Kubernetes' own types, which are named and not expanded.
-const KUBERNETES_TYPES: [(&str, &str); 10] = [
+const KUBERNETES_TYPES: [(&str, &str); 14] = [
     ("affinity", "Affinity"),
     ("conditions", "Condition"),
+    ("containerSecurityContext", "SecurityContext"),
+    ("dnsConfig", "PodDNSConfig"),
     ("env", "EnvVar"),
     ("imagePullSecrets", "LocalObjectReference"),
+    ("initContainers", "Container"),
+    ("podSecurityContext", "PodSecurityContext"),
     ("resources", "ResourceRequirements"),
     ("sidecars", "Container"),
     ("tolerations", "Toleration"),
@@ -143,13 +147,16 @@ fn rows(
             (Some((_, kind)), None) => (format!("Kubernetes {kind}"), Vec::new()),
             (None, _) => (type_name(field), limits(field)),
         };
-        // The column has the default already.
+        // Other columns have the default and the limit already.
         let mut text = text(field);
         for value in [default.as_str(), default.trim_matches('`')] {
             text = text.replace(&format!(" Default: {value}. "), " ");
             if let Some(start) = text.strip_suffix(&format!(" Default: {value}.")) {
                 text.truncate(start.len());
             }
+        }
+        if let Some(max) = field.max_items {
+            text = text.replace(&format!(" At most {max}."), "");
         }
         // An object of any shape names only fields that it refuses: a rule lists them.
         let mut has_rows =
@@ -228,7 +235,9 @@ fn range<T: std::fmt::Display>(min: Option<T>, max: Option<T>, unit: &str) -> Op
 /// Messages of the rules that the API server evaluates.
 fn rules(schema: &JSONSchemaProps) -> Vec<String> {
     let all = schema.x_kubernetes_validations.iter().flatten();
-    all.filter_map(|rule| rule.message.clone()).collect()
+    let mut messages: Vec<_> = all.filter_map(|rule| rule.message.clone()).collect();
+    messages.dedup();
+    messages
 }
 
 /// The description, in one line.

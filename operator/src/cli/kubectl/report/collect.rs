@@ -17,6 +17,8 @@ use super::redact::{Redactor, configured_secrets, secret_values};
 use operator_api::crd::ConsulCluster;
 use operator_api::names;
 use operator_kube::read_cluster_secrets;
+use operator_plan::agent_config::role_config;
+use operator_plan::plan::Mode;
 use operator_plan::security::{ClusterSecrets, user_secret_names};
 
 /// Time limit for a request to the API server or to an agent.
@@ -111,8 +113,11 @@ impl<'a> Collector<'a> {
         }
         let api: Api<Secret> = self.context.api();
         let mut described = Vec::new();
-        let config = Value::Object(self.cluster.spec.config.clone());
-        let mut values = configured_secrets(&config);
+        let spec = &self.cluster.spec;
+        let mut values = configured_secrets(&json!(spec.config));
+        for mode in [Mode::Server, Mode::Client] {
+            values.extend(configured_secrets(&json!(role_config(spec, mode))));
+        }
         let mut cluster_secrets = None;
         for name in names {
             match bounded(api.get_opt(&name)).await {
