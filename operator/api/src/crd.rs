@@ -10,6 +10,7 @@
 mod bootstrap;
 mod catalog_sync;
 mod client_data;
+mod common_metadata;
 mod consul_objects;
 mod external_access;
 mod federation;
@@ -43,6 +44,7 @@ pub use catalog_sync::{
     NodePortAddress, ServiceSelector, SyncedServiceType, ToConsul, ToKubernetes,
 };
 pub use client_data::ClientStorage;
+pub use common_metadata::CommonMetadata;
 pub use consul_objects::{
     ConsulACLPolicy, ConsulACLPolicySpec, ConsulACLRole, ConsulACLRoleSpec, ConsulACLToken,
     ConsulACLTokenSpec, ConsulConfigEntry, ConsulConfigEntrySpec, ConsulObjectStatus,
@@ -442,6 +444,10 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub priority_class_name: Option<String>,
+
+    /// Labels and annotations of every object that the operator creates. A change restarts nothing.
+    #[serde(default, skip_serializing_if = "CommonMetadata::is_empty")]
+    pub common_metadata: CommonMetadata,
 
     /// Additional labels and annotations of all pods. A change restarts the agents one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]

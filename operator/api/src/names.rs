@@ -67,6 +67,11 @@ pub const STOP_LOCK: &str = "consulcluster.dev/stop-lock";
 /// Annotation of server pods, and of the resource in memory: number of rotations of the management token.
 pub const TOKEN_SERIAL: &str = "consulcluster.dev/token-serial";
 
+/// Annotation: the keys that an object has from `spec.commonMetadata`, as JSON.
+pub const COMMON_METADATA: &str = "consulcluster.dev/common-metadata";
+/// Annotation of the DaemonSet: the revision that all pods had when `spec.commonMetadata` changed its template.
+pub const RELABELED: &str = "consulcluster.dev/relabeled-revision";
+
 /// Annotation of a pod: hash of the live settings that it was told to load.
 pub const RELOAD: &str = "consulcluster.dev/reload";
 /// Annotation of an operator's Lease: the namespace that it watches. Empty for all.
@@ -74,7 +79,7 @@ pub const WATCHED_NAMESPACE: &str = "consulcluster.dev/watched-namespace";
 /// Label of an operator's Lease.
 pub const OPERATOR_LEASE: &str = "consulcluster.dev/operator-lease";
 /// Label that marks the objects of the operator.
-const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 
 /// Name of the agent container in every pod.
 pub const CONTAINER: &str = "agent";

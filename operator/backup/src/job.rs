@@ -11,6 +11,7 @@ use operator_api::k8s::types::{Container, EnvVar, Job, ResourceRequirements, Vol
 use operator_api::k8s::{empty_dir, files, push, read_only_mount, secret_volume, variable};
 use operator_api::names;
 use operator_api::typed;
+use operator_plan::common_metadata;
 use operator_plan::pods::{self, Manifest, Pod, PodKind, Template};
 use operator_plan::security;
 use operator_plan::security::agent_files::{self, HTTPS_PORT};
@@ -122,7 +123,10 @@ pub fn job(request: &JobRequest<'_>) -> Box<Manifest<Job>> {
         // It needs a permission for the owner's finalizers on OpenShift.
         block_owner_deletion: job_owner.kind != SCHEDULE_KIND,
     }};
-    Box::new(template(request, labels.clone()).map(|template| {
+    let common = &request.cluster.spec.common_metadata;
+    let mut template = template(request, labels.clone());
+    common_metadata::add(template.metadata(), common);
+    let mut job = template.map(|template| {
         typed! { Job {
             metadata: ObjectMeta {
                 name: name(job_owner),
@@ -139,7 +143,9 @@ pub fn job(request: &JobRequest<'_>) -> Box<Manifest<Job>> {
                 template,
             },
         }}
-    }))
+    });
+    common_metadata::add(&mut job.typed.metadata, common);
+    Box::new(job)
 }
 
 /// Lets a Job of this cluster use the operator's own token, to which no limit on the shared one applies.

@@ -15,6 +15,7 @@ use super::diff::holds;
 use super::objects::{Kind, Object};
 use super::{Error, Kube, managed_fields, names, ownership};
 use operator_api::crd::{ConsulCluster, ConsulClusterStatus};
+use operator_plan::common_metadata;
 
 /// Parameters of a request that creates or replaces an object.
 pub fn post_params() -> PostParams {
@@ -30,7 +31,7 @@ pub fn patch_params() -> PatchParams {
 }
 
 /// Makes a patch fail unless the object is still the one that was read.
-fn if_unchanged(mut patch: Value, seen: &ObjectMeta) -> Value {
+pub fn if_unchanged(mut patch: Value, seen: &ObjectMeta) -> Value {
     if let Some(uid) = &seen.uid {
         patch["metadata"]["uid"] = json!(uid);
     }
@@ -99,6 +100,15 @@ impl Kube {
             &self.namespace,
             &kind.resource(),
         )
+    }
+
+    /// The object as it is sent.
+    fn with_common_metadata(&self, object: &dyn Object) -> Value {
+        let mut metadata = object.metadata().clone();
+        common_metadata::add(&mut metadata, &self.cluster.spec.common_metadata);
+        let mut object = object.to_json();
+        object["metadata"] = json!(metadata);
+        object
     }
 
     /// Metadata of an object of this cluster. None if there is none with that name.
@@ -175,7 +185,7 @@ impl Kube {
             self.check_leadership()?;
             let params = PatchParams::apply(names::MANAGER).force();
             let (kind, name) = (object.kind(), object.name());
-            let patch = Patch::Apply(if_unchanged(object.to_json(), live));
+            let patch = Patch::Apply(if_unchanged(self.with_common_metadata(object), live));
             let stored = self.dynamic(kind).patch(name, &params, &patch).await;
             let stored = stored.map_err(|error| self.about(kind, name, error))?;
             tracing::debug!(?kind, name, "applied");
@@ -261,7 +271,7 @@ impl Kube {
     ) -> BoxFuture<'a, Result<bool, Error>> {
         async move {
             self.check_leadership()?;
-            let value: DynamicObject = serde_json::from_value(object.to_json())?;
+            let value: DynamicObject = serde_json::from_value(self.with_common_metadata(object))?;
             let (api, params) = (self.dynamic(object.kind()), post_params());
             match api.create(&params, &value).await {
                 Ok(_) => Ok(true),

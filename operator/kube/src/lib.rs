@@ -31,6 +31,7 @@ mod pod_status;
 pub mod rbac;
 mod read;
 mod recovery;
+pub mod relabel;
 mod reload;
 mod resize;
 mod revisions;
@@ -58,7 +59,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client};
 
 use agents::{Agents, Target};
-pub use api_writes::{delete_params, ignore_not_found, patch_params, post_params};
+pub use api_writes::{delete_params, if_unchanged, ignore_not_found, patch_params, post_params};
 pub use error::Error;
 pub use external_access::recorded_address;
 use objects::{Kind, PodRole, Workload as _};

@@ -33,7 +33,8 @@ pub(super) use support::{
     unwanted,
 };
 pub(super) use workloads::{
-    Workload, client_daemon, client_set, first_server, replica_count, resizable, servers,
+    Workload, claim_template, client_daemon, client_set, first_server, replica_count, resizable,
+    servers,
 };
 
 use super::names;

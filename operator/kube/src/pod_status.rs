@@ -224,9 +224,34 @@ pub(super) fn is_rolled_out(set: &DaemonSet) -> bool {
     set.status.as_ref().is_some_and(|status| {
         let wanted = status.desired_number_scheduled;
         status.observed_generation >= set.metadata.generation
-            && status.updated_number_scheduled.unwrap_or(0) == wanted
+            && updated_pods(set) == wanted
             && status.number_ready == wanted
     })
+}
+
+/// Whether the pods of the DaemonSet are kept, because their template has only changed by `spec.commonMetadata`.
+pub(super) fn is_relabeled(set: &DaemonSet) -> bool {
+    let noted = set
+        .metadata
+        .annotations
+        .as_ref()
+        .and_then(|all| all.get(names::RELABELED));
+    set.spec.as_ref().is_some_and(|spec| {
+        let strategy = spec
+            .update_strategy
+            .as_ref()
+            .and_then(|strategy| strategy.type_.as_deref());
+        strategy == Some("OnDelete") && noted == Some(&template_revision(&spec.template))
+    })
+}
+
+/// Number of pods that have the DaemonSet's revision.
+pub(super) fn updated_pods(set: &DaemonSet) -> i32 {
+    match &set.status {
+        Some(status) if is_relabeled(set) => status.current_number_scheduled,
+        Some(status) => status.updated_number_scheduled.unwrap_or(0),
+        None => 0,
+    }
 }
 
 /// Whether the pod is ready, as a disruption budget counts it: its agent is a caught-up voter, and

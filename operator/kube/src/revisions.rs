@@ -107,8 +107,7 @@ impl Kube {
         self.objects.daemon_set.as_ref().is_some_and(|set| {
             set.status.as_ref().is_none_or(|status| {
                 status.observed_generation < set.metadata.generation
-                    || status.updated_number_scheduled.unwrap_or(0)
-                        < status.current_number_scheduled
+                    || pod_status::updated_pods(set) < status.current_number_scheduled
             })
         })
     }

@@ -15,6 +15,7 @@ use operator_api::crd::{
 };
 use operator_api::k8s::set_label;
 use operator_backup::job::short;
+use operator_plan::common_metadata;
 use operator_plan::observe::{SafetySnapshot, SafetySnapshotState};
 
 /// Label of such a snapshot: name of its cluster.
@@ -116,6 +117,7 @@ impl Kube {
             let metadata = &mut snapshot.metadata;
             set_label(metadata, "app.kubernetes.io/managed-by", names::MANAGER);
             set_label(metadata, BEFORE_CHANGE, &self.name);
+common_metadata::add(metadata, &self.cluster.spec.common_metadata);
             self.check_leadership()?;
             let error = match self.api().create(&post_params(), &snapshot).await {
                 Ok(_) => return Ok(()),

@@ -84,6 +84,12 @@ impl Kube {
         live: &Service,
         service: &Service,
     ) -> Result<(), Error> {
+        let service = &mut service.clone();
+        operator_plan::common_metadata::add(
+            &mut service.metadata,
+            &self.cluster.spec.common_metadata,
+        );
+        let service = &*service;
         let (kind, name) = (service.kind(), service.name());
         let update = update(live, service);
         match update {

@@ -32,7 +32,7 @@ impl Kube {
             stored.observed_generation == self.cluster.metadata.generation
                 && condition::is_true(&stored.conditions, condition::READY)
         });
-        let updated = status.updated_number_scheduled.unwrap_or(0);
+        let updated = pod_status::updated_pods(set);
         let name = names::client_agent(&self.name);
         let cause = self
             .objects

@@ -3,6 +3,7 @@
 //! This crate has no client and no clock. Start reading at [`plan::plan`].
 
 pub mod agent_config;
+pub mod common_metadata;
 pub mod events;
 pub mod live_settings;
 pub mod observe;

@@ -99,6 +99,8 @@ pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
         external_access: _,
         federation: _,
         mesh: _,
+        // Added later, so that no revision covers it.
+        common_metadata: _,
         // No settings of a pod.
         servers: _,
         clients: _,

@@ -31,6 +31,7 @@ use operator_kube::{
     Error, Shared, are_former_tokens_revoked, delete_params, events, find_server, foreign_service,
     ignore_not_found, patch_params, pod_refusal, post_params,
 };
+use operator_plan::common_metadata;
 use operator_plan::pods::Manifest;
 use operator_plan::problem::Problem;
 
@@ -257,7 +258,10 @@ impl Worker {
             now: (self.now)(),
         };
         let mut decision = schedule::decide(&input);
-        if let Some(make) = &decision.make {
+        if let Some(make) = &mut decision.make {
+            if let Some(cluster) = &cluster {
+                common_metadata::add(&mut make.metadata, &cluster.spec.common_metadata);
+            }
             // The name contains the scheduled time, so an existing snapshot is the right one.
             let created = self.create::<ConsulSnapshot>(namespace, make).await;
             input.refusal = refusal_of("ConsulSnapshot", created)?;

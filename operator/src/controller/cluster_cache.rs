@@ -12,6 +12,7 @@ use super::locked;
 use operator_api::crd::{Alarm, ConsulClusterStatus, Remedy};
 use operator_kube::converge::SupportState;
 use operator_kube::events::ClusterEvent;
+use operator_kube::relabel::RelabelState;
 use operator_kube::steady_check::SteadyCheck;
 use operator_plan::plan::{Progress, Step};
 use operator_plan::problem::Problem;
@@ -60,6 +61,7 @@ struct CacheEntry {
     /// Number of changes that the watches reported.
     object_changes: u64,
     check: Option<Steady>,
+    relabeled: Option<RelabelState>,
 }
 
 /// The supporting objects when they were applied.
@@ -204,6 +206,15 @@ impl ClusterCache {
                 problems,
             });
         }
+    }
+
+    /// The state in which all objects last had `spec.commonMetadata`.
+    pub(super) fn relabeled(&self, key: &Key) -> Option<RelabelState> {
+        locked(&self.0).get(key)?.relabeled.clone()
+    }
+
+    pub(super) fn record_relabeled(&self, key: &Key, state: Option<RelabelState>) {
+        locked(&self.0).entry(key.clone()).or_default().relabeled = state;
     }
 
     /// Records a step. Returns the time spent in it since the cluster last made progress.

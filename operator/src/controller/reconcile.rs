@@ -98,9 +98,13 @@ pub(super) fn reconcile_cluster<'a>(
             }
         };
 
+        // Also after a failed step, which admission may have refused for a missing label.
+        let relabeled = relabel(&mut driver, worker, key).boxed().await;
+
         let planned_version = driver.cluster().resource_version();
         let is_settled = report(&mut driver, before, &attempt, worker, key).await?;
         let (step, security_delay) = (attempt.step, attempt.applied?.requeue_after);
+        relabeled?;
         let has_problems = !driver.problems().is_empty();
         let rests = is_settled && !has_problems && security_delay.is_none();
         let steady_check = (step == Step::Steady && rests).then(|| driver.steady_check().cloned());
@@ -115,14 +119,23 @@ pub(super) fn reconcile_cluster<'a>(
         let same = worker.cache.planned(key, &step);
         let mut pause = security_delay.unwrap_or_else(|| requeue::after(&step, same));
         if attempt.observed.rollout.trials.values().any(|trial| trial.open_turns().next().is_some()) {
- pause = requeue::in_trial(pause);
-}
+            pause = requeue::in_trial(pause);
+        }
         if has_problems {
             pause = requeue::with_problems(pause);
         }
         Ok((step, pause))
     }
     .boxed()
+}
+
+/// Gives existing objects a changed `spec.commonMetadata`.
+async fn relabel(driver: &mut Kube, worker: &Worker, key: &Key) -> Result<(), Error> {
+    if driver.may_change() {
+        let state = driver.relabel(worker.cache.relabeled(key)).await?;
+        worker.cache.record_relabeled(key, state);
+    }
+    Ok(())
 }
 
 /// Updates status, metrics and Events. Returns whether the status was current except for its time, and no restore runs.

@@ -9,6 +9,7 @@ use operator_api::k8s::types::{Job, Volume};
 use operator_api::k8s::{self, read_only_mount, secret_volume, set_label, variable};
 use operator_api::typed;
 use operator_backup::job::{REPORT, container};
+use operator_plan::common_metadata;
 use operator_plan::pods::{self, Manifest, Pod, PodKind, Template};
 use operator_plan::security;
 use operator_plan::security::agent_files::{self, HTTPS_PORT};
@@ -27,11 +28,13 @@ pub(crate) fn data_copy(
     from: &BootstrapSource,
     image: &str,
 ) -> Manifest<Job> {
-    let template = template(cluster, from, image);
+    let mut template = template(cluster, from, image);
     let uid = cluster.metadata.uid.as_deref().unwrap_or_default();
     let mut metadata = cluster.child_metadata(&names::data_copy(own_name(cluster), uid));
     metadata.labels = Some(labels(cluster));
     set_label(&mut metadata, names::REVISION, job_hash::of_copy(&template));
+    // After the hash, so that a change interrupts no copy.
+    common_metadata::add(template.metadata(), &cluster.spec.common_metadata);
 
     template.map(|template| {
         let spec = typed! { JobSpec {

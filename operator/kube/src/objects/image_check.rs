@@ -12,6 +12,7 @@ use operator_api::k8s::types::{Container, Job, PodTemplateSpec, Quantity};
 use operator_api::k8s::{empty_dir, set_label};
 use operator_api::typed;
 use operator_backup::job::REPORT;
+use operator_plan::common_metadata;
 use operator_plan::plan::rollout::check::CheckSize;
 use operator_plan::pods::{Manifest, Template};
 
@@ -81,7 +82,14 @@ pub(super) fn quantities(cpu: &str, memory: &str) -> BTreeMap<String, Quantity> 
     [entry("cpu", cpu), entry("memory", memory)].into()
 }
 
-fn job(cluster: &ConsulCluster, template: Template, hash: &str) -> Manifest<Job> {
+fn job(cluster: &ConsulCluster, mut template: Template, hash: &str) -> Manifest<Job> {
+    // Admission may decide differently about a pod with other labels.
+    let common = &cluster.spec.common_metadata;
+    common_metadata::add(template.metadata(), common);
+    let labelled = (!common.is_empty())
+        .then(|| operator_plan::plan::hash(&format!("{hash} {}", serde_json::json!(common))));
+    let hash = labelled.as_deref().unwrap_or(hash);
+
     let retry = cluster.annotations().get(names::RETRY);
     let again = retry.map(|retry| operator_plan::plan::hash(&format!("{hash} {retry}")));
     let mut metadata = cluster.child_metadata(&names::image_check(

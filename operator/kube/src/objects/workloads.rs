@@ -9,8 +9,9 @@ use operator_api::k8s::types::{
     DaemonSet, IntOrString, LabelSelector, ObjectMeta, PersistentVolumeClaim, PodTemplateSpec,
     Quantity, StatefulSet, StatefulSetSpec,
 };
-use operator_api::k8s::{set_label, variant};
+use operator_api::k8s::{annotate, set_label, variant};
 use operator_api::typed;
+use operator_plan::common_metadata;
 use operator_plan::pods::{Manifest, Template};
 
 /// A StatefulSet or a DaemonSet.
@@ -88,7 +89,15 @@ pub(crate) fn client_set(
     let pods = cluster.spec.client_pods.as_ref();
     if let Some(storage) = pods.and_then(|pods| pods.storage.clone()) {
         let spec = set.typed.spec.get_or_insert_default();
-        let claim = claim(cluster, storage.size, storage.storage_class_name);
+        let mut claim = claim(cluster, storage.size, storage.storage_class_name);
+        // A claim template cannot change.
+        let kept = live
+            .and_then(claim_template)
+            .map(|live| common_metadata::recorded(&live.metadata));
+        common_metadata::add(
+            &mut claim.metadata,
+            kept.as_ref().unwrap_or(&cluster.spec.common_metadata),
+        );
         spec.volume_claim_templates = Some(vec![claim]);
 
         // A hibernation scales the clients to 0.
@@ -107,13 +116,23 @@ pub(crate) fn client_daemon(
 ) -> Manifest<DaemonSet> {
     let role = PodRole::ClientAgents;
     let mut metadata = cluster.child_metadata(&names::client_agent(own_name(cluster)));
+    let relabeled = live
+        .filter(|set| pod_status::is_relabeled(set))
+        .map(Workload::revision);
     let live = live.and_then(|set| Some((&set.metadata, set.template()?)));
     labelled_template(cluster, image, role, &mut metadata, live).map(|template| {
+        let type_ = match relabeled {
+            Some(revision) if revision == pod_status::template_revision(&template) => {
+                annotate(&mut metadata, names::RELABELED, revision);
+                "OnDelete"
+            }
+            _ => "RollingUpdate",
+        };
         let spec = typed! { DaemonSetSpec {
             selector: selector(cluster, role),
             template,
             update_strategy: DaemonSetUpdateStrategy {
-                type_: "RollingUpdate",
+                type_,
                 rolling_update: RollingUpdateDaemonSet { max_unavailable: IntOrString::Int(1) },
             },
             revision_history_limit: 1,
@@ -137,6 +156,11 @@ pub(crate) fn replica_count(set: &StatefulSet) -> usize {
     usize::try_from(replicas.unwrap_or(1)).unwrap_or(0)
 }
 
+/// The template of a StatefulSet's volume claims.
+pub(crate) fn claim_template(set: &StatefulSet) -> Option<&PersistentVolumeClaim> {
+    set.spec.as_ref()?.volume_claim_templates.as_ref()?.first()
+}
+
 /// Selects the pods of a role.
 pub(super) fn selector(cluster: &ConsulCluster, role: PodRole) -> LabelSelector {
     typed! { LabelSelector { match_labels: names::pods(own_name(cluster), role.role()) } }
@@ -156,7 +180,9 @@ pub(super) fn server_claim(cluster: &ConsulCluster) -> PersistentVolumeClaim {
 }
 
 fn server_claims(cluster: &ConsulCluster) -> Option<Vec<PersistentVolumeClaim>> {
-    (!cluster.spec.ephemeral).then(|| vec![server_claim(cluster)])
+    let mut claim = server_claim(cluster);
+    common_metadata::add(&mut claim.metadata, &cluster.spec.common_metadata);
+    (!cluster.spec.ephemeral).then(|| vec![claim])
 }
 
 fn claim(cluster: &ConsulCluster, size: Quantity, class: Option<String>) -> PersistentVolumeClaim {
@@ -238,6 +264,16 @@ fn labelled_template(
     if !config_files::keeps_shared(&label, live) {
         config_files::mount(&mut template, cluster, role, &revision);
     }
+
+    // Any edit of a template can make Kubernetes replace pods, so within a revision `relabel` chooses the moment.
+    let same = live
+        .and_then(|(_, live)| live.metadata.as_ref())
+        .filter(|live| pod_status::revision(live) == label);
+    let common = same.map_or_else(
+        || cluster.spec.common_metadata.clone(),
+        common_metadata::recorded,
+    );
+    common_metadata::add(template.metadata(), &common);
     set_label(template.metadata(), names::REVISION, label);
     template
 }

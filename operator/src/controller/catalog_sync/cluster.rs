@@ -14,12 +14,15 @@ use kube::{Api, Resource as _, ResourceExt as _};
 use super::super::publish;
 use super::super::runner::{ObjectMetadata, Runner, Scope};
 use super::{Worker, locked};
-use operator_api::crd::{CatalogSyncSummary, ConsulCatalogSync, ConsulCluster, UNOBSERVED};
+use operator_api::crd::{
+    CatalogSyncSummary, ConsulCatalogSync, ConsulCluster, PodMetadata, UNOBSERVED,
+};
 use operator_api::names;
 use operator_catalog_sync::status::summary;
 use operator_catalog_sync::{Key, excerpt};
 use operator_kube::events::ClusterEvent;
 use operator_kube::{Error, delete_params, post_params};
+use operator_plan::common_metadata;
 
 /// Between two reconciles of a cluster that has a sync. The sync's task reports its changes itself.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -149,6 +152,7 @@ async fn converge(
         let mut sync = ConsulCatalogSync::new(&name, spec);
         sync.metadata.labels = Some(names::labels(&name));
         sync.metadata.owner_references = Some(owners);
+        common_metadata::add(&mut sync.metadata, &cluster.spec.common_metadata);
         api.create(&post_params(), &sync).await?;
         return Ok(Some(starting()));
     };
@@ -161,6 +165,12 @@ async fn converge(
     let status = sync.status.as_ref();
     let current = status.filter(|status| status.observed_generation == sync.metadata.generation);
     let current = current.and_then(summary);
+    let before = sync.metadata.clone();
+    common_metadata::update(
+        &mut sync.metadata,
+        &cluster.spec.common_metadata,
+        &PodMetadata::default(),
+    );
     let removing = || state("Removing", "the sync removes what it has created");
     match wanted {
         _ if sync.metadata.deletion_timestamp.is_some() => Ok(current.or_else(|| Some(removing()))),
@@ -170,7 +180,11 @@ async fn converge(
             Ok(Some(removing()))
         }
         // A sync that a backup has restored has no owner.
-        Some(spec) if spec != sync.spec || sync.owner_references().is_empty() => {
+        Some(spec)
+            if spec != sync.spec
+                || before != sync.metadata
+                || sync.owner_references().is_empty() =>
+        {
             sync.spec = spec;
             sync.metadata.owner_references = Some(owners);
             api.replace(&name, &post_params(), &sync).await?;

@@ -23,12 +23,14 @@ use super::task::Task;
 use super::watch::follow;
 use super::{locked, retry_delay, until_ok};
 use catalog::Catalog;
+use operator_api::crd::CommonMetadata;
 use operator_catalog_sync::access::label_value;
 use operator_catalog_sync::import::{
     CatalogService, LiveService, LiveSlice, OWNER_LABEL, ObjectKind, Plan, Planner, Verb, Write,
 };
 use operator_catalog_sync::{Blocker, Change, Key, excerpt};
 use operator_kube::{delete_params, ignore_not_found, patch_params, post_params};
+use operator_plan::common_metadata;
 
 /// Between two attempts to write what the API server has refused, and two checks of the cluster.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -43,6 +45,8 @@ struct Import<'a> {
     catalog: Mutex<Option<BTreeMap<String, CatalogService>>>,
     services: Mutex<Option<BTreeMap<Key, LiveService>>>,
     slices: Mutex<Option<BTreeMap<Key, LiveSlice>>>,
+    /// From the ConsulCluster of the sync, for new objects.
+    common_metadata: Mutex<CommonMetadata>,
     changed: Notify,
 }
 
@@ -60,6 +64,7 @@ pub(super) async fn run(task: &Task, owner: &str, meter: &Arc<Meter>) {
         catalog: Mutex::default(),
         services: Mutex::default(),
         slices: Mutex::default(),
+        common_metadata: Mutex::default(),
         changed: Notify::new(),
     };
     let own = format!("{OWNER_LABEL}={}", label_value(&task.key));
@@ -171,6 +176,7 @@ impl Import<'_> {
                 continue;
             }
             self.meter.fall_behind();
+            self.read_common_metadata(&plan).await;
             let mut is_outdated = false;
             let planned = Instant::now();
             for write in &plan.writes {
@@ -198,6 +204,20 @@ impl Import<'_> {
             if is_outdated {
                 tokio::time::sleep(retry_delay(failures - 1)).await;
             }
+        }
+    }
+
+    /// Reads the cluster's `commonMetadata` if the plan creates objects. After an error, the last one stays.
+    async fn read_common_metadata(&self, plan: &Plan) {
+        let creates = plan
+            .writes
+            .iter()
+            .any(|write| matches!(write.verb, Verb::Create(_)));
+        if creates
+            && self.task.spec.cluster.is_some()
+            && let Ok(Some(cluster)) = self.task.cluster().await
+        {
+            *locked(&self.common_metadata) = cluster.spec.common_metadata;
         }
     }
 
@@ -231,8 +251,9 @@ impl Import<'_> {
         let before = row();
         let result = match &write.verb {
             Verb::Create(object) => {
-                let object =
+                let mut object: K =
                     serde_json::from_value(object.clone()).map_err(kube::Error::SerdeError)?;
+                common_metadata::add(object.meta_mut(), &locked(&self.common_metadata));
                 Some(api.create(&post_params(), &object).await?)
             }
             Verb::Patch(patch) => Some(

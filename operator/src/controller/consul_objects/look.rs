@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 
 use super::super::{publish, removal};
 use super::{ObjectKind, Worker};
-use operator_api::crd::{ConsulCluster, ConsulObjectStatus, DeletionPolicy, condition};
+use operator_api::crd::{
+    CommonMetadata, ConsulCluster, ConsulObjectStatus, DeletionPolicy, PodMetadata, condition,
+};
 use operator_api::k8s::non_empty;
 use operator_consul_objects::{
     Answer, Decision, Declared, FINALIZER, Request, TOKEN_RECORD, Verdict, answer_to_read,
@@ -21,7 +23,8 @@ use operator_consul_objects::{
 };
 use operator_kube::agents::Connection;
 use operator_kube::events::{self, ClusterEvent};
-use operator_kube::{Error, patch_params, post_params};
+use operator_kube::{Error, if_unchanged, patch_params, post_params};
+use operator_plan::common_metadata;
 use operator_plan::problem::one_line;
 
 /// Shortest pause before the renewal of a token.
@@ -216,7 +219,8 @@ impl<'a> Look<'a> {
         self.status.modify_index = found.get("ModifyIndex").and_then(Value::as_i64);
         if kind == ObjectKind::Token {
             self.renewal = renewal_time(&found);
-            self.store_secret(stored_secret, &found).await?;
+            self.store_secret(stored_secret, &found, &cluster.spec.common_metadata)
+                .await?;
             self.record_token(&found).await?;
         }
         Ok(())
@@ -417,8 +421,14 @@ impl<'a> Look<'a> {
     }
 
     /// Writes the token to its Secret, unless it is there.
-    async fn store_secret(&self, stored: Option<Secret>, token: &Value) -> Result<(), Error> {
-        let wanted = secret(&self.declared, token);
+    async fn store_secret(
+        &self,
+        stored: Option<Secret>,
+        token: &Value,
+        common: &CommonMetadata,
+    ) -> Result<(), Error> {
+        let mut wanted = secret(&self.declared, token);
+        common_metadata::add(&mut wanted.metadata, common);
         let name = wanted.name_any();
         let Some(stored) = stored else {
             self.worker.shared.check_leadership()?;
@@ -428,14 +438,16 @@ impl<'a> Look<'a> {
         let has_owner = is_owned(&stored, &self.declared);
         let live = stored.data.unwrap_or_default();
         let mut data = wanted.data.iter().flatten();
-        if has_owner && data.all(|(key, value)| live.get(key) == Some(value)) {
+        let metadata = common_metadata::patch(&stored.metadata, common, &PodMetadata::default());
+        if has_owner && metadata.is_none() && data.all(|(key, value)| live.get(key) == Some(value))
+        {
             return Ok(());
         }
         self.worker.shared.check_leadership()?;
-        let mut patch = json!({
-            "metadata": {"uid": stored.metadata.uid, "resourceVersion": stored.metadata.resource_version},
-            "data": wanted.data,
-        });
+        let mut patch = if_unchanged(
+            json!({"metadata": metadata, "data": wanted.data}),
+            &stored.metadata,
+        );
         if !has_owner {
             patch["metadata"]["ownerReferences"] = json!(wanted.metadata.owner_references);
         }

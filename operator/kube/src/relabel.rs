@@ -1,0 +1,258 @@
+//! Gives existing objects a changed `spec.commonMetadata`, without restarting a pod.
+//!
+//! New objects get it when they are written, and Services whenever they are applied. This runs after the step of a
+//! reconcile, because it outdates the observation.
+
+use kube::ResourceExt as _;
+use kube::api::{ListParams, Patch};
+use serde_json::{Value, json};
+
+use super::objects::{Kind, Workload, claim_template, replica_count};
+use super::ownership::{Ownership, ownership};
+use super::read::or_refusal;
+use super::rollout::stored_trial;
+use super::trial::{Fallback, Gate};
+use super::{Error, Kube, if_unchanged, ignore_not_found, names, patch_params};
+use operator_api::crd::{CommonMetadata, PodMetadata};
+use operator_api::k8s::types::{ObjectMeta, PersistentVolumeClaim, StatefulSet};
+use operator_api::typed;
+use operator_plan::common_metadata;
+use operator_plan::problem::{Blocks, Problem};
+
+/// Maximum number of patches in one reconcile, so that thousands of node agents delay no repair.
+const PATCHES_MAX: usize = 100;
+
+/// While this stays the same, objects outside of the observation need not be listed again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RelabelState {
+    common: CommonMetadata,
+    /// UIDs of the pods. A new one may have a claim from an older template.
+    pods: Vec<Option<String>>,
+    /// Until its template is updated, the DaemonSet creates pods with the former metadata.
+    daemon_generation: Option<i64>,
+}
+
+struct Relabel {
+    kind: Kind,
+    name: String,
+    patch: Value,
+}
+
+impl Kube {
+    /// Updates the objects. `done` is the state in which all of them were last up to date. Returns the next such state.
+    ///
+    /// # Errors
+    /// Transient API errors, or more objects are left.
+    pub async fn relabel(
+        &mut self,
+        done: Option<RelabelState>,
+    ) -> Result<Option<RelabelState>, Error> {
+        let state = RelabelState {
+            common: self.cluster.spec.common_metadata.clone(),
+            pods: self
+                .objects
+                .pods
+                .iter()
+                .map(|pod| pod.metadata.uid.clone())
+                .collect(),
+            daemon_generation: self
+                .objects
+                .daemon_set
+                .as_ref()
+                .and_then(|set| set.metadata.generation),
+        };
+        let templates = self.template_patches();
+        let pods = self
+            .objects
+            .pods
+            .iter()
+            .map(|pod| (Kind::Pod, &pod.metadata));
+        let claims = self
+            .objects
+            .claims
+            .iter()
+            .map(|claim| (Kind::PersistentVolumeClaim, &claim.metadata));
+        let is_outdated = pods
+            .chain(claims)
+            .any(|(kind, live)| self.metadata_patch(kind, live).is_some());
+        let is_done = done.map_or(state.common.is_empty(), |done| done == state);
+
+        let mut patches = templates;
+        if is_outdated || !is_done || !patches.is_empty() {
+            patches.extend(self.metadata_patches().await?);
+        }
+        let mut problem = None;
+        for relabel in patches.iter().take(PATCHES_MAX) {
+            problem = problem.or(self.send_patch(relabel).await?);
+        }
+        for set in self.objects.servers.iter().chain(&self.objects.clients) {
+            match self.create_missing_claims(set).await {
+                Err(Error::Impossible(refused)) => problem = problem.or(Some(*refused)),
+                other => other?,
+            }
+        }
+
+        if problem.is_some() {
+            self.add_problems(problem);
+            return Ok(None);
+        }
+        if patches.len() > PATCHES_MAX {
+            return Err(Error::Changed(
+                "more objects need spec.commonMetadata".to_owned(),
+            ));
+        }
+        Ok((!state.common.is_empty()).then_some(state))
+    }
+
+    /// Patches of the pod templates that can change now without a restart.
+    fn template_patches(&self) -> Vec<Relabel> {
+        let sets = self.objects.servers.iter().chain(&self.objects.clients);
+        let at_rest = sets.filter(|set| Fallback::of(set).is_none() && Gate::of(set) == Gate::Open);
+        let mut all: Vec<_> = at_rest.filter_map(|set| self.template_patch(set)).collect();
+
+        if let Some(set) = &self.objects.daemon_set
+            && ownership(&set.metadata, &self.cluster) == Ownership::Ours
+            && stored_trial(set).is_none()
+            && !self.daemon_is_rolling()
+            && let Some(mut relabel) = self.template_patch(set)
+        {
+            // The next revision brings the rolling update back.
+            relabel.patch["spec"]["updateStrategy"] = json!({"type": "OnDelete"});
+            relabel.patch["metadata"]["annotations"][names::RELABELED] = json!(set.revision());
+            all.push(relabel);
+        }
+        all
+    }
+
+    fn template_patch(&self, set: &dyn Workload) -> Option<Relabel> {
+        let template = self.changes(Kind::Pod, set.template()?.metadata.as_ref()?)?;
+        // Admission may demand the labels in both places at once.
+        let own = self.changes(set.kind(), set.metadata());
+        let patch = json!({"metadata": own, "spec": {"template": {"metadata": template}}});
+        Some(Relabel {
+            kind: set.kind(),
+            name: set.name().to_owned(),
+            patch: if_unchanged(patch, set.metadata()),
+        })
+    }
+
+    /// Patches of all outdated objects. Pods and claims come last: every observation has those of the servers, and so
+    /// shows that an update was interrupted.
+    async fn metadata_patches(&self) -> Result<Vec<Relabel>, Error> {
+        let mut all = Vec::new();
+        let mounted = [true, false].map(|server| names::agent_secrets(&self.name, server));
+        for name in mounted
+            .into_iter()
+            .chain([names::cluster_secrets(&self.name)])
+        {
+            if let Ok(Some(found)) =
+                or_refusal(self.dynamic(Kind::Secret).get_metadata_opt(&name).await)?
+            {
+                all.extend(self.metadata_patch(Kind::Secret, &found.metadata));
+            }
+        }
+        for kind in [
+            Kind::ServiceAccount,
+            Kind::ConfigMap,
+            Kind::PodDisruptionBudget,
+            Kind::NetworkPolicy,
+            Kind::DaemonSet,
+            Kind::StatefulSet,
+            Kind::Pod,
+            Kind::PersistentVolumeClaim,
+        ] {
+            let mut labels = names::selector(&self.name);
+            if kind == Kind::Pod {
+                labels = format!("{labels},{} in (server,client,client-agent)", names::ROLE);
+            }
+            let params = ListParams::default().labels(&labels);
+            let found = or_refusal(self.dynamic(kind).list_metadata(&params).await)?;
+            all.extend(
+                found
+                    .iter()
+                    .flatten()
+                    .filter_map(|found| self.metadata_patch(kind, &found.metadata)),
+            );
+        }
+        Ok(all)
+    }
+
+    fn metadata_patch(&self, kind: Kind, live: &ObjectMeta) -> Option<Relabel> {
+        let is_own = matches!(kind, Kind::Pod | Kind::PersistentVolumeClaim)
+            || ownership(live, &self.cluster) == Ownership::Ours;
+        let mut metadata = self.changes(kind, live).filter(|_| is_own)?;
+        metadata["uid"] = json!(live.uid);
+        Some(Relabel {
+            kind,
+            name: live.name.clone()?,
+            patch: json!({"metadata": metadata}),
+        })
+    }
+
+    /// The changes of an object's metadata, except for keys that have a more specific source.
+    fn changes(&self, kind: Kind, live: &ObjectMeta) -> Option<Value> {
+        let spec = &self.cluster.spec;
+        let mut own = PodMetadata::default();
+        if kind == Kind::Pod {
+            own = spec.pod_metadata.clone().unwrap_or_default();
+        } else if kind == Kind::PersistentVolumeClaim
+            || live.name == Some(names::cluster_secrets(&self.name))
+        {
+            own.annotations = names::NOT_PRUNED
+                .map(|(key, note)| (key.to_owned(), note.to_owned()))
+                .into();
+        }
+        common_metadata::patch(live, &spec.common_metadata, &own)
+    }
+
+    /// Returns the problem if the patch is refused. Agents work without the metadata, so it blocks none.
+    async fn send_patch(
+        &self,
+        Relabel { kind, name, patch }: &Relabel,
+    ) -> Result<Option<Problem>, Error> {
+        self.check_leadership()?;
+        let sent = self
+            .dynamic(*kind)
+            .patch(name, &patch_params(), &Patch::Merge(patch))
+            .await;
+        let refusal = or_refusal(ignore_not_found(sent))?.err();
+        Ok(refusal.map(|why| Problem::refused(format!("{kind:?} {name}"), &why, Blocks::Nothing)))
+    }
+
+    /// Creates the claims that a StatefulSet needs now. Its claim template cannot change, and admission may refuse the
+    /// outdated metadata.
+    async fn create_missing_claims(&self, set: &StatefulSet) -> Result<(), Error> {
+        let kind = Kind::PersistentVolumeClaim;
+        let outdated =
+            claim_template(set).filter(|claim| self.changes(kind, &claim.metadata).is_some());
+        let Some(template) = outdated.filter(|_| set.metadata.deletion_timestamp.is_none()) else {
+            return Ok(());
+        };
+
+        let mut metadata = template.metadata.clone();
+        let selector = set
+            .spec
+            .as_ref()
+            .and_then(|spec| spec.selector.match_labels.clone());
+        metadata
+            .labels
+            .get_or_insert_default()
+            .extend(selector.unwrap_or_default());
+        for ordinal in 0..replica_count(set) {
+            let name = format!("{}-{}-{ordinal}", template.name_any(), set.name_any());
+            if self.objects.pod_of(set, ordinal).is_none()
+                && self
+                    .api::<PersistentVolumeClaim>()
+                    .get_opt(&name)
+                    .await?
+                    .is_none()
+            {
+                metadata.name = Some(name);
+                let (metadata, spec) = (metadata.clone(), template.spec.clone());
+                self.create(&typed! { PersistentVolumeClaim { metadata, spec } })
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+}
