@@ -79,6 +79,9 @@ metrics:
     # Secret with the ACL token for Prometheus: name, and key (default: token). The token needs
     # `agent_prefix "" { policy = "read" }`. The Secret must be in the namespace of this release.
     tokenSecret: {}
+    # ConfigMap in the namespace of this release whose ca.crt verifies the agents, such as NAME-ca-bundle. Without it,
+    # Prometheus sends the token without verifying certificates.
+    caConfigMap: ""
   # Alert rules.
   rules:
     enabled: false

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use futures::{FutureExt as _, StreamExt as _};
 use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
 use k8s_openapi::api::core::v1::{
-    ConfigMap, ObjectReference, PersistentVolumeClaim, Pod, Service, ServiceAccount,
+    ConfigMap, Namespace, ObjectReference, PersistentVolumeClaim, Pod, Service, ServiceAccount,
 };
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -43,7 +43,7 @@ use cluster_cache::{ClusterCache, Key, Repeat};
 pub use health::{Health, serve};
 pub use metrics::Metrics;
 use reconcile::{reconcile_cluster, reconcile_if_changed};
-use runner::{ObjectMetadata, Runner, Scope, owners};
+use runner::{ObjectMetadata, Runner, Scope, dependents};
 
 /// Maximum number of concurrent reconciliations. Each mostly waits for responses.
 const CONCURRENCY: u16 = 32;
@@ -119,6 +119,15 @@ async fn run_clusters(
     let mut runner = Runner::new(scope, ApiResource::erase::<ConsulCluster>(&()), CONCURRENCY);
 
     // Supporting objects are only read again after a change.
+    let changes = |kind: &ApiResource, labels: &str, is_support: bool| {
+        let worker = Arc::clone(worker);
+        dependents(scope.watch(kind, labels), clusters_of).inspect(move |key| {
+            worker.cache.object_changed(key);
+            if is_support {
+                worker.cache.support_object_changed(key);
+            }
+        })
+    };
     for (kind, is_support) in [
         (ApiResource::erase::<Pod>(&()), false),
         (ApiResource::erase::<StatefulSet>(&()), false),
@@ -131,17 +140,10 @@ async fn run_clusters(
         (ApiResource::erase::<NetworkPolicy>(&()), true),
         (ApiResource::erase::<DaemonSet>(&()), true),
     ] {
-        let worker = Arc::clone(worker);
-        let events = scope.watch(&kind, &names::any());
-        let clusters = owners(events, |object| {
-            object.labels().get(names::CLUSTER).cloned()
-        });
-        runner = runner.trigger(clusters.inspect(move |key| {
-            worker.cache.object_changed(key);
-            if is_support {
-                worker.cache.support_object_changed(key);
-            }
-        }));
+        runner = runner.trigger(changes(&kind, &names::any(), is_support));
+    }
+    if namespace.is_none() {
+        runner = runner.trigger(changes(&ApiResource::erase::<Namespace>(&()), "", true));
     }
 
     let pruned = Arc::clone(worker);
@@ -150,6 +152,18 @@ async fn run_clusters(
         pruned.metrics.retain_clusters(clusters);
     });
     runner.run(shutdown, Arc::clone(worker), reconcile).await;
+}
+
+/// The cluster that an object belongs to, and those whose CA it has or asks for.
+fn clusters_of(object: &ObjectMetadata) -> Vec<Key> {
+    let cluster = |(key, value): (&String, &String)| {
+        if key == names::CLUSTER {
+            Some((object.namespace()?, value.clone()))
+        } else {
+            Some((value.clone(), key.strip_prefix(names::CA_OF)?.to_owned()))
+        }
+    };
+    object.labels().iter().filter_map(cluster).collect()
 }
 
 async fn reconcile(object: Arc<ObjectMetadata>, worker: Arc<Worker>) -> Option<Duration> {
@@ -224,6 +238,7 @@ impl Worker {
                 client: client.clone(),
                 agents,
                 image: options.image,
+                watches_all_namespaces: options.namespace.is_none(),
                 leads: options.leads,
                 clock: Box::new(Timestamp::now),
             }),

@@ -60,8 +60,14 @@ spec:
       {{- if eq $port "https" }}
       scheme: https
       tlsConfig:
-        # The certificate contains the name of the agent's role, not its address.
+        {{- with $.Values.metrics.podMonitor.caConfigMap }}
+        ca:
+          configMap: {name: {{ . | quote }}, key: ca.crt}
+        # The only name that the certificates of both servers and clients contain.
+        serverName: localhost
+        {{- else }}
         insecureSkipVerify: true
+        {{- end }}
       {{- with $.Values.metrics.podMonitor.tokenSecret }}
       authorization:
         credentials:

@@ -68,8 +68,8 @@ pub use snapshot::{
     RestoreTestStatus, S3Destination, ServerSideEncryption, SnapshotRetention,
 };
 pub use spec::{
-    Acl, Gossip, MoveAside, PauseBefore, PodMetadata, PullPolicy, Recovery, Retain, Retention,
-    SecretRef, Storage, Tls, TlsMode, UpdatePolicy,
+    Acl, CaBundle, Gossip, MoveAside, PauseBefore, PodMetadata, PullPolicy, Recovery, Retain,
+    Retention, SecretRef, Storage, Tls, TlsMode, UpdatePolicy,
 };
 pub use status::{
     Alarm, BootstrapRecord, ConsulClusterStatus, Copied, CopiedKind, Foreign, LastBackup,
@@ -185,6 +185,7 @@ const SHARED_KEYS: [(&str, &str); 2] = [
     validation = Rule::new("!has(self.tls) || (self.tls.mode == 'Secret') == has(self.tls.secretRef)").message("tls.secretRef is required with mode: Secret, and not allowed otherwise"),
     validation = Rule::new("!has(self.tls) || self.tls.mode != 'Secret' || has(self.tls.clientSecretRef) || (self.clients == 0 && !(has(self.clientDaemonSet) && self.clientDaemonSet))").message("tls.clientSecretRef is needed if there are client agents"),
     validation = Rule::new("!has(self.restoreFrom) || has(self.restoreFrom.snapshot) || has(self.restoreFrom.destination)").message("restoreFrom needs a snapshot, or a destination and a file"),
+    validation = Rule::new("!has(self.tls) || self.tls.mode != 'Disabled' || !has(self.tls.caBundle)").message("remove tls.caBundle with mode: Disabled"),
     validation = Rule::new(client_data::HOST_RULE).message(client_data::HOST_MESSAGE),
     validation = Rule::new(client_data::STORAGE_RULE).message(client_data::STORAGE_MESSAGE),
     validation = Rule::new(external_access::CLIENTS_RULE).message(external_access::CLIENTS_MESSAGE),
@@ -552,6 +553,11 @@ impl ConsulClusterSpec {
     /// The cluster whose data a new cluster starts with.
     pub fn copies_from(&self) -> Option<&BootstrapSource> {
         self.bootstrap.as_ref()?.from.as_ref()
+    }
+
+    /// The settings of the CA ConfigMaps, if there are to be any.
+    pub fn ca_bundle(&self) -> Option<&CaBundle> {
+        self.tls.as_ref()?.ca_bundle.as_ref()
     }
 
     /// The Service for DNS, if there is to be one.

@@ -72,6 +72,12 @@ pub const COMMON_METADATA: &str = "consulcluster.dev/common-metadata";
 /// Annotation of the DaemonSet: the revision that all pods had when `spec.commonMetadata` changed its template.
 pub const RELABELED: &str = "consulcluster.dev/relabeled-revision";
 
+/// Start of the label `ca.consulcluster.dev/CLUSTER=NAMESPACE`, by which a namespace asks for a cluster's CA ConfigMap.
+/// The copy has the same label.
+pub const CA_OF: &str = "ca.consulcluster.dev/";
+/// Annotation of a CA ConfigMap: when its certificates last changed.
+pub const CA_CHANGED: &str = "consulcluster.dev/ca-changed";
+
 /// Annotation of a pod: hash of the live settings that it was told to load.
 pub const RELOAD: &str = "consulcluster.dev/reload";
 /// Annotation of an operator's Lease: the namespace that it watches. Empty for all.
@@ -164,6 +170,11 @@ pub fn config_files(cluster: &str, hash: &str) -> String {
 /// Name of the ConfigMap with recovery orders, and the configuration of pods from before release 0.5.0.
 pub fn config(cluster: &str) -> String {
     format!("{cluster}-config")
+}
+
+/// Name of the ConfigMaps with the CA certificates.
+pub fn ca_bundle(cluster: &str) -> String {
+    format!("{cluster}-ca-bundle")
 }
 
 /// Name of the ConfigMap that permits the first server to bootstrap the cluster.

@@ -188,6 +188,7 @@ impl Kube {
             attempts.note(self.withdraw_permit().await)?;
         }
         let mut problems = self.grow_volumes(&mut attempts).await?;
+        problems.extend(Box::pin(self.publish_authorities()).await?);
         problems.extend(attempts.finish()?);
         problems.extend_from_slice(wanted.balancers.problems());
         Ok(problems)

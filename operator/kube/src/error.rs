@@ -58,7 +58,7 @@ impl From<serde_json::Error> for Error {
 
 impl Error {
     /// The response with which the API server rejected a request.
-    fn status(&self) -> Option<&Status> {
+    pub(super) fn status(&self) -> Option<&Status> {
         if let Error::Api(error) = self
             && let kube::Error::Api(status) = &**error
         {

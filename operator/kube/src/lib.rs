@@ -8,6 +8,7 @@ pub mod agents;
 mod api_writes;
 mod apply;
 mod attempts;
+mod ca_bundle;
 pub mod client;
 pub mod converge;
 mod data_copy;
@@ -95,6 +96,8 @@ pub struct Shared {
     pub agents: Agents,
     /// Agent image for clusters without `spec.image`.
     pub image: Option<String>,
+    /// False if the operator is limited to one namespace.
+    pub watches_all_namespaces: bool,
     /// Whether this operator is still the leader. Checked before every write.
     pub leads: Arc<dyn Fn() -> bool + Send + Sync>,
     /// The current time.

@@ -141,14 +141,21 @@ fn metadata(name: &str, namespace: Option<&str>) -> ObjectMeta {
     typed! { ObjectMeta { name, namespace: namespace.map(str::to_owned) } }
 }
 
-/// The rules for all namespaces.
-pub fn cluster_role(proxy: bool) -> ClusterRole {
+fn namespaced_rules(proxy: bool) -> Vec<PolicyRule> {
     let mut rules = rules();
     if proxy {
         // Access to agents through the API server, for an operator outside of the Kubernetes cluster.
         let verbs = ["get", "create", "update", "delete"];
         rules.push(rule("", &["pods/proxy"], &verbs));
     }
+    rules
+}
+
+/// The rules for all namespaces.
+pub fn cluster_role(proxy: bool) -> ClusterRole {
+    let mut rules = namespaced_rules(proxy);
+    // Namespaces ask for a CA ConfigMap with a label.
+    rules.push(rule("", &["namespaces"], &["list", "watch"]));
     ClusterRole {
         metadata: metadata(NAME, None),
         rules: Some(rules),
@@ -160,7 +167,7 @@ pub fn cluster_role(proxy: bool) -> ClusterRole {
 pub fn role(namespace: &str, proxy: bool) -> Role {
     Role {
         metadata: metadata(NAME, Some(namespace)),
-        rules: cluster_role(proxy).rules,
+        rules: Some(namespaced_rules(proxy)),
     }
 }
 

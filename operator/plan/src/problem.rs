@@ -36,6 +36,8 @@ pub enum ProblemKind {
     Refused,
     /// The load balancer of a server has no IP address.
     NoAddress,
+    /// A namespace does not get the CA ConfigMap.
+    CaNotPublished,
 }
 
 impl ProblemKind {
@@ -47,6 +49,7 @@ impl ProblemKind {
             ProblemKind::ForeignObject => "ForeignObject",
             ProblemKind::Refused => "Refused",
             ProblemKind::NoAddress => "NoAddress",
+            ProblemKind::CaNotPublished => "CANotPublished",
         }
     }
 }
@@ -133,6 +136,17 @@ impl Problem {
             ),
             remedy: "rename or delete it, or give the cluster another name".to_owned(),
             blocks,
+        }
+    }
+
+    /// A CA ConfigMap cannot be written. The cluster stays ready, because another team may be the cause.
+    pub fn ca_not_published(object: String, why: &str, remedy: &str) -> Self {
+        Problem {
+            kind: ProblemKind::CaNotPublished,
+            object,
+            message: one_line(why),
+            remedy: remedy.to_owned(),
+            blocks: Blocks::Nothing,
         }
     }
 

@@ -8,6 +8,7 @@
 
 mod agent_acl;
 pub mod agent_files;
+pub mod ca_bundle;
 mod certificate_rotation;
 mod cluster_secrets;
 mod decide;

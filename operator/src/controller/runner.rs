@@ -162,29 +162,44 @@ pub(super) fn owners(
     events: Events,
     owner_name: fn(&ObjectMetadata) -> Option<String>,
 ) -> BoxStream<'static, Key> {
+    dependents(events, move |object| {
+        Vec::from_iter(object.namespace().zip(owner_name(object)))
+    })
+}
+
+/// As [`owners`], for objects that concern several resources. Includes those that an object no longer concerns.
+pub(super) fn dependents(
+    events: Events,
+    resources: impl Fn(&ObjectMetadata) -> Vec<Key> + Send + 'static,
+) -> BoxStream<'static, Key> {
     let changes = watch::changes(events, move |object| {
-        let owner = (object.namespace()?, owner_name(&object)?);
-        Some((owner, object.metadata.resource_version))
+        let keys = resources(&object);
+        (!keys.is_empty()).then_some((keys, object.metadata.resource_version))
     });
 
-    let mut known = BTreeMap::new();
+    let mut known: BTreeMap<_, (Vec<Key>, _)> = BTreeMap::new();
     let changed = changes.flat_map(move |change| {
         stream::iter(match change {
             Change::Lost => Vec::new(),
             Change::Set(key, None) => known.remove(&key).into_iter().collect(),
             Change::Set(key, Some(object)) => {
-                known.insert(key, object.clone());
-                vec![object]
+                let before = known
+                    .insert(key, object.clone())
+                    .filter(|before| before.0 != object.0);
+                before.into_iter().chain([object]).collect()
             }
             Change::Listed(listed) => {
                 let mut before = std::mem::replace(&mut known, listed);
                 let mut changed = known.clone();
-                changed.retain(|key, object| before.remove(key).as_ref() != Some(object));
+                changed.retain(|key, object| before.get(key) != Some(object));
+                before.retain(|key, object| known.get(key).is_none_or(|now| now.0 != object.0));
                 changed.into_values().chain(before.into_values()).collect()
             }
         })
     });
-    changed.map(|(owner, _version)| owner).boxed()
+    changed
+        .flat_map(|(keys, _version)| stream::iter(keys))
+        .boxed()
 }
 
 /// Starts a task that ends when its handle is dropped.

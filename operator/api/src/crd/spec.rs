@@ -167,6 +167,26 @@ pub struct Tls {
     /// renewed when a third of the lifetime is left.
     #[schemars(range(min = 1, max = 3650))]
     pub certificate_days: i32,
+    /// Publish the CA certificates in the ConfigMap `NAME-ca-bundle`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_bundle: Option<CaBundle>,
+}
+
+/// The ConfigMaps with the CA certificates.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct CaBundle {
+    /// Time for applications to load a new CA before agents use it. Default: 300.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 604_800))]
+    pub propagation_seconds: Option<i64>,
+}
+
+impl CaBundle {
+    /// `propagationSeconds` with its default. The kubelet updates a mounted ConfigMap within about two minutes.
+    pub fn propagation_seconds(&self) -> i64 {
+        self.propagation_seconds.unwrap_or(300)
+    }
 }
 
 impl Default for Tls {
@@ -179,6 +199,7 @@ impl Default for Tls {
             cluster_domain: None,
             certificate_names: Vec::new(),
             certificate_days: 365,
+            ca_bundle: None,
         }
     }
 }

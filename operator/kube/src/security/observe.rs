@@ -58,6 +58,9 @@ impl Kube {
         if secrets.stages.acl == Stage::Full && scope == Scope::All {
             evidence.management_tokens = self.management_tokens(observed).boxed().await;
         }
+        if secrets.next.is_some() && self.cluster.spec.ca_bundle().is_some() {
+            evidence.ca_bundles = self.published_authorities().boxed().await.ok();
+        }
         evidence.records = self.records(observed).boxed().await;
         let awaited =
             security::federation::awaited_key(&self.cluster, secrets, evidence.records.as_ref());

@@ -5,6 +5,7 @@ use std::fmt;
 
 use operator_api::agent::Random;
 
+use super::ca_bundle::{self, Published};
 use super::federation::{self, Record, Records};
 use super::gossip_key::{self, KeyOp, Keyring, ROTATE_KEY};
 use super::token_rotation::{self, KnownToken, TokenOp};
@@ -34,6 +35,8 @@ pub struct Evidence {
     pub keyring: Option<Vec<Keyring>>,
     /// The records of all datacenters. None without a federation, or if they could not be read.
     pub records: Option<Records>,
+    /// The CA ConfigMaps. None if they were not needed or could not be read.
+    pub ca_bundles: Option<Vec<Published>>,
     /// Current time, in seconds since 1970.
     pub now: i64,
 }
@@ -130,7 +133,9 @@ pub fn decide(
         return next;
     }
     if let Some(next) = &secrets.next {
-        return match federation::wait_for_trust(cluster, secrets, next, evidence.records.as_ref()) {
+        let wait = federation::wait_for_trust(cluster, secrets, next, evidence.records.as_ref())
+            .or_else(|| ca_bundle::wait_for_applications(cluster, secrets, next, evidence));
+        return match wait {
             Some(wait) => federation::publish(cluster, secrets, evidence).unwrap_or(wait),
             None => certificate_rotation::continue_rotation(secrets, next),
         };

@@ -1,0 +1,213 @@
+//! Publishes the CA certificates in ConfigMaps: beside the cluster, and in the namespaces that ask for them.
+//!
+//! A namespace asks with the label [`names::CA_OF`]. The spec does not choose namespaces, because its author could then
+//! plant a CA wherever the operator may write.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{ListParams, Patch};
+use kube::{Api, ResourceExt as _};
+use serde_json::json;
+
+use super::objects::set_file;
+use super::{
+    Error, Kube, delete_params, if_unchanged, ignore_not_found, names, patch_params, post_params,
+};
+use operator_api::crd::PodMetadata;
+use operator_api::k8s::set_label;
+use operator_api::k8s::types::{ConfigMap, Namespace};
+use operator_api::typed;
+use operator_plan::common_metadata;
+use operator_plan::problem::Problem;
+use operator_plan::security::ca_bundle::{self, Published};
+
+const KEY: &str = "ca.crt";
+
+/// Maximum number of namespaces that the status names.
+const PROBLEMS_MAX: usize = 5;
+
+fn text_of(map: &ConfigMap) -> &str {
+    map.data
+        .as_ref()
+        .and_then(|data| data.get(KEY))
+        .map_or("", String::as_str)
+}
+
+impl Kube {
+    /// Creates, updates and deletes the ConfigMaps. Returns what is impossible.
+    pub(super) async fn publish_authorities(&self) -> Result<Vec<Problem>, Error> {
+        let name = names::ca_bundle(&self.name);
+        let text = self
+            .cluster
+            .spec
+            .ca_bundle()
+            .and(self.secrets.as_ref())
+            .map(ca_bundle::text);
+        if text.is_none() && self.config_map(&name).is_none() {
+            return Ok(Vec::new());
+        }
+
+        let mut problems = Vec::new();
+        let mut note = |object: String, error: Error, remedy: &str| {
+            // Even a failing webhook of another namespace must not hold up the cluster.
+            let Some(status) = error.status() else {
+                return Err(error);
+            };
+            problems.push(Problem::ca_not_published(object, &status.message, remedy));
+            Ok(())
+        };
+        let (live, wanted) = match futures::try_join!(self.live_bundles(), self.bundle_namespaces())
+        {
+            Ok(found) => found,
+            Err(error) => {
+                note(
+                    format!("ConfigMap {name}"),
+                    error,
+                    "let the operator list Namespaces and ConfigMaps",
+                )?;
+                return Ok(problems);
+            }
+        };
+
+        let mut namespaces: BTreeSet<_> = live.keys().chain(&wanted).collect();
+        namespaces.remove(&self.namespace);
+        // The cluster's own comes last: while it exists, copies may be left to delete.
+        for namespace in namespaces.into_iter().chain([&self.namespace]) {
+            let text = text.as_deref().filter(|_| wanted.contains(namespace));
+            if let Err(error) = self
+                .write_bundle(namespace, live.get(namespace), text)
+                .await
+            {
+                note(
+                    format!("ConfigMap {namespace}/{name}"),
+                    error,
+                    "allow it in that namespace, or delete the ConfigMap that has its name",
+                )?;
+            }
+        }
+        problems.truncate(PROBLEMS_MAX);
+        Ok(problems)
+    }
+
+    /// The contents of the ConfigMaps, for a rotation.
+    pub(super) async fn published_authorities(&self) -> Result<Vec<Published>, Error> {
+        let published = |(namespace, map): (String, ConfigMap)| {
+            let changed = map
+                .annotations()
+                .get(names::CA_CHANGED)
+                .and_then(|time| time.parse::<Timestamp>().ok());
+            Published {
+                namespace,
+                text: text_of(&map).to_owned(),
+                age_seconds: changed.map(|time| self.now().duration_since(time).as_secs()),
+            }
+        };
+        Ok(self
+            .live_bundles()
+            .await?
+            .into_iter()
+            .map(published)
+            .collect())
+    }
+
+    fn bundle_label(&self) -> String {
+        format!("{}{}", names::CA_OF, self.name)
+    }
+
+    /// The existing ConfigMaps by namespace.
+    async fn live_bundles(&self) -> Result<BTreeMap<String, ConfigMap>, Error> {
+        let api: Api<ConfigMap> = if self.shared.watches_all_namespaces {
+            Api::all(self.shared.client.clone())
+        } else {
+            self.api()
+        };
+        let labels = format!(
+            "{},{}={}",
+            names::any(),
+            self.bundle_label(),
+            self.namespace
+        );
+        let found = api.list(&ListParams::default().labels(&labels)).await?;
+        let own = found
+            .into_iter()
+            .filter(|map| map.name_any() == names::ca_bundle(&self.name));
+        Ok(own
+            .filter_map(|map| Some((map.namespace()?, map)))
+            .collect())
+    }
+
+    /// The namespaces that should have the ConfigMap.
+    async fn bundle_namespaces(&self) -> Result<BTreeSet<String>, Error> {
+        let mut all = BTreeSet::from([self.namespace.clone()]);
+        if self.shared.watches_all_namespaces {
+            let api: Api<Namespace> = Api::all(self.shared.client.clone());
+            let labels = format!("{}={}", self.bundle_label(), self.namespace);
+            let found = api
+                .list_metadata(&ListParams::default().labels(&labels))
+                .await?;
+            let active = found
+                .into_iter()
+                .filter(|found| found.metadata.deletion_timestamp.is_none());
+            all.extend(active.filter_map(|found| found.metadata.name));
+        }
+        Ok(all)
+    }
+
+    /// Gives a namespace the ConfigMap with this text, or none.
+    async fn write_bundle(
+        &self,
+        namespace: &str,
+        live: Option<&ConfigMap>,
+        text: Option<&str>,
+    ) -> Result<(), Error> {
+        self.check_leadership()?;
+        let api: Api<ConfigMap> = Api::namespaced(self.shared.client.clone(), namespace);
+        let name = names::ca_bundle(&self.name);
+        match (live, text) {
+            (None, None) => {}
+            (None, Some(text)) => {
+                api.create(&post_params(), &self.new_bundle(namespace, text))
+                    .await?;
+            }
+            (Some(live), None) => {
+                ignore_not_found(api.delete(&name, &delete_params(live.uid(), None)).await)?
+            }
+            (Some(live), Some(text)) => {
+                let common = &self.cluster.spec.common_metadata;
+                let mut metadata =
+                    common_metadata::patch(&live.metadata, common, &PodMetadata::default());
+                if text_of(live) != text {
+                    metadata.get_or_insert_default()["annotations"][names::CA_CHANGED] =
+                        json!(self.now().to_string());
+                }
+                if let Some(metadata) = metadata {
+                    let patch = if_unchanged(
+                        json!({"metadata": metadata, "data": {KEY: text}}),
+                        &live.metadata,
+                    );
+                    api.patch(&name, &patch_params(), &Patch::Merge(&patch))
+                        .await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn new_bundle(&self, namespace: &str, text: &str) -> ConfigMap {
+        let name = names::ca_bundle(&self.name);
+        // A copy can have no owner, and with the usual labels a cluster in its namespace would take it for its own.
+        let mut metadata = if namespace == self.namespace {
+            self.cluster.child_metadata(&name)
+        } else {
+            typed! { ObjectMeta { name, namespace } }
+        };
+        set_label(&mut metadata, names::MANAGED_BY, names::MANAGER);
+        set_label(&mut metadata, &self.bundle_label(), &self.namespace);
+        common_metadata::add(&mut metadata, &self.cluster.spec.common_metadata);
+
+        let mut map = typed! { ConfigMap { metadata } };
+        set_file(&mut map, KEY, text);
+        map
+    }
+}

@@ -1,0 +1,72 @@
+//! The CA certificates that applications mount, and the time that a rotation gives them to load a new CA.
+
+use operator_api::agent::tls::pem;
+use operator_api::crd::ConsulCluster;
+
+use super::{Action, ClusterSecrets, Evidence, NextCertificates, certificates};
+
+/// Time that is kept for the agents to switch before their certificates expire.
+const SWITCH_SECONDS: i64 = 3600;
+
+/// A ConfigMap with the CA certificates.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Published {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its certificates.
+    pub text: String,
+    /// Time since they changed. None if they never have, so that no pod can have older ones.
+    pub age_seconds: Option<i64>,
+}
+
+/// The text to publish: certificates alone, even if a user's `ca.crt` also has a private key.
+pub fn text(secrets: &ClusterSecrets) -> String {
+    let parts = certificates(&secrets.authorities);
+    parts
+        .iter()
+        .filter_map(|part| part.get(part.rfind("-----BEGIN CERTIFICATE-----")?..))
+        .collect()
+}
+
+/// The wait before agents present certificates whose CA an application may not have loaded.
+pub(super) fn wait_for_applications(
+    cluster: &ConsulCluster,
+    secrets: &ClusterSecrets,
+    next: &NextCertificates,
+    evidence: &Evidence,
+) -> Option<Action> {
+    let delay = cluster.spec.ca_bundle()?.propagation_seconds();
+    let switches = (secrets.server != next.server || secrets.client != next.client)
+        && super::holds_all(&secrets.authorities, &next.authorities);
+    let has_one_authority = certificates(&secrets.authorities).len() == 1;
+    // An expired certificate would lock out every application, and the agents too.
+    let is_urgent = secrets.client.iter().chain([&secrets.server]).any(|pair| {
+        pem::trusted_until(&secrets.authorities, &pair.cert)
+            .is_ok_and(|end| end - evidence.now < SWITCH_SECONDS)
+    });
+    if !switches || has_one_authority || is_urgent {
+        return None;
+    }
+
+    let Some(published) = &evidence.ca_bundles else {
+        return Some(Action::Wait(
+            "the API server to list the CA ConfigMaps".to_owned(),
+        ));
+    };
+    let wanted = text(secrets);
+    if let Some(Published { namespace, .. }) = published.iter().find(|bundle| bundle.text != wanted)
+    {
+        return Some(Action::Wait(format!(
+            "the ConfigMap in the namespace {namespace} to get the new CA"
+        )));
+    }
+    let age = published
+        .iter()
+        .filter_map(|bundle| bundle.age_seconds)
+        .min()?;
+    (age < delay).then(|| {
+        Action::Wait(format!(
+            "applications to load the new CA, for {delay} s (spec.tls.caBundle.propagationSeconds)"
+        ))
+    })
+}
