@@ -9,4 +9,5 @@ resources:
   - consulaclpolicies.consulcluster.dev.yaml
   - consulaclroles.consulcluster.dev.yaml
   - consulacltokens.consulcluster.dev.yaml
+  - consulauthmethods.consulcluster.dev.yaml
   - consulcatalogsyncs.consulcluster.dev.yaml

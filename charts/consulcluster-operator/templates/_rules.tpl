@@ -27,7 +27,7 @@
   verbs: [update]
 # Config entries and ACL objects. Their finalizers are part of the resource itself.
 - apiGroups: [consulcluster.dev]
-  resources: [consulconfigentries, consulaclpolicies, consulaclroles, consulacltokens]
+  resources: [consulconfigentries, consulaclpolicies, consulaclroles, consulacltokens, consulauthmethods]
   verbs: [get, list, watch, patch]
 - apiGroups: [consulcluster.dev]
   resources:
@@ -35,6 +35,7 @@
     - consulaclpolicies/status
     - consulaclroles/status
     - consulacltokens/status
+    - consulauthmethods/status
     - consulacltokens/finalizers
   verbs: [update]
 # spec.catalogSync creates a sync. Without catalogSync.enabled, its status says what is missing.

@@ -1,5 +1,5 @@
 {{- if .Values.crds.install }}
-{{- range list "consulclusters" "consulsnapshots" "consulsnapshotschedules" "consulrestores" "consulconfigentries" "consulaclpolicies" "consulaclroles" "consulacltokens" "consulcatalogsyncs" }}
+{{- range list "consulclusters" "consulsnapshots" "consulsnapshotschedules" "consulrestores" "consulconfigentries" "consulaclpolicies" "consulaclroles" "consulacltokens" "consulauthmethods" "consulcatalogsyncs" }}
 {{- $crd := $.Files.Get (printf "files/%s.yaml" .) | fromYaml }}
 {{- if $.Values.crds.keep }}
 {{- $annotations := merge (dict "helm.sh/resource-policy" "keep") ($crd.metadata.annotations | default dict) }}

@@ -21,6 +21,7 @@ rules:
       - consulaclpolicies
       - consulaclroles
       - consulacltokens
+      - consulauthmethods
       - consulcatalogsyncs
     verbs: [get, list, watch]
   - apiGroups: [consulcluster.dev]
@@ -48,6 +49,7 @@ rules:
       - consulaclpolicies
       - consulaclroles
       - consulacltokens
+      - consulauthmethods
       - consulcatalogsyncs
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [consulcluster.dev]

@@ -7,6 +7,7 @@
 // The schema derive copies each struct, with its visibility, into a function body.
 #![allow(unreachable_pub)]
 
+mod auth_method;
 mod bootstrap;
 mod catalog_sync;
 mod client_data;
@@ -36,6 +37,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
+pub use auth_method::{BindType, BindingRule, ConsulAuthMethod, ConsulAuthMethodSpec};
 pub use bootstrap::TOKEN_KEY;
 pub use bootstrap::{Bootstrap, BootstrapSource, CopiedCatalog};
 pub use catalog_sync::{

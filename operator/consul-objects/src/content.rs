@@ -13,7 +13,7 @@ use operator_api::crd::{
 /// Key in `Meta` of a config entry: namespace and name of the resource that it belongs to.
 pub(super) const OWNER: &str = "consulcluster.dev/resource";
 
-/// A spec of any of the four kinds.
+/// A spec of any kind.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Content {
     /// Name of the ConsulCluster.
@@ -54,6 +54,12 @@ impl Content {
             }
             ObjectKind::Policy => policy(serde_json::from_value(spec)?, resource, description),
             ObjectKind::Role => role(serde_json::from_value(spec)?, resource, description),
+            ObjectKind::AuthMethod => super::auth_method::content(
+                serde_json::from_value(spec)?,
+                namespace,
+                resource,
+                &description,
+            ),
             ObjectKind::Token => token(serde_json::from_value(spec)?, resource, description),
         })
     }

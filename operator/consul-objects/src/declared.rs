@@ -6,7 +6,8 @@ use kube_core::{ApiResource, DynamicObject};
 
 use super::Content;
 use operator_api::crd::{
-    ConsulACLPolicy, ConsulACLRole, ConsulACLToken, ConsulConfigEntry, ConsulObjectStatus,
+    ConsulACLPolicy, ConsulACLRole, ConsulACLToken, ConsulAuthMethod, ConsulConfigEntry,
+    ConsulObjectStatus,
 };
 
 /// Finalizer of resources whose object in Consul has to be deleted with them.
@@ -23,11 +24,19 @@ pub enum ObjectKind {
     Role,
     /// An ACL token: `ConsulACLToken`.
     Token,
+    /// An auth method with its binding rules: `ConsulAuthMethod`.
+    AuthMethod,
 }
 
 impl ObjectKind {
     /// All kinds.
-    pub const ALL: [Self; 4] = [Self::ConfigEntry, Self::Policy, Self::Role, Self::Token];
+    pub const ALL: [Self; 5] = [
+        Self::ConfigEntry,
+        Self::Policy,
+        Self::Role,
+        Self::Token,
+        Self::AuthMethod,
+    ];
 
     /// The API resource of this kind.
     pub fn resource(self) -> ApiResource {
@@ -36,6 +45,7 @@ impl ObjectKind {
             Self::Policy => ApiResource::erase::<ConsulACLPolicy>(&()),
             Self::Role => ApiResource::erase::<ConsulACLRole>(&()),
             Self::Token => ApiResource::erase::<ConsulACLToken>(&()),
+            Self::AuthMethod => ApiResource::erase::<ConsulAuthMethod>(&()),
         }
     }
 }
@@ -97,6 +107,7 @@ impl Declared {
             ObjectKind::Policy => format!("ACL policy \"{name}\""),
             ObjectKind::Role => format!("ACL role \"{name}\""),
             ObjectKind::Token => "ACL token".to_owned(),
+            ObjectKind::AuthMethod => format!("auth method \"{name}\""),
         }
     }
 }

@@ -13,6 +13,9 @@ use super::ObjectKind;
 /// Names of the fields that differ, for config entries with their path, such as
 /// `Sources[0].Action`.
 pub(super) fn differences(kind: ObjectKind, wanted: &Value, found: &Value) -> Vec<String> {
+    if kind == ObjectKind::AuthMethod {
+        return super::auth_method::differences(wanted, found);
+    }
     if kind != ObjectKind::ConfigEntry {
         let pairs = acl_content(wanted).into_iter().zip(acl_content(found));
         let differ = pairs.filter(|(wanted, found)| wanted != found);

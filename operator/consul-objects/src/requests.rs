@@ -4,7 +4,7 @@ use http::{Method, StatusCode};
 use operator_api::agent::escape_path;
 use serde_json::{Value, json};
 
-use super::{Declared, ObjectKind};
+use super::{BINDING_RULES, Declared, ObjectKind};
 use operator_plan::problem::one_line;
 
 /// A request to an agent.
@@ -41,6 +41,7 @@ impl Declared {
             ObjectKind::Policy => [by_id("policy"), by_name("policy")],
             ObjectKind::Role => [by_id("role"), by_name("role")],
             ObjectKind::Token => [by_id("token"), None],
+            ObjectKind::AuthMethod => [Some(acl_path("auth-method", Some(&name))), None],
         };
         paths.into_iter().flatten().collect()
     }
@@ -55,6 +56,12 @@ impl Declared {
             ObjectKind::Policy => acl_path("policy", found_id),
             ObjectKind::Role => acl_path("role", found_id),
             ObjectKind::Token => acl_path("token", found_id),
+            ObjectKind::AuthMethod => {
+                if let Value::Object(fields) = &mut body {
+                    fields.remove(BINDING_RULES);
+                }
+                acl_path("auth-method", found.and(Some(&self.content.name)))
+            }
         };
         if self.kind == ObjectKind::Token && found.is_none() {
             body["AccessorID"] = json!(id);
@@ -79,6 +86,7 @@ impl Declared {
             ObjectKind::Policy => acl_path("policy", self.id_of(found)),
             ObjectKind::Role => acl_path("role", self.id_of(found)),
             ObjectKind::Token => acl_path("token", self.id_of(found)),
+            ObjectKind::AuthMethod => acl_path("auth-method", Some(&self.content.name)),
         };
         Request {
             method: Method::DELETE,
@@ -87,10 +95,10 @@ impl Declared {
         }
     }
 
-    /// ID of an object in Consul. Config entries have none.
+    /// ID of an object in Consul. Config entries and auth methods have none.
     pub fn id_of<'a>(&self, found: &'a Value) -> Option<&'a str> {
         let field = match self.kind {
-            ObjectKind::ConfigEntry => return None,
+            ObjectKind::ConfigEntry | ObjectKind::AuthMethod => return None,
             ObjectKind::Policy | ObjectKind::Role => "ID",
             ObjectKind::Token => "AccessorID",
         };
@@ -98,7 +106,7 @@ impl Declared {
     }
 }
 
-fn acl_path(kind: &str, id: Option<&str>) -> String {
+pub(super) fn acl_path(kind: &str, id: Option<&str>) -> String {
     match id {
         Some(id) => format!("/v1/acl/{kind}/{id}"),
         None => format!("/v1/acl/{kind}"),

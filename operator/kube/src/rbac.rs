@@ -12,7 +12,7 @@ const READ: [&str; 3] = ["get", "list", "watch"];
 const MANAGE: [&str; 6] = ["get", "list", "watch", "create", "patch", "delete"];
 
 /// The custom resources.
-const CUSTOM: [&str; 9] = [
+const CUSTOM: [&str; 10] = [
     "consulclusters",
     "consulsnapshots",
     "consulsnapshotschedules",
@@ -21,6 +21,7 @@ const CUSTOM: [&str; 9] = [
     "consulaclpolicies",
     "consulaclroles",
     "consulacltokens",
+    "consulauthmethods",
     "consulcatalogsyncs",
 ];
 
@@ -70,6 +71,7 @@ pub fn rules() -> Vec<PolicyRule> {
                 "consulaclpolicies",
                 "consulaclroles",
                 "consulacltokens",
+                "consulauthmethods",
             ],
             &with(&["patch"]),
         ),
@@ -79,6 +81,7 @@ pub fn rules() -> Vec<PolicyRule> {
                 "consulaclpolicies/status",
                 "consulaclroles/status",
                 "consulacltokens/status",
+                "consulauthmethods/status",
                 "consulacltokens/finalizers",
             ],
             &["update"],

@@ -1,4 +1,4 @@
-//! Controllers for Consul's own objects: config entries, ACL policies, roles and tokens.
+//! Controllers for Consul's own objects: config entries, ACL policies, roles, tokens and auth methods.
 //! `operator_consul_objects` makes the decisions.
 //!
 //! Each look reads the resource and its object in Consul. Agents do not report changes, so looks
@@ -23,7 +23,7 @@ use super::{Metrics, requeue};
 use look::Look;
 use operator_api::crd::ConsulCluster;
 pub use operator_consul_objects::ObjectKind;
-use operator_consul_objects::{Claim, Declared, FINALIZER, remains};
+use operator_consul_objects::{Claim, Declared, FINALIZER, Issuer, remains};
 use operator_kube::agents::Connection;
 use operator_kube::{Error, Shared, find_server};
 use recent::Recent;
@@ -168,6 +168,28 @@ impl Worker {
         let own = self.shared.agents.with_own_token(&server).await;
         let connection = self.shared.agents.connect(own.unwrap_or(server))?;
         Ok(self.connections.insert(namespace, &name, now, connection))
+    }
+
+    /// The issuer of ServiceAccount tokens. Kubernetes lets every ServiceAccount read it.
+    async fn issuer(&self) -> Result<Issuer, Error> {
+        let configuration = self.discover("/.well-known/openid-configuration").await?;
+        let key_set = self.discover("/openid/v1/jwks").await?;
+        Issuer::read(&configuration, &key_set).ok_or_else(|| {
+Error::Incomplete("Kubernetes publishes no keys for its ServiceAccount tokens: set the API server's --service-account-issuer to an https URL".to_owned())
+})
+    }
+
+    /// A discovery document of the API server. Null if there is none.
+    async fn discover(&self, path: &'static str) -> Result<Value, Error> {
+        let mut request = http::Request::new(Vec::new());
+        *request.uri_mut() = http::Uri::from_static(path);
+        match self.shared.client.request(request).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(Value::Null),
+            Err(kube::Error::Api(status)) if status.code == 403 => Err(Error::Incomplete(format!(
+                "the operator may not read {path}: bind the ClusterRole system:service-account-issuer-discovery to its ServiceAccount"
+            ))),
+            other => Ok(other?),
+        }
     }
 
     /// What the resources of one kind in a namespace want to manage.

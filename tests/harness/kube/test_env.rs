@@ -9,7 +9,7 @@ use super::{Kube, Resource, tokens, wait_for};
 use crate::{Process, binary};
 
 /// Plurals of the custom resources.
-pub const CRDS: [&str; 9] = [
+pub const CRDS: [&str; 10] = [
     "consulclusters",
     "consulsnapshots",
     "consulsnapshotschedules",
@@ -18,6 +18,7 @@ pub const CRDS: [&str; 9] = [
     "consulaclpolicies",
     "consulaclroles",
     "consulacltokens",
+    "consulauthmethods",
     "consulcatalogsyncs",
 ];
 

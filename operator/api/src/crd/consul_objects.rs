@@ -10,9 +10,9 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 /// Rule and message for specs with a name: without it, the object under the old name would remain.
-const NAME_IS_KEPT: &str =
+pub(super) const NAME_IS_KEPT: &str =
     "has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)";
-const NAME_IS_KEPT_MESSAGE: &str = "name cannot change: create a new resource";
+pub(super) const NAME_IS_KEPT_MESSAGE: &str = "name cannot change: create a new resource";
 
 /// How changes made directly in Consul are handled.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -8,9 +8,9 @@ use serde::Deserialize;
 use serde_yaml::Value;
 
 use super::{
-    ConsulACLPolicy, ConsulACLRole, ConsulACLToken, ConsulCatalogSync, ConsulCluster,
-    ConsulClusterSpec, ConsulClusterStatus, ConsulConfigEntry, ConsulRestore, ConsulSnapshot,
-    ConsulSnapshotSchedule, Invalid, validate,
+    ConsulACLPolicy, ConsulACLRole, ConsulACLToken, ConsulAuthMethod, ConsulCatalogSync,
+    ConsulCluster, ConsulClusterSpec, ConsulClusterStatus, ConsulConfigEntry, ConsulRestore,
+    ConsulSnapshot, ConsulSnapshotSchedule, Invalid, validate,
 };
 use crate::names::RETRY;
 
@@ -35,6 +35,7 @@ pub fn manifests() -> Result<Vec<(String, String)>, serde_yaml::Error> {
         ConsulACLPolicy::crd(),
         ConsulACLRole::crd(),
         ConsulACLToken::crd(),
+        ConsulAuthMethod::crd(),
         ConsulCatalogSync::crd(),
     ];
     let text = |mut crd: CustomResourceDefinition| {

@@ -17,9 +17,10 @@ use operator_api::crd::{
 };
 use operator_api::k8s::non_empty;
 use operator_consul_objects::{
-    Answer, Decision, Declared, FINALIZER, Request, TOKEN_RECORD, Verdict, answer_to_read,
-    answer_to_write, conditions, decide, handover, is_owned, is_restored, is_to_delete, owns,
-    pause, ready_cluster, recorded_accessor, remains, renewal_time, secret, token_record,
+    Answer, BINDING_RULES, Decision, Declared, FINALIZER, Request, SIGNING_KEYS, TOKEN_RECORD,
+    Verdict, answer_to_read, answer_to_write, conditions, decide, handover, is_owned, is_restored,
+    is_to_delete, owns, pause, ready_cluster, recorded_accessor, remains, renewal_time, secret,
+    token_record,
 };
 use operator_kube::agents::Connection;
 use operator_kube::events::{self, ClusterEvent};
@@ -102,7 +103,9 @@ impl<'a> Look<'a> {
         let cluster = self.worker.cluster(namespace, name).await?;
         let cluster = (*cluster).as_ref();
         // Writes go to the primary. A replica has other indexes than `cas` needs, and may not have the object to delete yet.
-        if is_deleted || self.declared.kind == ObjectKind::ConfigEntry {
+        // Each datacenter has its own auth methods.
+        let kind = self.declared.kind;
+        if (is_deleted && kind != ObjectKind::AuthMethod) || kind == ObjectKind::ConfigEntry {
             self.primary = cluster
                 .and_then(|cluster| cluster.spec.secondary_of())
                 .map(str::to_owned);
@@ -169,6 +172,9 @@ impl<'a> Look<'a> {
             return halt(Verdict::stalled("InvalidSpec", problem.clone()));
         }
         let cluster = ready_cluster(&self.declared, cluster).map_err(Halt::Report)?;
+        if kind == ObjectKind::AuthMethod {
+            self.declared.trust(&self.worker.issuer().await?);
+        }
         let stored_secret = self.stored_secret().await?;
         let namespace = &self.declared.namespace;
         let connection = self.worker.connection(namespace, cluster).await?;
@@ -203,6 +209,9 @@ impl<'a> Look<'a> {
             let id = self.status.consul_id.as_deref();
             let request = self.declared.write_request(found.as_ref(), id);
             self.write(&connection, request).await?;
+            for request in self.declared.rule_requests(found.as_ref()) {
+                self.write(&connection, request).await?;
+            }
             self.update_previous_token(&connection).await?;
             let id = self.status.consul_id.as_deref();
             found = self.find(&connection, id).await?;
@@ -337,13 +346,16 @@ impl<'a> Look<'a> {
     async fn find(&self, connection: &Connection, id: Option<&str>) -> Result<Option<Value>, Halt> {
         let query = agent_client::query(self.primary.as_deref().map(|name| ("dc", Some(name))));
         for path in self.declared.read_paths(id) {
-            let path = format!("{path}{query}");
-            let get = connection.exchange(http::Method::GET, &path, String::new());
-            let (status, body) = get.await?;
-            match answer_to_read(status, &body) {
-                Ok(None) => {}
-                Ok(found) => return Ok(found),
-                Err(refusal) => return halt(Verdict::refused(refusal)),
+            if let Some(mut found) = read(connection, &format!("{path}{query}")).await? {
+                if let (Some(path), Value::Object(method)) =
+                    (self.declared.rules_path(), &mut found)
+                {
+                    method.insert(
+                        BINDING_RULES.to_owned(),
+                        json!(read(connection, &path).await?),
+                    );
+                }
+                return Ok(Some(found));
             }
         }
         Ok(None)
@@ -385,7 +397,7 @@ impl<'a> Look<'a> {
     async fn written(&self, reverted: &[String]) {
         let (namespace, resource) = (&self.declared.namespace, &self.declared.resource);
         let kind = self.declared.kind;
-        if reverted.is_empty() {
+        if reverted.is_empty() || reverted == [SIGNING_KEYS] {
             tracing::info!(namespace, resource, ?kind, "written to Consul");
             return;
         }
@@ -503,6 +515,13 @@ impl<'a> Look<'a> {
         let about = self.object.object_ref(&self.declared.kind.resource());
         publish(&self.worker.recorder, &about, &event).await;
     }
+}
+
+async fn read(connection: &Connection, path: &str) -> Result<Option<Value>, Halt> {
+    let (status, body) = connection
+        .exchange(http::Method::GET, path, String::new())
+        .await?;
+    answer_to_read(status, &body).or_else(|refusal| halt(Verdict::refused(refusal)))
 }
 
 /// Why nothing changes until somebody does something. Other errors pass by themselves.

@@ -1,0 +1,148 @@
+//! The auth method of a `ConsulAuthMethod`, and its binding rules.
+//!
+//! The method has the type `jwt`, with the public keys of Kubernetes. The type `kubernetes` would store a credential
+//! for the API server in Consul, where the author of the resource could read it.
+
+use std::collections::BTreeSet;
+
+use agent_types::duration;
+use http::Method;
+use serde_json::{Value, json};
+
+use super::requests::acl_path;
+use super::{Content, Declared, Issuer, ObjectKind, Request};
+use operator_api::crd::{BindingRule, ConsulAuthMethodSpec};
+
+/// The field under which a method carries its rules in the operator. Consul stores them separately.
+pub const BINDING_RULES: &str = "BindingRules";
+/// The key of the method's `Config` that changes when Kubernetes rotates its keys.
+pub const SIGNING_KEYS: &str = "JWTValidationPubKeys";
+
+/// The method, still without its issuer.
+pub(super) fn content(
+    spec: ConsulAuthMethodSpec,
+    namespace: &str,
+    resource: &str,
+    description: &str,
+) -> Content {
+    let name = spec.name.unwrap_or_else(|| resource.to_owned());
+    let rules: Vec<_> = spec
+        .binding_rules
+        .iter()
+        .map(|rule| binding_rule(rule, &name))
+        .collect();
+    Content {
+        body: json!({
+            "Name": name,
+            "Type": "jwt",
+            "Description": description,
+            "MaxTokenTTL": duration::parse(&spec.max_token_ttl).ok().map_or(spec.max_token_ttl, duration::print),
+            "TokenLocality": "local",
+            "Config": {
+                // Neither Kubernetes nor another cluster accepts a token for this audience.
+                "BoundAudiences": [format!("{}.{namespace}.svc", spec.cluster)],
+                "ClaimMappings": {
+                    "/kubernetes.io/namespace": "namespace",
+                    "/kubernetes.io/serviceaccount/name": "serviceaccount",
+                },
+            },
+            BINDING_RULES: rules,
+        }),
+        cluster: spec.cluster,
+        key: name.clone(),
+        name,
+        adopt: spec.adopt,
+        deletion_policy: spec.deletion_policy,
+        ..Content::default()
+    }
+}
+
+fn binding_rule(rule: &BindingRule, method: &str) -> Value {
+    let mut terms = vec![format!("value.namespace == {:?}", rule.namespace)];
+    terms.extend(
+        rule.service_account
+            .iter()
+            .map(|name| format!("value.serviceaccount == {name:?}")),
+    );
+    json!({
+        "AuthMethod": method,
+        "Selector": terms.join(" and "),
+        "BindType": rule.bind_type,
+        "BindName": rule.bind_name.as_deref().unwrap_or("${value.serviceaccount}"),
+    })
+}
+
+fn rules(method: &Value) -> impl Iterator<Item = &Value> {
+    method[BINDING_RULES].as_array().into_iter().flatten()
+}
+
+/// Identifies a rule by whom it gives what.
+fn grant(rule: &Value) -> [Option<&str>; 3] {
+    ["Selector", "BindType", "BindName"].map(|field| rule[field].as_str())
+}
+
+fn grants(method: &Value) -> BTreeSet<[Option<&str>; 3]> {
+    rules(method).map(grant).collect()
+}
+
+/// Names of the fields that differ, and of the keys in `Config`.
+pub(super) fn differences(wanted: &Value, found: &Value) -> Vec<String> {
+    let fields = ["Type", "Description", "MaxTokenTTL", "TokenLocality"];
+    let mut names: BTreeSet<_> = fields
+        .into_iter()
+        .filter(|field| wanted[field] != found[field])
+        .collect();
+    if grants(wanted) != grants(found) {
+        names.insert(BINDING_RULES);
+    }
+
+    let (wanted, found) = (&wanted["Config"], &found["Config"]);
+    let keys = [wanted, found]
+        .into_iter()
+        .filter_map(Value::as_object)
+        .flat_map(|config| config.keys());
+    names.extend(
+        keys.map(String::as_str)
+            .filter(|key| wanted[key] != found[key]),
+    );
+    names.into_iter().map(str::to_owned).collect()
+}
+
+impl Declared {
+    /// Lets an auth method accept the tokens of this issuer.
+    pub fn trust(&mut self, issuer: &Issuer) {
+        let config = &mut self.content.body["Config"];
+        config["BoundIssuer"] = json!(issuer.name);
+        config[SIGNING_KEYS] = json!(issuer.keys);
+    }
+
+    /// The path that lists the binding rules. None for other kinds.
+    pub fn rules_path(&self) -> Option<String> {
+        (self.kind == ObjectKind::AuthMethod)
+            .then(|| format!("/v1/acl/binding-rules?authmethod={}", self.content.name))
+    }
+
+    /// The requests that give a method the rules of the spec. Deletions come first, so that a refused rule keeps no
+    /// revoked one in force.
+    pub fn rule_requests(&self, found: Option<&Value>) -> Vec<Request> {
+        let (wanted, found) = (&self.content.body, found.unwrap_or(&Value::Null));
+        let kept = grants(wanted);
+        let deletions = rules(found)
+            .filter(|rule| !kept.contains(&grant(rule)))
+            .map(|rule| Request {
+                method: Method::DELETE,
+                path: acl_path("binding-rule", rule["ID"].as_str()),
+                body: String::new(),
+            });
+
+        let mut present = grants(found);
+        let creations = rules(wanted)
+            .filter(|rule| present.insert(grant(rule)))
+            .map(|rule| Request {
+                method: Method::PUT,
+                path: acl_path("binding-rule", None),
+                body: rule.to_string(),
+            });
+        deletions.chain(creations).collect()
+    }
+}
