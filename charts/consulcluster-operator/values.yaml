@@ -31,6 +31,11 @@ crds:
   # Keep them when the release is uninstalled. Otherwise all ConsulClusters are deleted with the release.
   keep: true
 
+deletionProtection:
+  # Install the admission policy that enforces spec.deletionProtection. It is kept like the CRDs. Default: same as
+  # crds.install on Kubernetes 1.30 or later.
+  create: null
+
 catalogSync:
   # Run catalog syncs, and give the operator the permissions for them: EndpointSlices, Ingresses and Nodes.
   enabled: false

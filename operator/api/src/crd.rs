@@ -500,6 +500,10 @@ pub struct ConsulClusterSpec {
     #[serde(default)]
     pub recovery: Recovery,
 
+    /// Refuse the deletion of this resource. See the condition `DeletionProtected`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deletion_protection: bool,
+
     /// Stop reconciling: the operator only observes and updates the status. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,

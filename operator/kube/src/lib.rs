@@ -13,6 +13,7 @@ pub mod client;
 pub mod converge;
 mod data_copy;
 mod defaults;
+mod deletion_protection;
 mod diff;
 mod error;
 pub use operator_plan::events;

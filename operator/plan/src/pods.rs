@@ -114,6 +114,7 @@ pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
         update_policy: _,
         recovery: _,
         catalog_sync: _,
+        deletion_protection: _,
         paused: _,
         hibernate: _,
     } = &cluster.spec;

@@ -13,7 +13,7 @@ use operator_api::crd::{
 };
 use operator_api::k8s::non_empty;
 
-pub use conditions::add_problems;
+pub use conditions::{add_problems, deletion_protected};
 
 /// The status for this observation and step.
 ///

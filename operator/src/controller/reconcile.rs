@@ -138,7 +138,8 @@ async fn relabel(driver: &mut Kube, worker: &Worker, key: &Key) -> Result<(), Er
     Ok(())
 }
 
-/// Updates status, metrics and Events. Returns whether the status was current except for its time, and no restore runs.
+/// Updates status, metrics and Events. Returns whether the status was current except for its time, and neither a
+/// restore nor the deletion protection is awaited.
 fn report<'a>(
     driver: &'a mut Kube,
     before: Option<ConsulClusterStatus>,
@@ -180,6 +181,10 @@ fn report<'a>(
         let mut status = driver.status(observed, &shown, driver.now());
         let restoring = driver.reconcile_initial_restore(&mut status).await?;
         driver.add_problem_status(&mut status);
+        let is_protected = driver
+            .add_protection_status(&mut status, &shown)
+            .boxed()
+            .await;
         if let Ok(security) = applied {
             driver.add_security_status(&mut status, security.message.clone());
         } else if matches!(shown, Step::Stalled(_))
@@ -214,7 +219,7 @@ fn report<'a>(
                 .status_written(key, status, driver.stored_status());
             worker.metrics.status_writes.inc();
         }
-        Ok(!changed && !restoring)
+        Ok(!changed && !restoring && is_protected)
     }
     .boxed()
 }

@@ -34,6 +34,8 @@ pub mod condition {
     pub const AVAILABLE: &str = "Available";
     /// Nothing that the spec asks for is impossible. If something is, everything else goes on.
     pub const OBJECTS_APPLIED: &str = "ObjectsApplied";
+    /// Kubernetes enforces `spec.deletionProtection`. Absent without that field.
+    pub const DELETION_PROTECTED: &str = "DeletionProtected";
     /// Reason of [`AVAILABLE`] and [`READY`] while the agents are stopped by `spec.hibernate`.
     pub const HIBERNATED: &str = "Hibernated";
     /// Of a resource for an object in Consul: the object matches the spec.

@@ -161,6 +161,24 @@ pub fn add_problems(
     status.conditions.push(found);
 }
 
+/// The condition that says whether Kubernetes enforces `spec.deletionProtection`.
+pub fn deletion_protected(
+    is_enforced: bool,
+    before: &[Condition],
+    now: Timestamp,
+    generation: Option<i64>,
+) -> Condition {
+    let said = if is_enforced {
+        yes("Enforced", "Kubernetes refuses to delete this resource")
+    } else {
+        no(
+            "NotEnforced",
+            "spec.deletionProtection has no effect without its admission policy: on Kubernetes 1.30 or later, upgrade the chart or apply deploy/deletion-protection.yaml",
+        )
+    };
+    to_condition(condition::DELETION_PROTECTED, said, before, now, generation)
+}
+
 /// The condition that lists what is impossible, one problem on each line.
 fn objects_applied(problems: &[Problem]) -> ConditionValue {
     match problems {
