@@ -34,6 +34,14 @@ fn text_of(map: &ConfigMap) -> &str {
         .map_or("", String::as_str)
 }
 
+/// Turns any answer of the API server into a problem. A failing webhook of another namespace must not hold up the cluster.
+fn to_problem(name: &str, error: Error, remedy: &str) -> Result<Problem, Error> {
+    let problem = error.status().map(|status| {
+        Problem::ca_not_published(format!("ConfigMap {name}"), &status.message, remedy)
+    });
+    problem.ok_or(error)
+}
+
 impl Kube {
     /// Creates, updates and deletes the ConfigMaps. Returns what is impossible.
     pub(super) async fn publish_authorities(&self) -> Result<Vec<Problem>, Error> {
@@ -48,42 +56,34 @@ impl Kube {
             return Ok(Vec::new());
         }
 
-        let mut problems = Vec::new();
-        let mut note = |object: String, error: Error, remedy: &str| {
-            // Even a failing webhook of another namespace must not hold up the cluster.
-            let Some(status) = error.status() else {
-                return Err(error);
-            };
-            problems.push(Problem::ca_not_published(object, &status.message, remedy));
-            Ok(())
-        };
         let (live, wanted) = match futures::try_join!(self.live_bundles(), self.bundle_namespaces())
         {
             Ok(found) => found,
             Err(error) => {
-                note(
-                    format!("ConfigMap {name}"),
+                return Ok(vec![to_problem(
+                    &name,
                     error,
                     "let the operator list Namespaces and ConfigMaps",
-                )?;
-                return Ok(problems);
+                )?]);
             }
         };
 
+        let mut problems = Vec::new();
         let mut namespaces: BTreeSet<_> = live.keys().chain(&wanted).collect();
         namespaces.remove(&self.namespace);
-        // The cluster's own comes last: while it exists, copies may be left to delete.
         for namespace in namespaces.into_iter().chain([&self.namespace]) {
+            // The cluster's own ConfigMap shows that copies are left to delete.
+            if *namespace == self.namespace && text.is_none() && !problems.is_empty() {
+                break;
+            }
             let text = text.as_deref().filter(|_| wanted.contains(namespace));
             if let Err(error) = self
                 .write_bundle(namespace, live.get(namespace), text)
                 .await
             {
-                note(
-                    format!("ConfigMap {namespace}/{name}"),
-                    error,
-                    "allow it in that namespace, or delete the ConfigMap that has its name",
-                )?;
+                let remedy =
+                    "allow it in that namespace, or delete the ConfigMap that has its name";
+                problems.push(to_problem(&format!("{namespace}/{name}"), error, remedy)?);
             }
         }
         problems.truncate(PROBLEMS_MAX);
@@ -100,7 +100,8 @@ impl Kube {
             Published {
                 namespace,
                 text: text_of(&map).to_owned(),
-                age_seconds: changed.map(|time| self.now().duration_since(time).as_secs()),
+                // A time far in the future must not hold up a rotation.
+                age_seconds: changed.map(|time| self.now().duration_since(time).as_secs().abs()),
             }
         };
         Ok(self
