@@ -46,7 +46,7 @@ rules:
     verbs: [update]
   # Config entries and ACL objects. Their finalizers are part of the resource itself.
   - apiGroups: [consulcluster.dev]
-    resources: [consulconfigentries, consulaclpolicies, consulaclroles, consulacltokens]
+    resources: [consulconfigentries, consulaclpolicies, consulaclroles, consulacltokens, consulauthmethods]
     verbs: [get, list, watch, patch]
   - apiGroups: [consulcluster.dev]
     resources:
@@ -54,6 +54,7 @@ rules:
       - consulaclpolicies/status
       - consulaclroles/status
       - consulacltokens/status
+      - consulauthmethods/status
       - consulacltokens/finalizers
     verbs: [update]
   # spec.catalogSync creates a sync. Without catalogSync.enabled, its status says what is missing.
@@ -119,6 +120,10 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
+  # Namespaces ask for a CA ConfigMap with a label.
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [list, watch]
 ---
 # Kubernetes adds these rules to its own roles: view, edit and admin.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -141,6 +146,7 @@ rules:
       - consulaclpolicies
       - consulaclroles
       - consulacltokens
+      - consulauthmethods
       - consulcatalogsyncs
     verbs: [get, list, watch]
   - apiGroups: [consulcluster.dev]
@@ -170,6 +176,7 @@ rules:
       - consulaclpolicies
       - consulaclroles
       - consulacltokens
+      - consulauthmethods
       - consulcatalogsyncs
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [consulcluster.dev]

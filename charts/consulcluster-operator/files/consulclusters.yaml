@@ -916,6 +916,152 @@ spec:
                     nullable: true
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
+                  config:
+                    description: Merged over `spec.config`.
+                    properties:
+                      addresses:
+                        description: Set by the operator; not allowed here.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      advertise_addr:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      advertise_addr_wan:
+                        description: Not allowed with `externalAccess`, which sets it.
+                        type: string
+                      bind_addr:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      bootstrap:
+                        description: Set by the operator; not allowed here.
+                        type: boolean
+                      bootstrap_expect:
+                        description: Set by the operator; not allowed here.
+                        type: integer
+                      client_addr:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      data_dir:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      datacenter:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      dev_mode:
+                        description: Set by the operator; not allowed here.
+                        type: boolean
+                      domain:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      leave_on_terminate:
+                        description: Set by the operator; not allowed here.
+                        type: boolean
+                      node_id:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      node_name:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      pid_file:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      ports:
+                        description: Set by the operator; not allowed here.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      primary_datacenter:
+                        description: Not allowed with `federation`, which sets it.
+                        type: string
+                      rejoin_after_leave:
+                        description: Set by the operator; not allowed here.
+                        type: boolean
+                      retry_join:
+                        description: Set by the operator; not allowed here.
+                        items:
+                          type: string
+                        maxItems: 64
+                        type: array
+                      server:
+                        description: Set by the operator; not allowed here.
+                        type: boolean
+                      skip_leave_on_interrupt:
+                        description: Set by the operator; not allowed here.
+                        type: boolean
+                      start_join:
+                        description: Set by the operator; not allowed here.
+                        items:
+                          type: string
+                        maxItems: 64
+                        type: array
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - fieldPath: .bootstrap
+                      message: remove keys that the operator sets
+                      rule: '!has(self.bootstrap)'
+                    - fieldPath: .bootstrap_expect
+                      message: remove keys that the operator sets
+                      rule: '!has(self.bootstrap_expect)'
+                    - fieldPath: .server
+                      message: remove keys that the operator sets
+                      rule: '!has(self.server)'
+                    - fieldPath: .data_dir
+                      message: remove keys that the operator sets
+                      rule: '!has(self.data_dir)'
+                    - fieldPath: .start_join
+                      message: remove keys that the operator sets
+                      rule: '!has(self.start_join)'
+                    - fieldPath: .retry_join
+                      message: remove keys that the operator sets
+                      rule: '!has(self.retry_join)'
+                    - fieldPath: .rejoin_after_leave
+                      message: remove keys that the operator sets
+                      rule: '!has(self.rejoin_after_leave)'
+                    - fieldPath: .node_name
+                      message: remove keys that the operator sets
+                      rule: '!has(self.node_name)'
+                    - fieldPath: .node_id
+                      message: remove keys that the operator sets
+                      rule: '!has(self.node_id)'
+                    - fieldPath: .datacenter
+                      message: remove keys that the operator sets
+                      rule: '!has(self.datacenter)'
+                    - fieldPath: .domain
+                      message: remove keys that the operator sets
+                      rule: '!has(self.domain)'
+                    - fieldPath: .bind_addr
+                      message: remove keys that the operator sets
+                      rule: '!has(self.bind_addr)'
+                    - fieldPath: .client_addr
+                      message: remove keys that the operator sets
+                      rule: '!has(self.client_addr)'
+                    - fieldPath: .advertise_addr
+                      message: remove keys that the operator sets
+                      rule: '!has(self.advertise_addr)'
+                    - fieldPath: .addresses
+                      message: remove keys that the operator sets
+                      rule: '!has(self.addresses)'
+                    - fieldPath: .ports
+                      message: remove keys that the operator sets
+                      rule: '!has(self.ports)'
+                    - fieldPath: .pid_file
+                      message: remove keys that the operator sets
+                      rule: '!has(self.pid_file)'
+                    - fieldPath: .leave_on_terminate
+                      message: remove keys that the operator sets
+                      rule: '!has(self.leave_on_terminate)'
+                    - fieldPath: .skip_leave_on_interrupt
+                      message: remove keys that the operator sets
+                      rule: '!has(self.skip_leave_on_interrupt)'
+                    - fieldPath: .dev_mode
+                      message: remove keys that the operator sets
+                      rule: '!has(self.dev_mode)'
+                    - fieldPath: .advertise_addr_wan
+                      message: move federation keys to spec.config
+                      rule: '!has(self.advertise_addr_wan)'
+                    - fieldPath: .primary_datacenter
+                      message: move federation keys to spec.config
+                      rule: '!has(self.primary_datacenter)'
                   hostPath:
                     description: |-
                       Directory on the Kubernetes nodes in which the agents of `clientDaemonSet` keep their node ID,
@@ -932,6 +1078,16 @@ spec:
                       HTTPS uses port 8501, and HTTP, if enabled, uses 8500. With `mesh`, gRPC uses 8502. Default:
                       false. Needs the Pod Security level `privileged`.
                     type: boolean
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: Merged over `spec.nodeSelector`.
+                    type: object
+                  priorityClassName:
+                    description: Replaces `spec.priorityClassName`.
+                    maxLength: 253
+                    nullable: true
+                    type: string
                   resources:
                     description: CPU and memory requests and limits of each client agent.
                     nullable: true
@@ -989,6 +1145,31 @@ spec:
                         nullable: true
                         type: string
                     type: object
+                  tolerations:
+                    description: Replaces `spec.tolerations`.
+                    items:
+                      description: The pod this Toleration is attached to tolerates any taint that matches the triple <key,value,effect> using the matching operator <operator>.
+                      properties:
+                        effect:
+                          description: Effect indicates the taint effect to match. Empty means match all taint effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                          type: string
+                        key:
+                          description: Key is the taint key that the toleration applies to. Empty means match all taint keys. If the key is empty, operator must be Exists; this combination means to match all values and all keys.
+                          type: string
+                        operator:
+                          description: Operator represents a key's relationship to the value. Valid operators are Exists and Equal. Defaults to Equal. Exists is equivalent to wildcard for value, so that a pod can tolerate all taints of a particular category.
+                          type: string
+                        tolerationSeconds:
+                          description: TolerationSeconds represents the period of time the toleration (which must be of effect NoExecute, otherwise this field is ignored) tolerates the taint. By default, it is not set, which means tolerate the taint forever (do not evict). Zero and negative values will be treated as 0 (evict immediately) by the system.
+                          format: int64
+                          type: integer
+                        value:
+                          description: Value is the taint value the toleration matches to. If the operator is Exists, the value should be empty, otherwise just a regular string.
+                          type: string
+                      type: object
+                    maxItems: 32
+                    nullable: true
+                    type: array
                   topologySpreadConstraints:
                     description: |-
                       Topology spread constraints of the pods of `clients`. At most 8. The DaemonSet has one pod on
@@ -1085,6 +1266,37 @@ spec:
                 maximum: 200.0
                 minimum: 0.0
                 type: integer
+              commonMetadata:
+                description: Labels and annotations of every object that the operator creates. A change restarts nothing.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 1024
+                      type: string
+                    description: At most 32 annotations of 1024 characters each.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: use keys like team or example.com/team
+                      rule: self.all(k, k.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$') && k.indexOf('/') <= 253)
+                    - message: remove reserved keys
+                      messageExpression: '''remove the key %s, which the operator or Kubernetes sets''.format([self.filter(k, k.matches(''^((.*[.])?consulcluster[.]dev/.*|app[.]kubernetes[.]io/(name|instance|managed-by)|(apps|batch|statefulset|endpointslice|pv)[.]kubernetes[.]io/.*|kubernetes[.]io/service-name|controller-revision-hash|pod-template-generation|controller-uid|job-name)$''))[0]])'
+                      rule: self.all(k, !k.matches('^((.*[.])?consulcluster[.]dev/.*|app[.]kubernetes[.]io/(name|instance|managed-by)|(apps|batch|statefulset|endpointslice|pv)[.]kubernetes[.]io/.*|kubernetes[.]io/service-name|controller-revision-hash|pod-template-generation|controller-uid|job-name)$'))
+                  labels:
+                    additionalProperties:
+                      maxLength: 63
+                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                      type: string
+                    description: At most 32 labels.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: use keys like team or example.com/team
+                      rule: self.all(k, k.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$') && k.indexOf('/') <= 253)
+                    - message: remove reserved keys
+                      messageExpression: '''remove the key %s, which the operator or Kubernetes sets''.format([self.filter(k, k.matches(''^((.*[.])?consulcluster[.]dev/.*|app[.]kubernetes[.]io/(name|instance|managed-by)|(apps|batch|statefulset|endpointslice|pv)[.]kubernetes[.]io/.*|kubernetes[.]io/service-name|controller-revision-hash|pod-template-generation|controller-uid|job-name)$''))[0]])'
+                      rule: self.all(k, !k.matches('^((.*[.])?consulcluster[.]dev/.*|app[.]kubernetes[.]io/(name|instance|managed-by)|(apps|batch|statefulset|endpointslice|pv)[.]kubernetes[.]io/.*|kubernetes[.]io/service-name|controller-revision-hash|pod-template-generation|controller-uid|job-name)$'))
+                type: object
               config:
                 description: |-
                   Additional agent configuration, with Consul's configuration keys, for all servers and
@@ -1171,6 +1383,111 @@ spec:
                 x-kubernetes-validations:
                 - message: 'config must not contain keys that the operator sets itself: bootstrap, bootstrap_expect, server, data_dir, start_join, retry_join, rejoin_after_leave, node_name, node_id, datacenter, domain, bind_addr, client_addr, advertise_addr, addresses, ports, pid_file, leave_on_terminate, skip_leave_on_interrupt, dev_mode'
                   rule: '!has(self.bootstrap) && !has(self.bootstrap_expect) && !has(self.server) && !has(self.data_dir) && !has(self.start_join) && !has(self.retry_join) && !has(self.rejoin_after_leave) && !has(self.node_name) && !has(self.node_id) && !has(self.datacenter) && !has(self.domain) && !has(self.bind_addr) && !has(self.client_addr) && !has(self.advertise_addr) && !has(self.addresses) && !has(self.ports) && !has(self.pid_file) && !has(self.leave_on_terminate) && !has(self.skip_leave_on_interrupt) && !has(self.dev_mode)'
+              containerSecurityContext:
+                description: Overrides fields in the security context of agent and Job containers.
+                nullable: true
+                properties:
+                  allowPrivilegeEscalation:
+                    description: 'AllowPrivilegeEscalation controls whether a process can gain more privileges than its parent process. This bool directly controls if the no_new_privs flag will be set on the container process. AllowPrivilegeEscalation is true always when the container is: 1) run as Privileged 2) has CAP_SYS_ADMIN Note that this field cannot be set when spec.os.name is windows.'
+                    type: boolean
+                  appArmorProfile:
+                    description: appArmorProfile is the AppArmor options to use by this container. If set, this profile overrides the pod's appArmorProfile. Note that this field cannot be set when spec.os.name is windows.
+                    properties:
+                      localhostProfile:
+                        description: localhostProfile indicates a profile loaded on the node that should be used. The profile must be preconfigured on the node to work. Must match the loaded name of the profile. Must be set if and only if type is "Localhost".
+                        type: string
+                      type:
+                        description: |-
+                          type indicates which kind of AppArmor profile will be applied. Valid options are:
+                            Localhost - a profile pre-loaded on the node.
+                            RuntimeDefault - the container runtime's default profile.
+                            Unconfined - no AppArmor enforcement.
+                        type: string
+                    required:
+                    - type
+                    type: object
+                  capabilities:
+                    description: The capabilities to add/drop when running containers. Defaults to the default set of capabilities granted by the container runtime. Note that this field cannot be set when spec.os.name is windows.
+                    properties:
+                      add:
+                        description: Added capabilities
+                        items:
+                          type: string
+                        type: array
+                      drop:
+                        description: Removed capabilities
+                        items:
+                          type: string
+                        type: array
+                    type: object
+                  privileged:
+                    description: Run container in privileged mode. Processes in privileged containers are essentially equivalent to root on the host. Defaults to false. Note that this field cannot be set when spec.os.name is windows.
+                    type: boolean
+                  procMount:
+                    description: procMount denotes the type of proc mount to use for the containers. The default value is Default which uses the container runtime defaults for readonly paths and masked paths. This requires the ProcMountType feature flag to be enabled. Note that this field cannot be set when spec.os.name is windows.
+                    type: string
+                  readOnlyRootFilesystem:
+                    description: Whether this container has a read-only root filesystem. Default is false. Note that this field cannot be set when spec.os.name is windows.
+                    type: boolean
+                  runAsGroup:
+                    description: The GID to run the entrypoint of the container process. Uses runtime default if unset. May also be set in PodSecurityContext.  If set in both SecurityContext and PodSecurityContext, the value specified in SecurityContext takes precedence. Note that this field cannot be set when spec.os.name is windows.
+                    format: int64
+                    type: integer
+                  runAsNonRoot:
+                    description: Indicates that the container must run as a non-root user. If true, the Kubelet will validate the image at runtime to ensure that it does not run as UID 0 (root) and fail to start the container if it does. If unset or false, no such validation will be performed. May also be set in PodSecurityContext.  If set in both SecurityContext and PodSecurityContext, the value specified in SecurityContext takes precedence.
+                    type: boolean
+                  runAsUser:
+                    description: The UID to run the entrypoint of the container process. Defaults to user specified in image metadata if unspecified. May also be set in PodSecurityContext.  If set in both SecurityContext and PodSecurityContext, the value specified in SecurityContext takes precedence. Note that this field cannot be set when spec.os.name is windows.
+                    format: int64
+                    type: integer
+                  seLinuxOptions:
+                    description: The SELinux context to be applied to the container. If unspecified, the container runtime will allocate a random SELinux context for each container.  May also be set in PodSecurityContext.  If set in both SecurityContext and PodSecurityContext, the value specified in SecurityContext takes precedence. Note that this field cannot be set when spec.os.name is windows.
+                    properties:
+                      level:
+                        description: Level is SELinux level label that applies to the container.
+                        type: string
+                      role:
+                        description: Role is a SELinux role label that applies to the container.
+                        type: string
+                      type:
+                        description: Type is a SELinux type label that applies to the container.
+                        type: string
+                      user:
+                        description: User is a SELinux user label that applies to the container.
+                        type: string
+                    type: object
+                  seccompProfile:
+                    description: The seccomp options to use by this container. If seccomp options are provided at both the pod & container level, the container options override the pod options. Note that this field cannot be set when spec.os.name is windows.
+                    properties:
+                      localhostProfile:
+                        description: localhostProfile indicates a profile defined in a file on the node should be used. The profile must be preconfigured on the node to work. Must be a descending path, relative to the kubelet's configured seccomp profile location. Must be set if type is "Localhost". Must NOT be set for any other type.
+                        type: string
+                      type:
+                        description: |-
+                          type indicates which kind of seccomp profile will be applied. Valid options are:
+
+                          Localhost - a profile defined in a file on the node should be used. RuntimeDefault - the container runtime default profile should be used. Unconfined - no profile should be applied.
+                        type: string
+                    required:
+                    - type
+                    type: object
+                  windowsOptions:
+                    description: The Windows specific settings applied to all containers. If unspecified, the options from the PodSecurityContext will be used. If set in both SecurityContext and PodSecurityContext, the value specified in SecurityContext takes precedence. Note that this field cannot be set when spec.os.name is linux.
+                    properties:
+                      gmsaCredentialSpec:
+                        description: GMSACredentialSpec is where the GMSA admission webhook (https://github.com/kubernetes-sigs/windows-gmsa) inlines the contents of the GMSA credential spec named by the GMSACredentialSpecName field.
+                        type: string
+                      gmsaCredentialSpecName:
+                        description: GMSACredentialSpecName is the name of the GMSA credential spec to use.
+                        type: string
+                      hostProcess:
+                        description: HostProcess determines if a container should be run as a 'Host Process' container. All of a Pod's containers must have the same effective HostProcess value (it is not allowed to have a mix of HostProcess containers and non-HostProcess containers). In addition, if HostProcess is true then HostNetwork must also be set to true.
+                        type: boolean
+                      runAsUserName:
+                        description: The UserName in Windows to run the entrypoint of the container process. Defaults to the user specified in image metadata if unspecified. May also be set in PodSecurityContext. If set in both SecurityContext and PodSecurityContext, the value specified in SecurityContext takes precedence.
+                        type: string
+                    type: object
+                type: object
               datacenter:
                 default: dc1
                 description: |-
@@ -1183,6 +1500,9 @@ spec:
                 x-kubernetes-validations:
                 - message: datacenter cannot change
                   rule: self == oldSelf
+              deletionProtection:
+                description: Refuse the deletion of this resource. See the condition `DeletionProtected`.
+                type: boolean
               disruptionBudget:
                 description: |-
                   Create a PodDisruptionBudget for the servers. Default: true. Without one, a drain of several
@@ -1254,6 +1574,42 @@ spec:
                   rule: self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) || has(self.loadBalancerSourceRanges))
                 - message: 'externalTrafficPolicy needs type: NodePort or LoadBalancer'
                   rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
+              dnsConfig:
+                description: Resolver settings of all pods.
+                nullable: true
+                properties:
+                  nameservers:
+                    description: A list of DNS name server IP addresses. This will be appended to the base nameservers generated from DNSPolicy. Duplicated nameservers will be removed.
+                    items:
+                      type: string
+                    type: array
+                  options:
+                    description: A list of DNS resolver options. This will be merged with the base options generated from DNSPolicy. Duplicated entries will be removed. Resolution options given in Options will override those that appear in the base DNSPolicy.
+                    items:
+                      description: PodDNSConfigOption defines DNS resolver options of a pod.
+                      properties:
+                        name:
+                          description: Name is this DNS resolver option's name. Required.
+                          type: string
+                        value:
+                          description: Value is this DNS resolver option's value.
+                          type: string
+                      type: object
+                    type: array
+                  searches:
+                    description: A list of DNS search domains for host-name lookup. This will be appended to the base search paths generated from DNSPolicy. Duplicated search paths will be removed.
+                    items:
+                      type: string
+                    type: array
+                type: object
+              dnsPolicy:
+                description: 'DNS policy of all pods. Default: `ClusterFirst`.'
+                enum:
+                - ClusterFirst
+                - Default
+                - None
+                nullable: true
+                type: string
               domain:
                 default: consul
                 description: 'DNS domain that the agents answer for. Default: `consul`. Cannot change.'
@@ -1494,6 +1850,28 @@ spec:
                   type: object
                 maxItems: 16
                 type: array
+              initContainers:
+                description: Init containers of all agent pods.
+                items:
+                  properties:
+                    image:
+                      description: Container image, with a tag or a digest.
+                      maxLength: 1024
+                      type: string
+                    name:
+                      description: Name of the container.
+                      maxLength: 1024
+                      type: string
+                  required:
+                  - image
+                  - name
+                  type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                maxItems: 8
+                type: array
+                x-kubernetes-validations:
+                - message: initContainers must not be named agent
+                  rule: self.all(c, c.name != 'agent')
               jobs:
                 description: |-
                   Settings of the pods of Jobs: snapshots, restores and `bootstrap.from`. A change restarts
@@ -1629,6 +2007,136 @@ spec:
                     additionalProperties:
                       type: string
                     description: Additional labels. Labels that the operator sets take precedence.
+                    type: object
+                type: object
+              podSecurityContext:
+                description: Overrides fields in the security context of all pods.
+                nullable: true
+                properties:
+                  appArmorProfile:
+                    description: appArmorProfile is the AppArmor options to use by the containers in this pod. Note that this field cannot be set when spec.os.name is windows.
+                    properties:
+                      localhostProfile:
+                        description: localhostProfile indicates a profile loaded on the node that should be used. The profile must be preconfigured on the node to work. Must match the loaded name of the profile. Must be set if and only if type is "Localhost".
+                        type: string
+                      type:
+                        description: |-
+                          type indicates which kind of AppArmor profile will be applied. Valid options are:
+                            Localhost - a profile pre-loaded on the node.
+                            RuntimeDefault - the container runtime's default profile.
+                            Unconfined - no AppArmor enforcement.
+                        type: string
+                    required:
+                    - type
+                    type: object
+                  fsGroup:
+                    description: |-
+                      A special supplemental group that applies to all containers in a pod. Some volume types allow the Kubelet to change the ownership of that volume to be owned by the pod:
+
+                      1. The owning GID will be the FSGroup 2. The setgid bit is set (new files created in the volume will be owned by FSGroup) 3. The permission bits are OR'd with rw-rw----
+
+                      If unset, the Kubelet will not modify the ownership and permissions of any volume. Note that this field cannot be set when spec.os.name is windows.
+                    format: int64
+                    type: integer
+                  fsGroupChangePolicy:
+                    description: 'fsGroupChangePolicy defines behavior of changing ownership and permission of the volume before being exposed inside Pod. This field will only apply to volume types which support fsGroup based ownership(and permissions). It will have no effect on ephemeral volume types such as: secret, configmaps and emptydir. Valid values are "OnRootMismatch" and "Always". If not specified, "Always" is used. Note that this field cannot be set when spec.os.name is windows.'
+                    type: string
+                  runAsGroup:
+                    description: The GID to run the entrypoint of the container process. Uses runtime default if unset. May also be set in SecurityContext.  If set in both SecurityContext and PodSecurityContext, the value specified in SecurityContext takes precedence for that container. Note that this field cannot be set when spec.os.name is windows.
+                    format: int64
+                    type: integer
+                  runAsNonRoot:
+                    description: Indicates that the container must run as a non-root user. If true, the Kubelet will validate the image at runtime to ensure that it does not run as UID 0 (root) and fail to start the container if it does. If unset or false, no such validation will be performed. May also be set in SecurityContext.  If set in both SecurityContext and PodSecurityContext, the value specified in SecurityContext takes precedence.
+                    type: boolean
+                  runAsUser:
+                    description: The UID to run the entrypoint of the container process. Defaults to user specified in image metadata if unspecified. May also be set in SecurityContext.  If set in both SecurityContext and PodSecurityContext, the value specified in SecurityContext takes precedence for that container. Note that this field cannot be set when spec.os.name is windows.
+                    format: int64
+                    type: integer
+                  seLinuxChangePolicy:
+                    description: |-
+                      seLinuxChangePolicy defines how the container's SELinux label is applied to all volumes used by the Pod. It has no effect on nodes that do not support SELinux or to volumes does not support SELinux. Valid values are "MountOption" and "Recursive".
+
+                      "Recursive" means relabeling of all files on all Pod volumes by the container runtime. This may be slow for large volumes, but allows mixing privileged and unprivileged Pods sharing the same volume on the same node.
+
+                      "MountOption" mounts all eligible Pod volumes with `-o context` mount option. This requires all Pods that share the same volume to use the same SELinux label. It is not possible to share the same volume among privileged and unprivileged Pods. Eligible volumes are in-tree FibreChannel and iSCSI volumes, and all CSI volumes whose CSI driver announces SELinux support by setting spec.seLinuxMount: true in their CSIDriver instance. Other volumes are always re-labelled recursively. "MountOption" value is allowed only when SELinuxMount feature gate is enabled.
+
+                      If not specified and SELinuxMount feature gate is enabled, "MountOption" is used. If not specified and SELinuxMount feature gate is disabled, "MountOption" is used for ReadWriteOncePod volumes and "Recursive" for all other volumes.
+
+                      This field affects only Pods that have SELinux label set, either in PodSecurityContext or in SecurityContext of all containers.
+
+                      All Pods that use the same volume should use the same seLinuxChangePolicy, otherwise some pods can get stuck in ContainerCreating state. Note that this field cannot be set when spec.os.name is windows.
+                    type: string
+                  seLinuxOptions:
+                    description: The SELinux context to be applied to all containers. If unspecified, the container runtime will allocate a random SELinux context for each container.  May also be set in SecurityContext.  If set in both SecurityContext and PodSecurityContext, the value specified in SecurityContext takes precedence for that container. Note that this field cannot be set when spec.os.name is windows.
+                    properties:
+                      level:
+                        description: Level is SELinux level label that applies to the container.
+                        type: string
+                      role:
+                        description: Role is a SELinux role label that applies to the container.
+                        type: string
+                      type:
+                        description: Type is a SELinux type label that applies to the container.
+                        type: string
+                      user:
+                        description: User is a SELinux user label that applies to the container.
+                        type: string
+                    type: object
+                  seccompProfile:
+                    description: The seccomp options to use by the containers in this pod. Note that this field cannot be set when spec.os.name is windows.
+                    properties:
+                      localhostProfile:
+                        description: localhostProfile indicates a profile defined in a file on the node should be used. The profile must be preconfigured on the node to work. Must be a descending path, relative to the kubelet's configured seccomp profile location. Must be set if type is "Localhost". Must NOT be set for any other type.
+                        type: string
+                      type:
+                        description: |-
+                          type indicates which kind of seccomp profile will be applied. Valid options are:
+
+                          Localhost - a profile defined in a file on the node should be used. RuntimeDefault - the container runtime default profile should be used. Unconfined - no profile should be applied.
+                        type: string
+                    required:
+                    - type
+                    type: object
+                  supplementalGroups:
+                    description: A list of groups applied to the first process run in each container, in addition to the container's primary GID and fsGroup (if specified).  If the SupplementalGroupsPolicy feature is enabled, the supplementalGroupsPolicy field determines whether these are in addition to or instead of any group memberships defined in the container image. If unspecified, no additional groups are added, though group memberships defined in the container image may still be used, depending on the supplementalGroupsPolicy field. Note that this field cannot be set when spec.os.name is windows.
+                    items:
+                      format: int64
+                      type: integer
+                    type: array
+                  supplementalGroupsPolicy:
+                    description: Defines how supplemental groups of the first container processes are calculated. Valid values are "Merge" and "Strict". If not specified, "Merge" is used. (Alpha) Using the field requires the SupplementalGroupsPolicy feature gate to be enabled and the container runtime must implement support for this feature. Note that this field cannot be set when spec.os.name is windows.
+                    type: string
+                  sysctls:
+                    description: Sysctls hold a list of namespaced sysctls used for the pod. Pods with unsupported sysctls (by the container runtime) might fail to launch. Note that this field cannot be set when spec.os.name is windows.
+                    items:
+                      description: Sysctl defines a kernel parameter to be set
+                      properties:
+                        name:
+                          description: Name of a property to set
+                          type: string
+                        value:
+                          description: Value of a property to set
+                          type: string
+                      required:
+                      - name
+                      - value
+                      type: object
+                    type: array
+                  windowsOptions:
+                    description: The Windows specific settings applied to all containers. If unspecified, the options within a container's SecurityContext will be used. If set in both SecurityContext and PodSecurityContext, the value specified in SecurityContext takes precedence. Note that this field cannot be set when spec.os.name is linux.
+                    properties:
+                      gmsaCredentialSpec:
+                        description: GMSACredentialSpec is where the GMSA admission webhook (https://github.com/kubernetes-sigs/windows-gmsa) inlines the contents of the GMSA credential spec named by the GMSACredentialSpecName field.
+                        type: string
+                      gmsaCredentialSpecName:
+                        description: GMSACredentialSpecName is the name of the GMSA credential spec to use.
+                        type: string
+                      hostProcess:
+                        description: HostProcess determines if a container should be run as a 'Host Process' container. All of a Pod's containers must have the same effective HostProcess value (it is not allowed to have a mix of HostProcess containers and non-HostProcess containers). In addition, if HostProcess is true then HostNetwork must also be set to true.
+                        type: boolean
+                      runAsUserName:
+                        description: The UserName in Windows to run the entrypoint of the container process. Defaults to the user specified in image metadata if unspecified. May also be set in PodSecurityContext. If set in both SecurityContext and PodSecurityContext, the value specified in SecurityContext takes precedence.
+                        type: string
                     type: object
                 type: object
               priorityClassName:
@@ -1817,6 +2325,12 @@ spec:
                             nullable: true
                             pattern: ^https?://[^\s/]+(/[^\s]*)?$
                             type: string
+                          kmsKeyID:
+                            description: 'ID, alias or ARN of the KMS key. Default: `aws/s3`.'
+                            maxLength: 2048
+                            nullable: true
+                            pattern: ^[!-~]+$
+                            type: string
                           pathStyle:
                             description: |-
                               Put the bucket name in the URL path instead of the host name. Default: true if `endpoint` is
@@ -1837,6 +2351,13 @@ spec:
                             nullable: true
                             pattern: ^[A-Za-z0-9-]+$
                             type: string
+                          serverSideEncryption:
+                            description: 'Encryption of new snapshots. Default: the bucket''s setting.'
+                            enum:
+                            - AES256
+                            - aws:kms
+                            nullable: true
+                            type: string
                           serviceAccountName:
                             description: |-
                               ServiceAccount of the pod that accesses the bucket, in the same namespace. On EKS, it gives
@@ -1849,6 +2370,9 @@ spec:
                         required:
                         - bucket
                         type: object
+                        x-kubernetes-validations:
+                        - message: 'kmsKeyID needs serverSideEncryption: aws:kms'
+                          rule: '!has(self.kmsKeyID) || (has(self.serverSideEncryption) && self.serverSideEncryption == ''aws:kms'')'
                     type: object
                     x-kubernetes-validations:
                     - message: a destination must be either pvc or s3
@@ -1869,6 +2393,192 @@ spec:
                 x-kubernetes-validations:
                 - message: set either a snapshot, or a file and its destination
                   rule: 'has(self.snapshot) ? !has(self.destination) && !has(self.file) : has(self.file)'
+              serverPods:
+                description: Settings of the servers alone. A change restarts them one at a time.
+                nullable: true
+                properties:
+                  config:
+                    description: Merged over `spec.config`.
+                    properties:
+                      addresses:
+                        description: Set by the operator; not allowed here.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      advertise_addr:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      advertise_addr_wan:
+                        description: Not allowed with `externalAccess`, which sets it.
+                        type: string
+                      bind_addr:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      bootstrap:
+                        description: Set by the operator; not allowed here.
+                        type: boolean
+                      bootstrap_expect:
+                        description: Set by the operator; not allowed here.
+                        type: integer
+                      client_addr:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      data_dir:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      datacenter:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      dev_mode:
+                        description: Set by the operator; not allowed here.
+                        type: boolean
+                      domain:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      leave_on_terminate:
+                        description: Set by the operator; not allowed here.
+                        type: boolean
+                      node_id:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      node_name:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      pid_file:
+                        description: Set by the operator; not allowed here.
+                        type: string
+                      ports:
+                        description: Set by the operator; not allowed here.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      primary_datacenter:
+                        description: Not allowed with `federation`, which sets it.
+                        type: string
+                      rejoin_after_leave:
+                        description: Set by the operator; not allowed here.
+                        type: boolean
+                      retry_join:
+                        description: Set by the operator; not allowed here.
+                        items:
+                          type: string
+                        maxItems: 64
+                        type: array
+                      server:
+                        description: Set by the operator; not allowed here.
+                        type: boolean
+                      skip_leave_on_interrupt:
+                        description: Set by the operator; not allowed here.
+                        type: boolean
+                      start_join:
+                        description: Set by the operator; not allowed here.
+                        items:
+                          type: string
+                        maxItems: 64
+                        type: array
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                    x-kubernetes-validations:
+                    - fieldPath: .bootstrap
+                      message: remove keys that the operator sets
+                      rule: '!has(self.bootstrap)'
+                    - fieldPath: .bootstrap_expect
+                      message: remove keys that the operator sets
+                      rule: '!has(self.bootstrap_expect)'
+                    - fieldPath: .server
+                      message: remove keys that the operator sets
+                      rule: '!has(self.server)'
+                    - fieldPath: .data_dir
+                      message: remove keys that the operator sets
+                      rule: '!has(self.data_dir)'
+                    - fieldPath: .start_join
+                      message: remove keys that the operator sets
+                      rule: '!has(self.start_join)'
+                    - fieldPath: .retry_join
+                      message: remove keys that the operator sets
+                      rule: '!has(self.retry_join)'
+                    - fieldPath: .rejoin_after_leave
+                      message: remove keys that the operator sets
+                      rule: '!has(self.rejoin_after_leave)'
+                    - fieldPath: .node_name
+                      message: remove keys that the operator sets
+                      rule: '!has(self.node_name)'
+                    - fieldPath: .node_id
+                      message: remove keys that the operator sets
+                      rule: '!has(self.node_id)'
+                    - fieldPath: .datacenter
+                      message: remove keys that the operator sets
+                      rule: '!has(self.datacenter)'
+                    - fieldPath: .domain
+                      message: remove keys that the operator sets
+                      rule: '!has(self.domain)'
+                    - fieldPath: .bind_addr
+                      message: remove keys that the operator sets
+                      rule: '!has(self.bind_addr)'
+                    - fieldPath: .client_addr
+                      message: remove keys that the operator sets
+                      rule: '!has(self.client_addr)'
+                    - fieldPath: .advertise_addr
+                      message: remove keys that the operator sets
+                      rule: '!has(self.advertise_addr)'
+                    - fieldPath: .addresses
+                      message: remove keys that the operator sets
+                      rule: '!has(self.addresses)'
+                    - fieldPath: .ports
+                      message: remove keys that the operator sets
+                      rule: '!has(self.ports)'
+                    - fieldPath: .pid_file
+                      message: remove keys that the operator sets
+                      rule: '!has(self.pid_file)'
+                    - fieldPath: .leave_on_terminate
+                      message: remove keys that the operator sets
+                      rule: '!has(self.leave_on_terminate)'
+                    - fieldPath: .skip_leave_on_interrupt
+                      message: remove keys that the operator sets
+                      rule: '!has(self.skip_leave_on_interrupt)'
+                    - fieldPath: .dev_mode
+                      message: remove keys that the operator sets
+                      rule: '!has(self.dev_mode)'
+                    - fieldPath: .advertise_addr_wan
+                      message: move federation keys to spec.config
+                      rule: '!has(self.advertise_addr_wan)'
+                    - fieldPath: .primary_datacenter
+                      message: move federation keys to spec.config
+                      rule: '!has(self.primary_datacenter)'
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: Merged over `spec.nodeSelector`.
+                    type: object
+                  priorityClassName:
+                    description: Replaces `spec.priorityClassName`.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                  tolerations:
+                    description: Replaces `spec.tolerations`.
+                    items:
+                      description: The pod this Toleration is attached to tolerates any taint that matches the triple <key,value,effect> using the matching operator <operator>.
+                      properties:
+                        effect:
+                          description: Effect indicates the taint effect to match. Empty means match all taint effects. When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                          type: string
+                        key:
+                          description: Key is the taint key that the toleration applies to. Empty means match all taint keys. If the key is empty, operator must be Exists; this combination means to match all values and all keys.
+                          type: string
+                        operator:
+                          description: Operator represents a key's relationship to the value. Valid operators are Exists and Equal. Defaults to Equal. Exists is equivalent to wildcard for value, so that a pod can tolerate all taints of a particular category.
+                          type: string
+                        tolerationSeconds:
+                          description: TolerationSeconds represents the period of time the toleration (which must be of effect NoExecute, otherwise this field is ignored) tolerates the taint. By default, it is not set, which means tolerate the taint forever (do not evict). Zero and negative values will be treated as 0 (evict immediately) by the system.
+                          format: int64
+                          type: integer
+                        value:
+                          description: Value is the taint value the toleration matches to. If the operator is Exists, the value should be empty, otherwise just a regular string.
+                          type: string
+                      type: object
+                    maxItems: 32
+                    nullable: true
+                    type: array
+                type: object
               servers:
                 default: 3
                 description: |-
@@ -2031,6 +2741,18 @@ spec:
                   the operator issues. An existing cluster without TLS stays without TLS.
                 nullable: true
                 properties:
+                  caBundle:
+                    description: Publish the CA certificates in the ConfigMap `NAME-ca-bundle`.
+                    nullable: true
+                    properties:
+                      propagationSeconds:
+                        description: 'Time for applications to load a new CA before agents use it. Default: 300.'
+                        format: int64
+                        maximum: 604800.0
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
+                    type: object
                   certificateDays:
                     default: 365
                     description: |-
@@ -2351,6 +3073,8 @@ spec:
               rule: '!has(self.tls) || self.tls.mode != ''Secret'' || has(self.tls.clientSecretRef) || (self.clients == 0 && !(has(self.clientDaemonSet) && self.clientDaemonSet))'
             - message: restoreFrom needs a snapshot, or a destination and a file
               rule: '!has(self.restoreFrom) || has(self.restoreFrom.snapshot) || has(self.restoreFrom.destination)'
+            - message: 'remove tls.caBundle with mode: Disabled'
+              rule: '!has(self.tls) || self.tls.mode != ''Disabled'' || !has(self.tls.caBundle)'
             - message: 'clientPods.hostPorts and clientPods.hostPath need clientDaemonSet: true; the pods of clients keep their data with clientPods.storage'
               rule: '!has(self.clientPods) || !(has(self.clientPods.hostPath) || (has(self.clientPods.hostPorts) && self.clientPods.hostPorts)) || (has(self.clientDaemonSet) && self.clientDaemonSet)'
             - message: 'clientPods.storage cannot change while there are clients, because the volumes of a StatefulSet cannot: set clients: 0 first'
@@ -2363,6 +3087,10 @@ spec:
               rule: '!has(oldSelf.externalAccess) || !oldSelf.externalAccess.agents || !has(self.networkPolicy) || !self.networkPolicy'
             - message: 'externalAccess sets the advertised addresses: remove advertise_addr and advertise_addr_wan from config and extraArgs'
               rule: '!has(self.externalAccess) || ((!has(self.config) || !has(self.config.advertise_addr_wan)) && (!has(self.extraArgs) || self.extraArgs.all(a, !a.contains(''advertise_addr''))))'
+            - message: 'dnsConfig.nameservers allows three addresses, and needs one with dnsPolicy: None'
+              rule: 'has(self.dnsConfig) && has(self.dnsConfig.nameservers) && size(self.dnsConfig.nameservers) > 0 ? size(self.dnsConfig.nameservers) <= 3 : !has(self.dnsPolicy) || self.dnsPolicy != ''None'''
+            - message: 'runAsUser: 0 needs containerSecurityContext.runAsNonRoot: false'
+              rule: '(has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsUser) ? self.containerSecurityContext.runAsUser != 0 : !has(self.podSecurityContext) || !has(self.podSecurityContext.runAsUser) || self.podSecurityContext.runAsUser != 0) || (has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsNonRoot) && !self.containerSecurityContext.runAsNonRoot)'
             - message: 'mesh sets the gRPC ports, so extraArgs must not mention grpc: remove the ports, and move other gRPC settings to config'
               rule: '!has(self.mesh) || !self.mesh.enabled || !has(self.extraArgs) || self.extraArgs.all(a, !a.lowerAscii().contains(''grpc''))'
             - message: 'mesh uses port 8502: choose another externalAccess.clientGossipPort, such as 8303'

@@ -161,6 +161,12 @@ spec:
                             nullable: true
                             pattern: ^https?://[^\s/]+(/[^\s]*)?$
                             type: string
+                          kmsKeyID:
+                            description: 'ID, alias or ARN of the KMS key. Default: `aws/s3`.'
+                            maxLength: 2048
+                            nullable: true
+                            pattern: ^[!-~]+$
+                            type: string
                           pathStyle:
                             description: |-
                               Put the bucket name in the URL path instead of the host name. Default: true if `endpoint` is
@@ -181,6 +187,13 @@ spec:
                             nullable: true
                             pattern: ^[A-Za-z0-9-]+$
                             type: string
+                          serverSideEncryption:
+                            description: 'Encryption of new snapshots. Default: the bucket''s setting.'
+                            enum:
+                            - AES256
+                            - aws:kms
+                            nullable: true
+                            type: string
                           serviceAccountName:
                             description: |-
                               ServiceAccount of the pod that accesses the bucket, in the same namespace. On EKS, it gives
@@ -193,6 +206,9 @@ spec:
                         required:
                         - bucket
                         type: object
+                        x-kubernetes-validations:
+                        - message: 'kmsKeyID needs serverSideEncryption: aws:kms'
+                          rule: '!has(self.kmsKeyID) || (has(self.serverSideEncryption) && self.serverSideEncryption == ''aws:kms'')'
                     type: object
                     x-kubernetes-validations:
                     - message: a destination must be either pvc or s3
