@@ -1,0 +1,73 @@
+# A production cluster for the namespace consul. It needs three nodes with the label pool=consul, and meets the Pod
+# Security level `restricted`. docs/kubernetes/applications.md has a pod that logs in from the namespace shop.
+apiVersion: consulcluster.dev/v1alpha1
+kind: ConsulCluster
+metadata:
+  name: production
+spec:
+  servers: 3
+  clientDaemonSet: true
+  networkPolicy: true
+  deletionProtection: true
+  commonMetadata:
+    labels: {example.com/cost-center: platform}
+  tls:
+    # Namespaces with the label ca.consulcluster.dev/production=consul get the ConfigMap production-ca-bundle.
+    caBundle: {propagationSeconds: 300}
+  config:
+    telemetry: {prometheus_retention_time: 60s}
+  podSecurityContext: {runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001}
+  dnsConfig:
+    options: [{name: timeout, value: "2"}]
+  resources:
+    requests: {cpu: 250m, memory: 512Mi}
+    limits: {memory: 512Mi}
+  affinity:
+    podAntiAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        - topologyKey: kubernetes.io/hostname
+          labelSelector:
+            matchLabels: {consulcluster.dev/cluster: production, consulcluster.dev/role: server}
+  serverPods:
+    nodeSelector: {pool: consul}
+    tolerations: [{key: pool, value: consul, effect: NoSchedule}]
+    config:
+      ui_config: {enabled: true}
+  clientPods:
+    tolerations: [{operator: Exists}]
+    resources:
+      requests: {cpu: 50m, memory: 64Mi}
+---
+apiVersion: consulcluster.dev/v1alpha1
+kind: ConsulACLPolicy
+metadata:
+  name: read-shop
+spec:
+  cluster: production
+  rules: 'key_prefix "shop/" { policy = "read" }'
+---
+apiVersion: consulcluster.dev/v1alpha1
+kind: ConsulAuthMethod
+metadata:
+  name: pods
+spec:
+  cluster: production
+  bindingRules:
+    - {namespace: shop, serviceAccount: web, bindType: policy, bindName: read-shop}
+---
+# Create the bucket, the KMS key and the Secret first.
+apiVersion: consulcluster.dev/v1alpha1
+kind: ConsulSnapshotSchedule
+metadata:
+  name: production
+spec:
+  cluster: production
+  schedule: "0 3 * * *"
+  destination:
+    s3:
+      bucket: backups
+      credentialsSecret: backup-keys
+      serverSideEncryption: aws:kms
+      kmsKeyID: alias/consul
+  retention:
+    count: 14
