@@ -344,3 +344,83 @@ fn every_sample_requests_cpu_and_memory_for_its_agents() {
     }
     assert!(count >= 3, "{count} clusters");
 }
+
+#[test]
+fn wrong_metadata_pod_settings_logins_and_encryption_are_refused() {
+    let env = env_without_operator();
+    let label = |key: &str, value: &str| json!({"commonMetadata": {"labels": {key: value}}});
+    for (spec, part) in [
+        (
+            label("consulcluster.dev/role", "a"),
+            "remove the key consulcluster.dev/role",
+        ),
+        (label("app.kubernetes.io/name", "a"), "remove the key"),
+        (label("a b", "a"), "use keys like"),
+        (label("team", "a b"), "commonMetadata.labels.team"),
+        (
+            json!({"serverPods": {"config": {"bootstrap": true}}}),
+            "serverPods.config.bootstrap",
+        ),
+        (
+            json!({"clientPods": {"config": {"primary_datacenter": "a"}}}),
+            "to spec.config",
+        ),
+        (
+            json!({"initContainers": [{"name": "agent", "image": "a"}]}),
+            "initContainers must not",
+        ),
+        (json!({"dnsPolicy": "None"}), "dnsConfig.nameservers"),
+        (
+            json!({"podSecurityContext": {"runAsUser": 0}}),
+            "runAsNonRoot: false",
+        ),
+        (
+            json!({"tls": {"mode": "Disabled", "caBundle": {}}}),
+            "remove tls.caBundle",
+        ),
+    ] {
+        let message = env.try_apply("c", spec).expect_err(part).to_string();
+        assert!(message.contains(part), "{message}");
+    }
+    env.apply("c", label("app.kubernetes.io/part-of", ""));
+    env.apply(
+        "c",
+        json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": ["10.0.0.10"]}}),
+    );
+    env.apply(
+        "c",
+        json!({"containerSecurityContext": {"runAsUser": 0, "runAsNonRoot": false}}),
+    );
+
+    let rule = |namespace: &str, kind: &str| json!({"bindingRules": [{"namespace": namespace, "bindType": kind}]});
+    for (kind, mut spec, part) in [
+        ("ConsulAuthMethod", rule("shop", "policy"), "set bindName"),
+        (
+            "ConsulAuthMethod",
+            rule("*", "service"),
+            "bindingRules[0].namespace",
+        ),
+        (
+            "ConsulAuthMethod",
+            json!({"bindingRules": [], "maxTokenTTL": "1d"}),
+            "at least 1m",
+        ),
+        (
+            "ConsulSnapshot",
+            json!({"destination": {"s3": {"bucket": "abc", "kmsKeyID": "a"}}}),
+            "kmsKeyID needs",
+        ),
+    ] {
+        spec["cluster"] = json!("c");
+        let version = "consulcluster.dev/v1alpha1";
+        let path = format!(
+            "/apis/{version}/namespaces/{}/{}s",
+            env.namespace,
+            kind.to_lowercase()
+        );
+        let object =
+            json!({"apiVersion": version, "kind": kind, "metadata": {"name": "a"}, "spec": spec});
+        let message = env.kube.create(&path, &object).expect_err(part).to_string();
+        assert!(message.contains(part), "{message}");
+    }
+}

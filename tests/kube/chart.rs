@@ -403,3 +403,31 @@ pub(crate) fn install_manifest(namespace: &str) -> String {
     }
     text
 }
+
+#[test]
+fn the_pod_monitor_verifies_the_agents_with_a_ca() {
+    let text =
+        template("metrics.podMonitor.enabled=true,metrics.podMonitor.caConfigMap=c-ca-bundle");
+    assert!(text.contains(r#"configMap: {name: "c-ca-bundle", key: ca.crt}"#));
+    assert!(!text.contains("insecureSkipVerify"));
+}
+
+#[test]
+fn the_deletion_policy_is_installed_where_kubernetes_has_its_kind() {
+    let kind = "kind: ValidatingAdmissionPolicy";
+    let served = "--api-versions=admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy";
+    assert!(
+        helm(&["template", "x", CHART, served])
+            .expect("a chart")
+            .contains(kind)
+    );
+    assert!(!template("").contains(kind));
+
+    let read = |folder: &str| {
+        std::fs::read(source_path(&format!("{folder}/deletion-protection.yaml"))).expect("a policy")
+    };
+    assert!(
+        read("deploy") == read(&format!("{CHART}/files")),
+        "copy the chart's policy to deploy/"
+    );
+}

@@ -22,6 +22,7 @@ mod manual;
 mod operator;
 mod options;
 mod plugin;
+mod production;
 mod restore_drill;
 mod rolling;
 mod rollout;

@@ -1,6 +1,5 @@
 //! Runs the commands of the tutorials. The test bed takes the place of `make kind`.
 
-use serde_json::json;
 use tests::{TestEnv, kubectl, wait_for};
 
 use crate::bad_days::{nth_block, run};
@@ -49,24 +48,6 @@ fn the_tutorial_works_as_printed() {
         matches!(&api_pods(&web)[..], [found] if registered.contains(found)),
         "{web}"
     );
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn a_pod_reads_a_key_as_printed() {
-    let env = unrestricted("application");
-    env.apply("three-servers", json!({"servers": 1}));
-    env.wait_ready("three-servers");
-    let follow = |step: &str| {
-        let block = nth_block("docs/kubernetes/applications.md", step, 0);
-        let domain = format!(".{}.svc", env.namespace);
-        run(&env, &block.replace(".default.svc", &domain))
-    };
-
-    follow("Create a token");
-    follow("Copy the CA certificate");
-    let output = follow("Run the pod");
-    assert!(output.lines().any(|line| line == "blue"), "{output}");
 }
 
 /// A namespace without Pod Security, like `default` on kind.

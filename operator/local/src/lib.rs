@@ -497,6 +497,23 @@ mod tests {
     }
 
     #[test]
+    fn the_configuration_of_a_role_restarts_only_that_role() {
+        let plain = desired("{}");
+        let restarts = |spec| {
+            [Mode::Server, Mode::Client]
+                .map(|mode| desired(spec).revision_of(mode) != plain.revision_of(mode))
+        };
+        assert_eq!(
+            restarts("{serverPods: {config: {ui: true}}}"),
+            [true, false]
+        );
+        assert_eq!(
+            restarts("{clientPods: {config: {ui: true}}}"),
+            [false, true]
+        );
+    }
+
+    #[test]
     fn only_an_enabled_mesh_restarts_the_agents() {
         let revision = |spec| desired(spec).revision;
         assert_eq!(revision("{mesh: {enabled: false}}"), revision("{}"));

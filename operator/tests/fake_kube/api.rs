@@ -181,10 +181,23 @@ impl World {
         if path == "/apis/consulcluster.dev/v1alpha1" {
             return self.discovery();
         }
+        match path.as_str() {
+            "/api/v1/namespaces" => return self.read(&["namespaces"], &query),
+            "/api/v1/configmaps" => return self.all_config_maps(&query),
+            "/.well-known/openid-configuration" => {
+                return ok(&json!({"issuer": "https://kubernetes"}));
+            }
+            "/openid/v1/jwks" => return self.read(&["openid", "jwks"], ""),
+            _ => {}
+        }
         let Some(at) = segments.iter().position(|segment| segment == "namespaces") else {
             return refuse(StatusCode::NOT_FOUND, "NotFound");
         };
-        let rest: Vec<&str> = segments[at + 2..].iter().map(String::as_str).collect();
+        let elsewhere = format!("configmaps@{}", segments[at + 1]);
+        let mut rest: Vec<&str> = segments[at + 2..].iter().map(String::as_str).collect();
+        if rest[0] == "configmaps" && segments[at + 1] != PLACE.0 {
+            rest[0] = &elsewhere;
+        }
         if rest.get(2) == Some(&"proxy") {
             let raw = path.split_once("/proxy").map_or("", |(_, rest)| rest);
             let token = parts.headers.get("x-consul-token");
@@ -233,6 +246,16 @@ impl World {
         self.write(&parts.method, &rest, &body, apply)
     }
 
+    /// Other namespaces only have ConfigMaps, under the plural `configmaps@NAMESPACE`.
+    fn all_config_maps(&self, query: &str) -> Answer {
+        let selector = parameter(query, "labelSelector").unwrap_or_default();
+        let maps = self.seen().iter().filter(|((plural, _), map)| {
+            plural.starts_with("configmaps") && selected(map, &selector)
+        });
+        let items: Vec<&Value> = maps.map(|(_, map)| &**map).collect();
+        ok(&json!({"metadata": {}, "items": items}))
+    }
+
     /// The kinds that have finalizers, and clusters. Nothing of a terminating CRD can be created.
     fn discovery(&self) -> Answer {
         let plurals = [
@@ -241,6 +264,7 @@ impl World {
             "consulaclpolicies",
             "consulaclroles",
             "consulacltokens",
+            "consulauthmethods",
         ];
         let resources = plurals.map(|plural| {
             let mut verbs = vec!["delete", "get", "list", "watch"];
@@ -322,7 +346,7 @@ impl World {
         if metadata["generation"].is_null() {
             metadata["generation"] = json!(1);
         }
-        metadata["namespace"] = json!(PLACE.0);
+        metadata["namespace"] = json!(plural.strip_prefix("configmaps@").unwrap_or(PLACE.0));
         assert!(
             plural != "statefulsets"
                 || !controllers::has_flag(&object["spec"]["template"])

@@ -38,6 +38,7 @@ fn say(status: StatusCode, text: &str) -> Answer {
 fn id_field(kind: &str) -> &'static str {
     match kind {
         "token" => "AccessorID",
+        "auth-method" => "Name",
         _ => "ID",
     }
 }
@@ -107,6 +108,15 @@ impl ConsulObjects {
         }
         let rest = call.path.strip_prefix("/v1/acl/")?;
         let (kind, id) = rest.split_once('/').unwrap_or((rest, ""));
+        if kind == "binding-rules" {
+            let method = parameter(call.query, "authmethod");
+            let rules = self.acl.values().filter(|rule| {
+                rule["AuthMethod"]
+                    .as_str()
+                    .is_some_and(|own| method.as_ref().is_none_or(|method| method == own))
+            });
+            return Some(ok(&rules.cloned().collect()));
+        }
         Some(self.acl(call, kind, id))
     }
 
@@ -230,7 +240,7 @@ impl ConsulObjects {
             }
             None => {
                 let name = object["Name"].as_str().unwrap_or_default();
-                if kind != "token" && self.id_named(kind, name).is_some() {
+                if !name.is_empty() && self.id_named(kind, name).is_some() {
                     return refuse(format!("A {kind} with Name {name:?} already exists"));
                 }
                 if object["SecretID"]

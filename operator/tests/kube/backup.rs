@@ -786,3 +786,33 @@ async fn a_job_that_is_suspended_or_on_a_lost_node_does_not_block_its_schedule()
     assert_eq!(scene.schedule().await["failures"], 2);
     assert_eq!(scene.names("consulsnapshots").len(), 3);
 }
+
+#[tokio::test]
+async fn the_job_of_a_snapshot_asks_for_encryption_and_meets_the_policies_of_its_cluster() {
+    let common = json!({"labels": {"team": "a"}});
+    let scene = Scene::new(
+        json!({"servers": 1, "commonMetadata": common, "podSecurityContext": {"runAsUser": 1000}}),
+    )
+    .await;
+    let mut destination = bucket();
+    destination["s3"]["serverSideEncryption"] = json!("aws:kms");
+    destination["s3"]["kmsKeyID"] = json!("alias/a");
+    scene.make(
+        "ConsulSnapshot",
+        "now",
+        json!({"cluster": "demo", "destination": destination}),
+    );
+    scene.snapshot("now").await;
+
+    assert!(
+        scene
+            .arguments()
+            .join(" ")
+            .contains("-aws-s3-enable-kms -aws-s3-kms-key=alias/a")
+    );
+    let job = scene.job();
+    let pod = &job["spec"]["template"];
+    assert_eq!(job["metadata"]["labels"]["team"], "a");
+    assert_eq!(pod["metadata"]["labels"]["team"], "a");
+    assert_eq!(pod["spec"]["securityContext"]["runAsUser"], 1000);
+}

@@ -27,6 +27,7 @@ fn plural(kind: ObjectKind) -> &'static str {
         ObjectKind::Policy => "consulaclpolicies",
         ObjectKind::Role => "consulaclroles",
         ObjectKind::Token => "consulacltokens",
+        ObjectKind::AuthMethod => "consulauthmethods",
     }
 }
 
@@ -654,4 +655,68 @@ async fn resources_of_a_secondary_datacenter_are_changed_and_deleted_in_the_prim
     }
     assert!(scene.read(path).is_null());
     assert_eq!(scene.platform.world().consul.count("token"), tokens);
+}
+
+#[tokio::test]
+async fn an_auth_method_follows_its_rules_and_the_keys_of_kubernetes() {
+    const PATH: &str = "/v1/acl/auth-method/pods";
+    let kind = ObjectKind::AuthMethod;
+    let scene = Scene::new().await;
+    let web = json!({"namespace": "shop", "serviceAccount": "web", "bindType": "policy", "bindName": "read"});
+    let any = json!({"namespace": "mesh", "bindType": "service"});
+    scene.make(kind, "pods", json!({"bindingRules": [web, any, any]}));
+    assert!(
+        synced(&scene.look(kind, "pods").await)
+            .1
+            .contains("publishes no keys")
+    );
+
+    let keys: Value = serde_json::from_str(include_str!("../fake_kube/signing-keys.json")).unwrap();
+    for key in keys["keys"].as_array().unwrap() {
+        scene
+            .platform
+            .world()
+            .store("openid", "jwks", json!({"keys": [key]}));
+        assert_eq!(synced(&scene.look(kind, "pods").await).0, "True Synced");
+        assert_eq!(
+            scene.read(PATH)["Config"]["JWTValidationPubKeys"],
+            json!([key["pem"]])
+        );
+    }
+    assert!(
+        !scene
+            .platform
+            .world()
+            .events
+            .contains(&"Reverted".to_owned())
+    );
+    assert_eq!(
+        scene.read(PATH)["Config"]["BoundAudiences"],
+        json!(["demo.prod.svc"])
+    );
+    let rules = scene.read("/v1/acl/binding-rules");
+    assert_eq!(
+        rules[0]["Selector"],
+        r#"value.namespace == "shop" and value.serviceaccount == "web""#
+    );
+    assert_eq!(rules[1]["BindName"], "${value.serviceaccount}");
+    let writes = scene.platform.world().writes.len();
+    scene.look(kind, "pods").await;
+    assert_eq!(scene.platform.world().writes.len(), writes);
+
+    let by_hand = json!({"AuthMethod": "pods", "BindType": "policy", "BindName": "all"});
+    assert!(
+        scene
+            .consul(&Method::PUT, "/v1/acl/binding-rule", by_hand)
+            .is_object()
+    );
+    scene.look(kind, "pods").await;
+    assert_eq!(scene.read("/v1/acl/binding-rules"), rules);
+    scene.change(kind, "pods", "bindingRules", json!([any]));
+    scene.look(kind, "pods").await;
+    assert_eq!(scene.read("/v1/acl/binding-rules"), json!([rules[1]]));
+
+    scene.delete(kind, "pods");
+    scene.look(kind, "pods").await;
+    assert_eq!(scene.read(PATH), Value::Null);
 }

@@ -11,7 +11,9 @@ mod fake_kube;
 
 mod alarms;
 mod backup;
+mod ca_bundle;
 mod cluster_secrets;
+mod common_metadata;
 mod config_check;
 mod consul_objects;
 mod data_copy;
@@ -25,6 +27,7 @@ mod ready;
 mod recovery;
 mod reload;
 mod resize;
+mod roles;
 mod rollback;
 mod rollout;
 mod rollout_simulation;

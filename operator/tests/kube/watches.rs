@@ -30,7 +30,7 @@ enum Change {
     Delete(&'static str, &'static str),
 }
 
-const CHANGES: [Change; 14] = [
+const CHANGES: [Change; 15] = [
     Change::Create("consulclusters"),
     Change::Create("consulsnapshots"),
     Change::Create("consulsnapshotschedules"),
@@ -39,6 +39,7 @@ const CHANGES: [Change; 14] = [
     Change::Create("consulaclpolicies"),
     Change::Create("consulaclroles"),
     Change::Create("consulacltokens"),
+    Change::Create("consulauthmethods"),
     Change::Create("consulcatalogsyncs"),
     Change::Touch("consulclusters", "demo"),
     Change::Touch("pods", "demo-server-0"),

@@ -152,3 +152,23 @@ fn certificates_follow_the_cluster_domain() {
     let name = "demo.prod.svc.k8s.example";
     assert!(pem::has_dns_name(&world.secrets.server.cert, name));
 }
+
+#[test]
+fn applications_are_not_waited_for_until_the_certificates_expire() {
+    let mut world = World::settled("{tls: {certificateDays: 1, caBundle: {}}}");
+    world.annotate(certificate_rotation::ROTATE_AUTHORITY, "1");
+    assert!(world.waits().is_some());
+    world.now += DAY - 600;
+    assert_eq!(
+        world.next_action().to_string(),
+        "all agents trust the new CA"
+    );
+}
+
+#[test]
+fn a_private_key_among_the_authorities_is_not_published() {
+    let mut secrets = World::settled("{}").secrets;
+    let (certificate, key) = (secrets.authorities.clone(), &secrets.server.key);
+    secrets.authorities = format!("{key}{certificate}{key}");
+    assert_eq!(ca_bundle::text(&secrets), certificate);
+}

@@ -1,0 +1,95 @@
+//! The ConfigMaps with the CA certificates.
+
+use serde_json::json;
+
+use crate::fake_kube::FakeKube;
+use crate::image_check::{rounds, settled};
+use crate::security::{annotate, rest};
+
+const NAME: &str = "demo-ca-bundle";
+
+fn ask(platform: &FakeKube, namespace: &str, source: &str) {
+    let metadata = json!({"name": namespace, "labels": {"ca.consulcluster.dev/demo": source}});
+    platform
+        .world()
+        .store("namespaces", namespace, json!({"metadata": metadata}));
+}
+
+fn published(platform: &FakeKube, plural: &str) -> Option<String> {
+    Some(
+        platform.world().get(plural, NAME)?["data"]["ca.crt"]
+            .as_str()?
+            .to_owned(),
+    )
+}
+
+fn secret(platform: &FakeKube, key: &str) -> Option<String> {
+    platform.world().secret("demo-security", key)
+}
+
+async fn with_a_copy() -> FakeKube {
+    let platform = settled(json!({"servers": 1, "tls": {"caBundle": {}}})).await;
+    ask(&platform, "shop", "prod");
+    rest(&platform).await;
+    platform
+}
+
+#[tokio::test]
+async fn only_namespaces_that_ask_have_a_copy_and_foreign_ones_stay() {
+    let platform = with_a_copy().await;
+    ask(&platform, "leaves", "prod");
+    ask(&platform, "taken", "prod");
+    let foreign = json!({"metadata": {"name": NAME}, "data": {"ca.crt": "theirs"}});
+    platform.world().store("configmaps@taken", NAME, foreign);
+    rounds(&platform, 1).await;
+    for plural in ["configmaps", "configmaps@shop", "configmaps@leaves"] {
+        assert_eq!(published(&platform, plural), secret(&platform, "ca.crt"));
+    }
+    assert!(
+        platform
+            .world()
+            .condition("ObjectsApplied")
+            .contains("taken/demo-ca-bundle")
+    );
+    assert!(platform.world().condition("Ready").starts_with("True"));
+
+    ask(&platform, "leaves", "staging");
+    rounds(&platform, 1).await;
+    assert_eq!(published(&platform, "configmaps@leaves"), None);
+    platform.world().change("tls", json!({}));
+    rounds(&platform, 1).await;
+    assert_eq!(published(&platform, "configmaps"), None);
+    assert_eq!(published(&platform, "configmaps@shop"), None);
+    assert_eq!(published(&platform, "configmaps@taken").unwrap(), "theirs");
+}
+
+#[tokio::test]
+async fn servers_use_a_new_ca_only_after_every_copy_has_had_it_for_the_delay() {
+    let platform = with_a_copy().await;
+    let (old_ca, old) = (
+        secret(&platform, "ca.crt").unwrap(),
+        secret(&platform, "server.crt"),
+    );
+    annotate(&platform, "consulcluster.dev/rotate-authority", "1");
+    for (forbidden, seconds, awaited) in [
+        ("configmaps@shop", 400, "namespace shop"),
+        ("", 250, "for 300 s"),
+    ] {
+        platform.world().forbidden = forbidden;
+        rounds(&platform, 20).await;
+        platform.world().skip(seconds);
+        rounds(&platform, 5).await;
+        let status = platform.world().cluster()["status"]["security"].to_string();
+        assert!(status.contains(awaited), "{status}");
+        assert_eq!(secret(&platform, "server.crt"), old);
+    }
+    let new_ca = secret(&platform, "next-ca.crt").unwrap();
+    assert_eq!(
+        published(&platform, "configmaps@shop"),
+        Some(old_ca + &new_ca)
+    );
+
+    rest(&platform).await;
+    assert_ne!(secret(&platform, "server.crt"), old);
+    assert_eq!(published(&platform, "configmaps@shop"), Some(new_ca));
+}

@@ -1,0 +1,152 @@
+//! `spec.commonMetadata` reaches every object, and restarts nothing.
+
+use serde_json::{Value, json};
+
+use crate::fake_kube::FakeKube;
+use crate::image_check::{rounds, settled};
+use crate::rollback::server_uids;
+use crate::security::rest;
+
+fn set_team(platform: &FakeKube, team: Option<&str>) {
+    let common = team.map_or(
+        json!({}),
+        |team| json!({"labels": {"team": team}, "annotations": {"team": team}}),
+    );
+    platform.world().change("commonMetadata", common);
+}
+
+#[track_caller]
+fn assert_team(platform: &FakeKube, team: Option<&str>) {
+    for ((plural, name), object) in platform.world().objects.iter() {
+        if ["consulclusters", "controllerrevisions"].contains(&plural.as_str()) {
+            continue;
+        }
+        for part in object
+            .pointer("/spec/template")
+            .into_iter()
+            .chain([&**object])
+        {
+            for field in ["labels", "annotations"] {
+                assert_eq!(
+                    part["metadata"][field]["team"].as_str(),
+                    team,
+                    "{field} of {plural}/{name}"
+                );
+            }
+        }
+    }
+}
+
+fn spec() -> Value {
+    json!({
+        "servers": 3, "clients": 1, "clientDaemonSet": true, "networkPolicy": true, "tls": {"caBundle": {}},
+        "clientPods": {"storage": {"size": "1Gi"}},
+    })
+}
+
+#[tokio::test]
+async fn every_object_has_it_from_its_creation() {
+    let platform = FakeKube::new(spec());
+    set_team(&platform, Some("a"));
+    let operator = platform.operator();
+    for round in 0..80 {
+        if round == 60 {
+            platform.world().change("image", json!("agent:2"));
+        }
+        platform.round(&operator).await;
+        assert_team(&platform, Some("a"));
+    }
+    assert!(platform.world().writes.contains(&"POST jobs".to_owned()));
+}
+
+#[tokio::test]
+async fn it_is_added_changed_and_removed_without_a_restart() {
+    let platform = settled(spec()).await;
+    rest(&platform).await;
+    let before = server_uids(&platform.world());
+    let strategy = || {
+        platform
+            .world()
+            .get("daemonsets", "demo-client-agent")
+            .unwrap()["spec"]["updateStrategy"]["type"]
+            .clone()
+    };
+    for team in [Some("a"), Some("b"), None] {
+        set_team(&platform, team);
+        rounds(&platform, 3).await;
+        assert_team(&platform, team);
+        assert_eq!(strategy(), "OnDelete");
+        platform.world().writes.clear();
+        rounds(&platform, 3).await;
+        assert_eq!(platform.world().writes, [""; 0]);
+    }
+    assert_eq!(server_uids(&platform.world()), before);
+
+    platform.world().change("image", json!("agent:2"));
+    rest(&platform).await;
+    assert_eq!(strategy(), "RollingUpdate");
+}
+
+#[tokio::test]
+async fn changes_during_a_rollout_restart_no_server_twice() {
+    let platform = settled(json!({"servers": 3})).await;
+    platform.world().change("image", json!("agent:2"));
+    let mut pods = std::collections::BTreeSet::new();
+    for round in 0..80 {
+        // Not in every round: each change repeats a check that is running.
+        if round % 7 == 0 {
+            set_team(&platform, Some(&round.to_string()));
+        }
+        rounds(&platform, 1).await;
+        pods.extend(
+            server_uids(&platform.world())
+                .iter()
+                .filter_map(|uid| uid.as_str().map(str::to_owned)),
+        );
+    }
+    rest(&platform).await;
+    assert_team(&platform, Some("77"));
+    assert_eq!(pods.len(), 6);
+}
+
+#[tokio::test]
+async fn specific_labels_win_and_those_of_others_stay() {
+    let own = json!({"labels": {"team": "own"}});
+    let platform = settled(json!({"servers": 1, "podMetadata": own, "service": own})).await;
+    let claim = ("persistentvolumeclaims", "data-demo-server-0");
+    platform.world().edit(claim.0, claim.1)["metadata"]["labels"]["backup"] = json!("own");
+    for team in [Some("a"), None] {
+        set_team(&platform, team);
+        rounds(&platform, 3).await;
+        for ((plural, name), key) in [
+            (("pods", "demo-server-0"), "team"),
+            (("services", "demo"), "team"),
+            (claim, "backup"),
+        ] {
+            assert_eq!(
+                platform.world().get(plural, name).unwrap()["metadata"]["labels"][key],
+                "own",
+                "{name}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_refused_label_is_reported_until_it_is_allowed() {
+    let platform = settled(json!({"servers": 3})).await;
+    rest(&platform).await;
+    platform.world().forbidden = "secrets";
+    set_team(&platform, Some("a"));
+    rounds(&platform, 3).await;
+    assert!(
+        platform
+            .world()
+            .condition("ObjectsApplied")
+            .starts_with("False Refused")
+    );
+    platform.world().forbidden = "";
+    rounds(&platform, 2).await;
+    assert_team(&platform, Some("a"));
+    assert!(platform.world().condition("Ready").starts_with("True"));
+}
