@@ -87,6 +87,7 @@ fn the_production_sample_serves_another_namespace_under_admission_policies() {
     let _clean_up = CleanUp(format!(
         "kubectl delete {POLICIES} {namespace}; kubectl label nodes --all pool-
          kubectl delete namespace {shop} --wait=false
+         kubectl annotate ccauth,ccpolicy --all --namespace {namespace} consulcluster.dev/confirm-deletion=true
          kubectl delete ccauth,ccpolicy --all --namespace {namespace} --timeout=1m
          helm uninstall consulcluster-operator --namespace {namespace}"
     ));

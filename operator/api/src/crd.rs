@@ -500,7 +500,8 @@ pub struct ConsulClusterSpec {
     #[serde(default)]
     pub recovery: Recovery,
 
-    /// Refuse the deletion of this resource. See the condition `DeletionProtected`.
+    /// Refuse the deletion of this resource. See the condition `DeletionProtected`. Deleted ACL resources and config
+    /// entries wait for a confirmation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deletion_protection: bool,
 

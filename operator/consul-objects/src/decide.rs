@@ -1,7 +1,7 @@
 //! Whether an object is written, and who owns it.
 
 use k8s_openapi::jiff::Timestamp;
-use kube_core::DynamicObject;
+use kube_core::{DynamicObject, ResourceExt as _};
 use serde_json::Value;
 
 use super::content::{OWNER, default_description};
@@ -11,6 +11,11 @@ use super::{Declared, ObjectKind, Verdict};
 use operator_api::crd::{ConsulCluster, DeletionPolicy, ManualChanges, Stage};
 use operator_backup::{data_copy, initial_restore, not_serving};
 use operator_plan::security;
+
+/// Annotation of a resource: with the value `true`, its object may be deleted from a protected cluster.
+const CONFIRM_DELETION: &str = "consulcluster.dev/confirm-deletion";
+/// Reason of the conditions while that annotation is missing.
+const NOT_CONFIRMED: &str = "DeletionNotConfirmed";
 
 /// What to do with an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -270,4 +275,36 @@ pub fn is_to_delete(declared: &Declared, cluster: Option<&ConsulCluster>) -> boo
         || (security::stages(cluster).acl > Stage::Disabled
             && declared.status.applied_generation.is_some());
     may_exist && declared.content.deletion_policy == DeletionPolicy::Delete
+}
+
+/// Why a deleted resource must wait for a confirmation. A prune cannot delete a protected cluster, and would empty it
+/// instead.
+pub fn unconfirmed_deletion(
+    declared: &Declared,
+    object: &DynamicObject,
+    cluster: Option<&ConsulCluster>,
+) -> Option<Verdict> {
+    let is_protected = cluster.is_some_and(|cluster| cluster.spec.deletion_protection);
+    // Turning the protection off confirms nothing: the cluster may be deleted next, and its volumes kept.
+    let is_waiting = declared
+        .status
+        .conditions
+        .iter()
+        .any(|condition| condition.reason == NOT_CONFIRMED);
+    let is_confirmed = object
+        .annotations()
+        .get(CONFIRM_DELETION)
+        .is_some_and(|value| value == "true");
+    if is_confirmed || !(is_protected || is_waiting) {
+        return None;
+    }
+
+    let message = format!(
+        "the {} is still in force because of the cluster's deletionProtection: to delete it, run `kubectl annotate -n {} {}/{} {CONFIRM_DELETION}=true`; to keep it, set spec.deletionPolicy to Retain",
+        declared.title(),
+        declared.namespace,
+        declared.kind.resource().plural,
+        declared.resource
+    );
+    Some(Verdict::stalled(NOT_CONFIRMED, message))
 }

@@ -22,7 +22,10 @@ mod verdict;
 
 pub use auth_method::{BINDING_RULES, SIGNING_KEYS};
 pub use content::Content;
-pub use decide::{Claim, Decision, decide, handover, is_to_delete, owns, ready_cluster, remains};
+pub use decide::{
+    Claim, Decision, decide, handover, is_to_delete, owns, ready_cluster, remains,
+    unconfirmed_deletion,
+};
 pub use declared::ObjectKind;
 pub use declared::{Declared, FINALIZER};
 pub use issuer::Issuer;

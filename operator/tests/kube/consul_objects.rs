@@ -521,6 +521,48 @@ async fn objects_stay_when_their_resources_go_with_a_crd_or_with_the_cluster() {
 
 /// An operator that is older than the CRDs cannot read every spec.
 #[tokio::test]
+async fn a_protected_cluster_loses_an_object_only_after_a_confirmation() {
+    let kind = ObjectKind::Policy;
+    let scene = Scene::new().await;
+    let exists = |name: &str| {
+        scene
+            .read(&format!("/v1/acl/policy/name/{name}"))
+            .is_object()
+    };
+    for name in ["revoked", "kept"] {
+        scene.make(kind, name, json!({"rules": "operator = \"read\""}));
+        scene.look(kind, name).await;
+        scene.delete(kind, name);
+        for is_protected in [true, false] {
+            scene
+                .platform
+                .world()
+                .change("deletionProtection", json!(is_protected));
+            assert_eq!(
+                synced(&scene.look(kind, name).await).0,
+                "False DeletionNotConfirmed"
+            );
+            assert!(exists(name));
+        }
+    }
+    let events = scene.platform.world().events.clone();
+    assert!(events.contains(&"DeletionNotConfirmed".to_owned()));
+
+    scene
+        .platform
+        .world()
+        .change("deletionProtection", json!(true));
+    scene.platform.world().edit(plural(kind), "revoked")["metadata"]["annotations"] =
+        json!({"consulcluster.dev/confirm-deletion": "true"});
+    scene.change(kind, "kept", "deletionPolicy", json!("Retain"));
+    for name in ["revoked", "kept"] {
+        scene.look(kind, name).await;
+        assert_eq!(scene.get(kind, name), Value::Null);
+        assert_eq!(exists(name), name == "kept");
+    }
+}
+
+#[tokio::test]
 async fn a_resource_that_cannot_be_read_goes_with_its_cluster() {
     let kind = ObjectKind::ConfigEntry;
     let scene = Scene::with(unprotected(1)).await;

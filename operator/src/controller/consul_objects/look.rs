@@ -20,7 +20,7 @@ use operator_consul_objects::{
     Answer, BINDING_RULES, Decision, Declared, FINALIZER, Request, SIGNING_KEYS, TOKEN_RECORD,
     Verdict, answer_to_read, answer_to_write, conditions, decide, handover, is_owned, is_restored,
     is_to_delete, owns, pause, ready_cluster, recorded_accessor, remains, renewal_time, secret,
-    token_record,
+    token_record, unconfirmed_deletion,
 };
 use operator_kube::agents::Connection;
 use operator_kube::events::{self, ClusterEvent};
@@ -244,6 +244,9 @@ impl<'a> Look<'a> {
         if is_to_delete(&self.declared, cluster)
             && !removal::is_crd_deleted(&self.worker.shared.client, &plural).await?
         {
+            if let Some(verdict) = unconfirmed_deletion(&self.declared, &self.object, cluster) {
+                return halt(verdict);
+            }
             let cluster = ready_cluster(&self.declared, cluster).map_err(Halt::Report)?;
             let namespace = &self.declared.namespace;
             let connection = self.worker.connection(namespace, cluster).await?;
