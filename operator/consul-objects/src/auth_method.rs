@@ -3,14 +3,15 @@
 //! The method has the type `jwt`, with the public keys of Kubernetes. The type `kubernetes` would store a credential
 //! for the API server in Consul, where the author of the resource could read it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use agent_types::duration;
 use http::Method;
 use serde_json::{Value, json};
 
 use super::requests::acl_path;
-use super::{Content, Declared, Issuer, ObjectKind, Request};
+use super::{Content, Declared, Issuer, ObjectKind, Request, Verdict};
+use operator_api::agent::escape_path;
 use operator_api::crd::{BindingRule, ConsulAuthMethodSpec};
 
 /// The field under which a method carries its rules in the operator. Consul stores them separately.
@@ -120,6 +121,20 @@ impl Declared {
     pub fn rules_path(&self) -> Option<String> {
         (self.kind == ObjectKind::AuthMethod)
             .then(|| format!("/v1/acl/binding-rules?authmethod={}", self.content.name))
+    }
+
+    /// The policies and roles that the binding rules name: the path of each, and the verdict if it is missing.
+    pub fn rule_targets(&self) -> BTreeMap<String, Verdict> {
+        let target = |rule: &Value| {
+            let kind = rule["BindType"]
+                .as_str()
+                .filter(|kind| *kind != "service")?;
+            let name = rule["BindName"].as_str()?;
+            let path = format!("/v1/acl/{kind}/name/{}", escape_path(name));
+            let message = format!("Consul has no {kind} {name:?}: create it, or correct bindName");
+            Some((path, Verdict::waiting("BindNameNotFound", message)))
+        };
+        rules(&self.content.body).filter_map(target).collect()
     }
 
     /// The requests that give a method the rules of the spec. Deletions come first, so that a refused rule keeps no

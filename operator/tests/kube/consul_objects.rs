@@ -714,6 +714,18 @@ async fn an_auth_method_follows_its_rules_and_the_keys_of_kubernetes() {
     );
 
     let keys: Value = serde_json::from_str(include_str!("../fake_kube/signing-keys.json")).unwrap();
+    scene.platform.world().store("openid", "jwks", keys.clone());
+    assert_eq!(
+        synced(&scene.look(kind, "pods").await).0,
+        "False BindNameNotFound"
+    );
+    scene.make(
+        ObjectKind::Policy,
+        "read",
+        json!({"rules": "operator = \"read\""}),
+    );
+    scene.look(ObjectKind::Policy, "read").await;
+
     for key in keys["keys"].as_array().unwrap() {
         scene
             .platform

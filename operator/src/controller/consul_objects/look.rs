@@ -232,6 +232,12 @@ impl<'a> Look<'a> {
                 .await?;
             self.record_token(&found).await?;
         }
+        // Consul accepts a binding rule for a missing policy or role, and then refuses the login.
+        for (path, missing) in self.declared.rule_targets() {
+            if read(&connection, &path).await?.is_none() {
+                return halt(missing);
+            }
+        }
         Ok(())
     }
 
