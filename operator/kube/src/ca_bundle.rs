@@ -56,17 +56,12 @@ impl Kube {
             return Ok(Vec::new());
         }
 
-        let (live, wanted) = match futures::try_join!(self.live_bundles(), self.bundle_namespaces())
-        {
-            Ok(found) => found,
-            Err(error) => {
-                return Ok(vec![to_problem(
-                    &name,
-                    error,
-                    "let the operator list Namespaces and ConfigMaps",
-                )?]);
-            }
+        let remedy = "let the operator list Namespaces and ConfigMaps";
+        let live = match self.live_bundles().await {
+            Ok(live) => live,
+            Err(error) => return Ok(vec![to_problem(&name, error, remedy)?]),
         };
+        let (wanted, list_error) = self.bundle_namespaces(&live).await;
 
         let mut problems = Vec::new();
         let mut namespaces: BTreeSet<_> = live.keys().chain(&wanted).collect();
@@ -87,10 +82,13 @@ impl Kube {
             }
         }
         problems.truncate(PROBLEMS_MAX);
+        if let Some(error) = list_error {
+            problems.push(to_problem(&name, error, remedy)?);
+        }
         Ok(problems)
     }
 
-    /// The contents of the ConfigMaps, for a rotation.
+    /// The ConfigMaps that a rotation waits for. Anybody can create one in a namespace that has not asked for it.
     pub(super) async fn published_authorities(&self) -> Result<Vec<Published>, Error> {
         let published = |(namespace, map): (String, ConfigMap)| {
             let changed = map
@@ -104,12 +102,12 @@ impl Kube {
                 age_seconds: changed.map(|time| self.now().duration_since(time).as_secs().abs()),
             }
         };
-        Ok(self
-            .live_bundles()
-            .await?
-            .into_iter()
-            .map(published)
-            .collect())
+        let mut live = self.live_bundles().await?;
+        let (wanted, _) = self.bundle_namespaces(&live).await;
+        live.retain(|namespace, map| {
+            wanted.contains(namespace) && map.metadata.deletion_timestamp.is_none()
+        });
+        Ok(live.into_iter().map(published).collect())
     }
 
     fn bundle_label(&self) -> String {
@@ -138,21 +136,30 @@ impl Kube {
             .collect())
     }
 
-    /// The namespaces that should have the ConfigMap.
-    async fn bundle_namespaces(&self) -> Result<BTreeSet<String>, Error> {
+    /// The namespaces that should have the ConfigMap. If Namespaces cannot be listed, the existing copies are
+    /// maintained, and the error is returned too.
+    async fn bundle_namespaces(
+        &self,
+        live: &BTreeMap<String, ConfigMap>,
+    ) -> (BTreeSet<String>, Option<Error>) {
         let mut all = BTreeSet::from([self.namespace.clone()]);
         if self.shared.watches_all_namespaces {
             let api: Api<Namespace> = Api::all(self.shared.client.clone());
             let labels = format!("{}={}", self.bundle_label(), self.namespace);
-            let found = api
-                .list_metadata(&ListParams::default().labels(&labels))
-                .await?;
+            let params = ListParams::default().labels(&labels);
+            let found = match api.list_metadata(&params).await {
+                Ok(found) => found,
+                Err(error) => {
+                    all.extend(live.keys().cloned());
+                    return (all, Some(error.into()));
+                }
+            };
             let active = found
                 .into_iter()
                 .filter(|found| found.metadata.deletion_timestamp.is_none());
             all.extend(active.filter_map(|found| found.metadata.name));
         }
-        Ok(all)
+        (all, None)
     }
 
     /// Gives a namespace the ConfigMap with this text, or none.
@@ -181,6 +188,10 @@ impl Kube {
                 if text_of(live) != text {
                     metadata.get_or_insert_default()["annotations"][names::CA_CHANGED] =
                         json!(self.now().to_string());
+                }
+                if namespace == self.namespace && live.owner_references().is_empty() {
+                    metadata.get_or_insert_default()["ownerReferences"] =
+                        json!([self.cluster.owner_reference()]);
                 }
                 if let Some(metadata) = metadata {
                     let patch = if_unchanged(

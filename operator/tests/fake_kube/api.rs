@@ -182,6 +182,9 @@ impl World {
             return self.discovery();
         }
         match path.as_str() {
+            "/api/v1/namespaces" if self.forbidden == "namespaces" => {
+                return refuse(StatusCode::FORBIDDEN, "Forbidden");
+            }
             "/api/v1/namespaces" => return self.read(&["namespaces"], &query),
             "/api/v1/configmaps" => return self.all_config_maps(&query),
             "/.well-known/openid-configuration" => {

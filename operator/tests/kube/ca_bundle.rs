@@ -93,3 +93,48 @@ async fn servers_use_a_new_ca_only_after_every_copy_has_had_it_for_the_delay() {
     assert_ne!(secret(&platform, "server.crt"), old);
     assert_eq!(published(&platform, "configmaps@shop"), Some(new_ca));
 }
+
+#[tokio::test]
+async fn a_stuck_copy_holds_up_a_rotation_only_while_its_namespace_asks() {
+    let platform = with_a_copy().await;
+    let old = secret(&platform, "server.crt");
+    platform.world().forbidden = "configmaps@shop";
+    annotate(&platform, "consulcluster.dev/rotate-authority", "1");
+    rounds(&platform, 20).await;
+    platform.world().skip(400);
+    rounds(&platform, 5).await;
+    let status = platform.world().cluster()["status"]["security"].to_string();
+    assert!(status.contains("remove its label"), "{status}");
+
+    ask(&platform, "shop", "staging");
+    rounds(&platform, 20).await;
+    assert_ne!(secret(&platform, "server.crt"), old);
+}
+
+#[tokio::test]
+async fn config_maps_are_maintained_without_the_permission_to_list_namespaces() {
+    let platform = with_a_copy().await;
+    platform.world().forbidden = "namespaces";
+    platform.world().remove("configmaps", NAME);
+    platform.world().edit("configmaps@shop", NAME)["data"]["ca.crt"] = json!("stale");
+    rounds(&platform, 1).await;
+    for plural in ["configmaps", "configmaps@shop"] {
+        assert_eq!(published(&platform, plural), secret(&platform, "ca.crt"));
+    }
+    let applied = platform.world().condition("ObjectsApplied");
+    assert!(applied.contains("list Namespaces"), "{applied}");
+}
+
+#[tokio::test]
+async fn an_orphaned_config_map_is_adopted_but_no_copy() {
+    let platform = with_a_copy().await;
+    let owners = platform.world().edit("configmaps", NAME)["metadata"]["ownerReferences"].take();
+    rounds(&platform, 1).await;
+    let world = platform.world();
+    for (plural, expected) in [("configmaps", owners), ("configmaps@shop", json!(null))] {
+        assert_eq!(
+            world.get(plural, NAME).unwrap()["metadata"]["ownerReferences"],
+            expected
+        );
+    }
+}

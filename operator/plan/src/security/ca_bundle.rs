@@ -2,6 +2,7 @@
 
 use operator_api::agent::tls::pem;
 use operator_api::crd::ConsulCluster;
+use operator_api::names::CA_OF;
 
 use super::{Action, ClusterSecrets, Evidence, NextCertificates, certificates};
 
@@ -54,19 +55,28 @@ pub(super) fn wait_for_applications(
         ));
     };
     let wanted = text(secrets);
-    if let Some(Published { namespace, .. }) = published.iter().find(|bundle| bundle.text != wanted)
-    {
-        return Some(Action::Wait(format!(
-            "the ConfigMap in the namespace {namespace} to get the new CA"
-        )));
-    }
-    let age = published
+    let is_copy =
+        |bundle: &Published| cluster.metadata.namespace.as_ref() != Some(&bundle.namespace);
+    // A recent change of a copy is only worth naming once the cluster's own ConfigMap is old enough.
+    let awaited = published
         .iter()
-        .filter_map(|bundle| bundle.age_seconds)
-        .min()?;
-    (age < delay).then(|| {
-        Action::Wait(format!(
+        .filter(|bundle| bundle.text != wanted || bundle.age_seconds.is_some_and(|age| age < delay))
+        .min_by_key(|bundle| (bundle.text == wanted, is_copy(bundle)))?;
+
+    let namespace = &awaited.namespace;
+    let reason = if awaited.text == wanted {
+        format!(
             "applications to load the new CA, for {delay} s (spec.tls.caBundle.propagationSeconds)"
-        ))
-    })
+        )
+    } else {
+        format!("the ConfigMap in the namespace {namespace} to get the new CA")
+    };
+    let name = cluster.metadata.name.as_deref().unwrap_or_default();
+    Some(Action::Wait(if is_copy(awaited) {
+        format!(
+            "{reason}; to go on without the namespace {namespace}, remove its label {CA_OF}{name}"
+        )
+    } else {
+        reason
+    }))
 }
