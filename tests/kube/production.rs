@@ -129,7 +129,7 @@ fn the_production_sample_serves_another_namespace_under_admission_policies() {
         run(
             &env,
             &format!(
-                "kubectl get pods -l consulcluster.dev/cluster{selector} -o jsonpath='{{.items[*].metadata.uid}}'"
+                "kubectl get pods -l consulcluster.dev/cluster,consulcluster.dev/role!=image-check{selector} -o jsonpath='{{.items[*].metadata.uid}}'"
             ),
         )
     };

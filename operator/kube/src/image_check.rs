@@ -183,6 +183,9 @@ impl Kube {
         let Some(good) = self.good_template(wanted.role) else {
             return false;
         };
+        if self.template_changes(&good).is_some() {
+            return true;
+        }
         let last_ready = pod_status::template_revision(&good);
         let runs = |pod: &Pod| {
             pod_status::is_ready(pod) && pod_status::revision(&pod.metadata) == wanted.revision

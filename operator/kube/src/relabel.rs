@@ -14,7 +14,7 @@ use super::rollout::stored_trial;
 use super::trial::{Fallback, Gate};
 use super::{Error, Kube, if_unchanged, ignore_not_found, names, patch_params};
 use operator_api::crd::{CommonMetadata, PodMetadata};
-use operator_api::k8s::types::{ObjectMeta, PersistentVolumeClaim, StatefulSet};
+use operator_api::k8s::types::{ObjectMeta, PersistentVolumeClaim, PodTemplateSpec, StatefulSet};
 use operator_api::typed;
 use operator_plan::common_metadata;
 use operator_plan::problem::{Blocks, Problem};
@@ -106,6 +106,11 @@ impl Kube {
 
     /// Patches of the pod templates that can change now without a restart.
     fn template_patches(&self) -> Vec<Relabel> {
+        // A key can break the creation of pods, for example through an injector, and no trial would show that.
+        if self.objects.image_check.is_some() {
+            return Vec::new();
+        }
+
         let sets = self.objects.servers.iter().chain(&self.objects.clients);
         let at_rest = sets.filter(|set| Fallback::of(set).is_none() && Gate::of(set) == Gate::Open);
         let mut all: Vec<_> = at_rest.filter_map(|set| self.template_patch(set)).collect();
@@ -124,8 +129,13 @@ impl Kube {
         all
     }
 
+    /// The changes of a pod template's metadata. None if it is up to date.
+    pub(super) fn template_changes(&self, template: &PodTemplateSpec) -> Option<Value> {
+        self.changes(Kind::Pod, template.metadata.as_ref()?)
+    }
+
     fn template_patch(&self, set: &dyn Workload) -> Option<Relabel> {
-        let template = self.changes(Kind::Pod, set.template()?.metadata.as_ref()?)?;
+        let template = self.template_changes(set.template()?)?;
         // Admission may demand the labels in both places at once.
         let own = self.changes(set.kind(), set.metadata());
         let patch = json!({"metadata": own, "spec": {"template": {"metadata": template}}});

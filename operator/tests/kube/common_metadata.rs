@@ -73,6 +73,7 @@ async fn it_is_added_changed_and_removed_without_a_restart() {
     };
     for team in [Some("a"), Some("b"), None] {
         set_team(&platform, team);
+        rest(&platform).await;
         rounds(&platform, 3).await;
         assert_team(&platform, team);
         assert_eq!(strategy(), "OnDelete");
@@ -117,6 +118,7 @@ async fn specific_labels_win_and_those_of_others_stay() {
     platform.world().edit(claim.0, claim.1)["metadata"]["labels"]["backup"] = json!("own");
     for team in [Some("a"), None] {
         set_team(&platform, team);
+        rest(&platform).await;
         rounds(&platform, 3).await;
         for ((plural, name), key) in [
             (("pods", "demo-server-0"), "team"),
@@ -146,7 +148,30 @@ async fn a_refused_label_is_reported_until_it_is_allowed() {
             .starts_with("False Refused")
     );
     platform.world().forbidden = "";
-    rounds(&platform, 2).await;
+    rest(&platform).await;
     assert_team(&platform, Some("a"));
     assert!(platform.world().condition("Ready").starts_with("True"));
+}
+
+#[tokio::test]
+async fn a_template_does_not_get_metadata_that_fails_its_check() {
+    let platform = settled(json!({"servers": 3})).await;
+    rest(&platform).await;
+    let template =
+        || platform.world().get("statefulsets", "demo-server").unwrap()["spec"]["template"].clone();
+    let before = template();
+    let image = before["spec"]["containers"][0]["image"].as_str().unwrap();
+    platform
+        .world()
+        .check_results
+        .insert(image.to_owned(), (1, "injected".to_owned()));
+    set_team(&platform, Some("a"));
+    rounds(&platform, 10).await;
+    assert!(platform.world().condition("Stalled").contains("injected"));
+    assert_eq!(template(), before);
+
+    platform.world().check_results.clear();
+    set_team(&platform, Some("b"));
+    rest(&platform).await;
+    assert_eq!(template()["metadata"]["labels"]["team"], "b");
 }

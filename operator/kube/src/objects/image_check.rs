@@ -21,12 +21,21 @@ const TIME_LIMIT_SECONDS: i64 = 3600;
 /// Time until Kubernetes deletes a Job that has ended. After that, a refused image is checked again.
 const KEPT_SECONDS: i32 = 3600;
 
-/// Hash of what a check examines. Labels, annotations, sidecars and resources are not among that.
+/// Hash of what a check examines. `podMetadata`, sidecars and resources are left to the trial.
 pub(crate) fn check_hash(cluster: &ConsulCluster, image: &str, role: PodRole) -> String {
     let agent = agent_template(cluster, image, role);
     let mut pod = check_template(cluster, role, agent, CheckSize::Small).to_json()["spec"].take();
     pod.sort_all_objects();
-    operator_plan::plan::hash(&pod.to_string())
+    hash_with_common_metadata(cluster, &operator_plan::plan::hash(&pod.to_string()))
+}
+
+/// Extends a hash by `spec.commonMetadata`, for which admission may refuse or change a pod.
+fn hash_with_common_metadata(cluster: &ConsulCluster, hash: &str) -> String {
+    let common = &cluster.spec.common_metadata;
+    if common.is_empty() {
+        return hash.to_owned();
+    }
+    operator_plan::plan::hash(&format!("{hash} {}", serde_json::json!(common)))
 }
 
 /// The Job of a check. Its name stands for everything that the pod gets, so its result is never taken for that of
@@ -54,7 +63,11 @@ pub(crate) fn control_job(
     containers.sort_by_key(|container| container.name != names::CONTAINER);
     containers.truncate(1);
     set_size(template.agent(), size);
-    idle_job(cluster, template)
+
+    // The new common metadata may be what blocks the check.
+    let mut cluster = cluster.clone();
+    cluster.spec.common_metadata = common_metadata::recorded(template.metadata());
+    idle_job(&cluster, template)
 }
 
 /// The Job that shows whether a pod with the agents' resources and sidecars can start. The sidecars do not run.
@@ -83,18 +96,14 @@ pub(super) fn quantities(cpu: &str, memory: &str) -> BTreeMap<String, Quantity> 
 }
 
 fn job(cluster: &ConsulCluster, mut template: Template, hash: &str) -> Manifest<Job> {
-    // Admission may decide differently about a pod with other labels.
-    let common = &cluster.spec.common_metadata;
-    common_metadata::add(template.metadata(), common);
-    let labelled = (!common.is_empty())
-        .then(|| operator_plan::plan::hash(&format!("{hash} {}", serde_json::json!(common))));
-    let hash = labelled.as_deref().unwrap_or(hash);
+    common_metadata::add(template.metadata(), &cluster.spec.common_metadata);
+    let hash = hash_with_common_metadata(cluster, hash);
 
     let retry = cluster.annotations().get(names::RETRY);
     let again = retry.map(|retry| operator_plan::plan::hash(&format!("{hash} {retry}")));
     let mut metadata = cluster.child_metadata(&names::image_check(
         own_name(cluster),
-        again.as_deref().unwrap_or(hash),
+        again.as_deref().unwrap_or(&hash),
     ));
     set_label(&mut metadata, names::ROLE, names::IMAGE_CHECK);
     template.map(|template| {
