@@ -16,7 +16,7 @@ spec:
     caBundle: {propagationSeconds: 300}
   config:
     telemetry: {prometheus_retention_time: 60s}
-  podSecurityContext: {runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001}
+  podSecurityContext: {runAsUser: 10001, runAsGroup: 10001}
   dnsConfig:
     options: [{name: timeout, value: "2"}]
   resources:

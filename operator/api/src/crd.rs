@@ -393,7 +393,7 @@ pub struct ConsulClusterSpec {
     #[schemars(schema_with = "pods::init_containers")]
     pub init_containers: Vec<KubernetesObject>,
 
-    /// Overrides fields in the security context of all pods.
+    /// Overrides fields in the security context of all pods. `fsGroup` defaults to `runAsUser`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_security_context: Option<PodSecurityContext>,
 

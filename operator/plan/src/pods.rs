@@ -17,8 +17,8 @@ use operator_api::crd::{
     ClientPods, ConsulCluster, ConsulClusterSpec, JobPods, KubernetesObject, PodMetadata,
 };
 use operator_api::k8s::types::{
-    Affinity, Container, EnvVar, PodAntiAffinity, PodSecurityContext, ResourceRequirements,
-    SecurityContext, Volume,
+    Affinity, Container, EnvVar, PodAntiAffinity, PodSecurityContext, PodSpec,
+    ResourceRequirements, SecurityContext, Volume,
 };
 use operator_api::k8s::{non_empty, variable, variant};
 use operator_api::names;
@@ -156,15 +156,15 @@ pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
         dns_policy: variant(dns_policy),
         dns_config: dns_config.clone(),
     }};
-    spec.security_context
-        .merge_from(pod_security_context.clone());
+    override_security(
+        &mut spec,
+        pod_security_context.clone().unwrap_or_default(),
+        container_security_context.clone().unwrap_or_default(),
+    );
 
     let mut user = UserParts::default();
     let agent = &mut spec.containers[0];
     agent.image_pull_policy = variant(image_pull_policy);
-    agent
-        .security_context
-        .merge_from(container_security_context.clone());
     if !is_job {
         if !init_containers.is_empty() {
             user.init_containers = reserve(
@@ -280,6 +280,26 @@ fn security_context(openshift: bool) -> PodSecurityContext {
         fs_group_change_policy: "OnRootMismatch",
         seccomp_profile: SeccompProfile { type_: "RuntimeDefault" },
     }}
+}
+
+/// Merges the security contexts of the spec over the defaults of a pod and its agent.
+fn override_security(spec: &mut PodSpec, pod: PodSecurityContext, container: SecurityContext) {
+    let user = container.run_as_user.or(pod.run_as_user);
+
+    // A default of the container would hide the spec's setting for the pod.
+    let agent = spec.containers[0].security_context.get_or_insert_default();
+    if pod.seccomp_profile.is_some() {
+        agent.seccomp_profile = None;
+    }
+    if pod.run_as_non_root.is_some() {
+        agent.run_as_non_root = None;
+    }
+    agent.merge_from(container);
+
+    // The kubelet gives a new user access to existing files only if this group changes too.
+    let shared = spec.security_context.get_or_insert_default();
+    shared.fs_group = shared.fs_group.map(|group| user.unwrap_or(group));
+    shared.merge_from(pod);
 }
 
 /// Keeps servers on different Kubernetes nodes. Only preferred: a required rule would leave pods

@@ -64,14 +64,26 @@ async fn pod_policies_are_merged_over_the_restricted_defaults() {
     let dns = json!({"nameservers": ["10.0.0.10"]});
     let platform = settled(json!({
     "servers": 1, "clients": 1, "initContainers": init, "dnsPolicy": "None", "dnsConfig": dns,
-    "podSecurityContext": {"runAsUser": 1000}, "containerSecurityContext": {"capabilities": {"add": ["KILL"]}},
+    "podSecurityContext": {"runAsUser": 1000, "runAsNonRoot": false, "seccompProfile": {"type": "Unconfined"}}, "containerSecurityContext": {"capabilities": {"add": ["KILL"]}},
 })).await;
     for (pointer, expected) in [
         ("/spec/initContainers", init),
         ("/spec/dnsPolicy", json!("None")),
         ("/spec/dnsConfig", dns),
         ("/spec/securityContext/runAsUser", json!(1000)),
-        ("/spec/securityContext/fsGroup", json!(65532)),
+        ("/spec/securityContext/fsGroup", json!(1000)),
+        (
+            "/spec/securityContext/seccompProfile/type",
+            json!("Unconfined"),
+        ),
+        (
+            "/spec/containers/0/securityContext/seccompProfile",
+            Value::Null,
+        ),
+        (
+            "/spec/containers/0/securityContext/runAsNonRoot",
+            Value::Null,
+        ),
         (
             "/spec/containers/0/securityContext/capabilities",
             json!({"add": ["KILL"], "drop": ["ALL"]}),

@@ -38,10 +38,10 @@ pub(super) const DNS_RULE: &str = "has(self.dnsConfig) && has(self.dnsConfig.nam
 pub(super) const DNS_MESSAGE: &str =
     "dnsConfig.nameservers allows three addresses, and needs one with dnsPolicy: None";
 
-/// The container's settings take precedence over the pod's, and the operator sets `runAsNonRoot` in both.
-pub(super) const ROOT_RULE: &str = "(has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsUser) ? self.containerSecurityContext.runAsUser != 0 : !has(self.podSecurityContext) || !has(self.podSecurityContext.runAsUser) || self.podSecurityContext.runAsUser != 0) || (has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsNonRoot) && !self.containerSecurityContext.runAsNonRoot)";
+/// The container's settings take precedence over the pod's.
+pub(super) const ROOT_RULE: &str = "(has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsUser) ? self.containerSecurityContext.runAsUser != 0 : !has(self.podSecurityContext) || !has(self.podSecurityContext.runAsUser) || self.podSecurityContext.runAsUser != 0) || (has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsNonRoot) ? !self.containerSecurityContext.runAsNonRoot : has(self.podSecurityContext) && has(self.podSecurityContext.runAsNonRoot) && !self.podSecurityContext.runAsNonRoot)";
 pub(super) const ROOT_MESSAGE: &str =
-    "runAsUser: 0 needs containerSecurityContext.runAsNonRoot: false";
+    "runAsUser: 0 needs runAsNonRoot: false in the same security context";
 
 /// DNS policy of all pods. Default: `ClusterFirst`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
