@@ -371,6 +371,11 @@ fn wrong_metadata_pod_settings_logins_and_encryption_are_refused() {
         ),
         (json!({"dnsPolicy": "None"}), "dnsConfig.nameservers"),
         (
+            json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": ["10.0.0.10"]}}),
+            "dnsConfig.searches",
+        ),
+        (json!({"dnsPolicy": "Default"}), "ClusterFirst"),
+        (
             json!({"podSecurityContext": {"runAsUser": 0}}),
             "runAsNonRoot: false",
         ),
@@ -385,7 +390,7 @@ fn wrong_metadata_pod_settings_logins_and_encryption_are_refused() {
     env.apply("c", label("app.kubernetes.io/part-of", ""));
     env.apply(
         "c",
-        json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": ["10.0.0.10"]}}),
+        json!({"dnsPolicy": "None", "dnsConfig": {"nameservers": ["10.0.0.10"], "searches": ["cluster.local"]}}),
     );
     env.apply(
         "c",

@@ -195,6 +195,7 @@ const SHARED_KEYS: [(&str, &str); 2] = [
     validation = Rule::new(external_access::POLICY_CHANGE_RULE).message(external_access::POLICY_CHANGE_MESSAGE),
     validation = Rule::new(external_access::ADVERTISE_RULE).message(external_access::ADVERTISE_MESSAGE),
     validation = Rule::new(pods::DNS_RULE).message(pods::DNS_MESSAGE),
+    validation = Rule::new(pods::SEARCH_RULE).message(pods::SEARCH_MESSAGE),
     validation = Rule::new(pods::ROOT_RULE).message(pods::ROOT_MESSAGE),
     validation = Rule::new(mesh::ARGUMENTS_RULE).message(mesh::ARGUMENTS_MESSAGE),
     validation = Rule::new(mesh::PORT_RULE).message(mesh::PORT_MESSAGE),

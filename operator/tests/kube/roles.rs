@@ -61,7 +61,7 @@ async fn a_role_has_its_settings_over_the_shared_ones_and_restarts_alone() {
 #[tokio::test]
 async fn pod_policies_are_merged_over_the_restricted_defaults() {
     let init = json!([{"name": "prepare", "image": "tool", "addedLater": true}]);
-    let dns = json!({"nameservers": ["10.0.0.10"]});
+    let dns = json!({"nameservers": ["10.0.0.10"], "searches": ["cluster.local"]});
     let platform = settled(json!({
     "servers": 1, "clients": 1, "initContainers": init, "dnsPolicy": "None", "dnsConfig": dns,
     "podSecurityContext": {"runAsUser": 1000, "runAsNonRoot": false, "seccompProfile": {"type": "Unconfined"}}, "containerSecurityContext": {"capabilities": {"add": ["KILL"]}},

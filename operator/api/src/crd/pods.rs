@@ -38,6 +38,10 @@ pub(super) const DNS_RULE: &str = "has(self.dnsConfig) && has(self.dnsConfig.nam
 pub(super) const DNS_MESSAGE: &str =
     "dnsConfig.nameservers allows three addresses, and needs one with dnsPolicy: None";
 
+/// Servers pass their trial without DNS, but Jobs connect to `NAME.NAMESPACE.svc`.
+pub(super) const SEARCH_RULE: &str = "!has(self.dnsPolicy) || self.dnsPolicy != 'None' || (has(self.dnsConfig) && has(self.dnsConfig.searches) && size(self.dnsConfig.searches) > 0)";
+pub(super) const SEARCH_MESSAGE: &str = "dnsPolicy: None must resolve Services: add the cluster domain, such as cluster.local, to dnsConfig.searches, and set the option ndots to 5";
+
 /// The container's settings take precedence over the pod's.
 pub(super) const ROOT_RULE: &str = "(has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsUser) ? self.containerSecurityContext.runAsUser != 0 : !has(self.podSecurityContext) || !has(self.podSecurityContext.runAsUser) || self.podSecurityContext.runAsUser != 0) || (has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsNonRoot) ? !self.containerSecurityContext.runAsNonRoot : has(self.podSecurityContext) && has(self.podSecurityContext.runAsNonRoot) && !self.podSecurityContext.runAsNonRoot)";
 pub(super) const ROOT_MESSAGE: &str =
@@ -48,9 +52,7 @@ pub(super) const ROOT_MESSAGE: &str =
 pub enum DnsPolicy {
     /// The DNS of the Kubernetes cluster.
     ClusterFirst,
-    /// The resolver of the Kubernetes node.
-    Default,
-    /// Only `dnsConfig`.
+    /// Only `dnsConfig`, which must resolve `NAME.NAMESPACE.svc`.
     None,
 }
 
