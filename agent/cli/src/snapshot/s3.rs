@@ -266,8 +266,9 @@ impl S3 {
                 | "InvalidToken"),
             ) => format!(
                 "the S3 server at {endpoint} does not allow these credentials to {verb} s3://{bucket}/{key} ({status} \
-                 {code}{message}): check {}",
-                self.credentials.to_check()
+                 {code}{message}): check {}{}",
+                self.credentials.to_check(),
+                self.encryption_advice(verb, code)
             ),
             Some(
                 code @ ("PermanentRedirect"
@@ -297,6 +298,22 @@ impl S3 {
             ),
         };
         text + &after(answer.attempts)
+    }
+
+    /// Further advice for a denied write. S3 reports a bucket's encryption policy like any missing permission.
+    fn encryption_advice(&self, verb: &str, code: &str) -> &'static str {
+        if (verb, code) != ("write", "AccessDenied") {
+            return "";
+        }
+        match self.encryption {
+            None => "; also check whether the bucket demands server-side encryption",
+            Some(Encryption::Aes256) => {
+                "; also check whether the bucket demands encryption with KMS"
+            }
+            Some(Encryption::Kms(_)) => {
+                "; also check the KMS key, and the permissions kms:GenerateDataKey and kms:Decrypt"
+            }
+        }
     }
 
     /// Sends a request until it has a final answer, or until the time for retries is over. `sign` returns its URL.
@@ -525,6 +542,19 @@ mod tests {
         ] {
             let wanted = wanted.to_lowercase();
             assert!(requests[0].headers.contains(&wanted), "{requests:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_denied_write_names_encryption() {
+        for (encryption, advice) in [
+            (None, "demands server-side encryption"),
+            (Some(Encryption::Kms(None)), "kms:GenerateDataKey"),
+        ] {
+            let (mut s3, _server) = scripted(&[(403, REFUSED)]).await;
+            s3.encryption = encryption;
+            let said = s3.put("k", Bytes::new()).await.expect_err("denied");
+            assert!(said.contains(advice), "{said}");
         }
     }
 
