@@ -173,7 +173,7 @@ pub fn deletion_protected(
     } else {
         no(
             "NotEnforced",
-            "spec.deletionProtection has no effect without its admission policy: on Kubernetes 1.30 or later, upgrade the chart or apply deploy/deletion-protection.yaml",
+            "spec.deletionProtection has no effect without its admission policy: on Kubernetes 1.30 or later, set the chart value deletionProtection.create=true, or apply the release's deletion-protection.yaml",
         )
     };
     to_condition(condition::DELETION_PROTECTED, said, before, now, generation)
