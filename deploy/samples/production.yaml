@@ -68,6 +68,6 @@ spec:
       bucket: backups
       credentialsSecret: backup-keys
       serverSideEncryption: aws:kms
-      kmsKeyID: alias/consul
+      kmsKeyID: arn:aws:kms:us-east-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab
   retention:
     count: 14

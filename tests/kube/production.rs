@@ -96,7 +96,11 @@ fn the_production_sample_serves_another_namespace_under_admission_policies() {
 
     let buckets = tempfile::tempdir().expect("a directory");
     std::fs::create_dir(buckets.path().join("backups")).expect("a bucket");
-    std::fs::write(buckets.path().join("encryption"), "aws:kms alias/consul").expect("written");
+    std::fs::write(
+        buckets.path().join("encryption"),
+        "aws:kms arn:aws:kms:us-east-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab",
+    )
+    .expect("written");
     let endpoint = s3::serve(buckets.path(), &format!("{}:0", own_address(&env)));
     run(
         &env,
