@@ -474,7 +474,7 @@ pub struct ConsulRestoreStatus {
     /// Raft index of the snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<i64>,
-    /// Time when the Job was allowed to start.
+    /// Time when the restore entered the phase `Running`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,
     /// Time when the restore completed or failed.

@@ -246,7 +246,7 @@ impl Default for Acl {
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct UpdatePolicy {
     /// Seconds that an updated server must stay ready before the next server is updated: 0 to 3600.
-    /// Default: 2. The first server always waits at least 15 seconds.
+    /// Default: 2. The first updated server must stay ready for at least 15 seconds.
     #[schemars(range(min = 0, max = 3600))]
     pub min_ready_seconds: i32,
     /// Seconds that an updated pod may take to become ready before the change is rolled back: 10 to 86400.

@@ -212,9 +212,8 @@ pub struct ConsulClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub operator: Option<String>,
-    /// Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster`, `Available` and
-    /// `Consistent` are `Unknown` while no agent responds. `ObjectsApplied` lists objects that cannot be
-    /// applied.
+    /// Conditions such as `Ready`, `Reconciling` and `Stalled`. Those that need an agent's answer, such as
+    /// `Available`, are `Unknown` while no agent responds. `ObjectsApplied` lists objects that cannot be applied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
