@@ -33,6 +33,7 @@ mod secure;
 mod storage_class;
 mod token;
 mod tutorial;
+mod volume_move;
 mod volumes;
 mod webhook;
 

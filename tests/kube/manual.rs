@@ -22,7 +22,7 @@ fn follow(env: &TestEnv, page: &str, heading: &str) -> String {
 
 /// Runs commands in a directory that has the chart and a copy of the samples. The test's namespace takes the place of
 /// the reader's.
-fn shell(env: &TestEnv, commands: &str) -> String {
+pub(crate) fn shell(env: &TestEnv, commands: &str) -> String {
     let directory = tempfile::tempdir().expect("a directory");
     let namespace = &env.namespace;
     let commands = commands
