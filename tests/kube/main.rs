@@ -9,6 +9,7 @@ mod bad_days;
 mod bootstrap;
 mod catalog_sync;
 mod chart;
+mod chart_move;
 mod data_copy;
 mod disaster;
 mod drain;
