@@ -155,9 +155,16 @@ kubectl apply -f "$FILES/application.yaml""#,
         ));
     }
 
+    /// Counts the chart's Services that Argo CD would not prune.
+    fn count_protected_services(&self) -> usize {
+        self.run("kubectl get service consul-server consul-ui consul-dns -o json")
+            .matches("Prune=false")
+            .count()
+    }
+
     /// Waits until every port of the chart's Services leads to the three servers of this cluster.
     fn wait_services_lead_to(&self, cluster: &str) {
-        for (service, ports) in [("server", 1), ("ui", 1), ("dns", 2)] {
+        for (service, ports) in [("server", 3), ("ui", 1), ("dns", 2)] {
             wait_for(&format!("consul-{service} leads to {cluster}"), || {
                 let found = self.run(&format!(
                     "kubectl get endpointslices -l kubernetes.io/service-name=consul-{service} \
@@ -263,14 +270,33 @@ fn the_move_and_the_way_back_keep_writes_tokens_logins_and_the_mesh_ca() {
             release.assert_gets_certificate(token);
         }
     };
+
+    // A service's token can list the members, but cannot save a snapshot. The API must stay open.
+    let set_token = |token: &str| {
+        let patch = json!({"stringData": {"token": token}});
+        release.run(&format!(
+            "kubectl patch secret consul-bootstrap-acl-token -p '{patch}'"
+        ));
+    };
+    set_token(tokens[0]["SecretID"].as_str().expect("a secret"));
+    release.assert_refused("save", "a trial snapshot failed");
+    set_token(TOKEN);
     check("consul", &tokens);
 
     release.follow(MOVE);
+    assert_eq!(release.count_protected_services(), 3);
+
+    // Without a ready server to copy from, the Services must not change.
+    let result = release.try_run("CLUSTER=absent deploy/from-chart/move back");
+    let output = result.expect_err("a refusal");
+    assert!(output.contains("has no ready server"), "{output}");
+    assert!(output.contains("consulcluster.dev/move-"), "{output}");
     check("main", &tokens);
     release.assert_refused("save", "has newer data");
     tokens.push(release.create_token());
 
     release.follow(BACK);
+    assert_eq!(release.count_protected_services(), 0);
     check("consul", &tokens);
     release.assert_refused("switch", "no current snapshot");
     release.assert_refused("save", "has volumes already");

@@ -19,7 +19,10 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {app: consul, release: consul, component: server}
-  ports: [{name: {{ $scheme }}, port: {{ $port }}}]
+  ports:
+    - {name: {{ $scheme }}, port: {{ $port }}}
+    - {name: dns-tcp, port: 8600, targetPort: dns-tcp}
+    - {name: dns-udp, port: 8600, targetPort: dns-udp, protocol: UDP}
 ---
 apiVersion: v1
 kind: Service
