@@ -1,5 +1,7 @@
 //! Answers requests of other nodes.
 
+#![deny(clippy::wildcard_enum_match_arm)]
+
 use std::future::ready;
 
 use futures::future::{BoxFuture, FutureExt as _};
@@ -33,6 +35,41 @@ macro_rules! for_the_leader {
     };
 }
 
+/// Matches the requests that are never forwarded, such as those with which servers form a cluster.
+macro_rules! never_forwarded {
+    () => {
+        Request::Promise(_)
+            | Request::Release(_)
+            | Request::Confirm(_)
+            | Request::HasRoom
+            | Request::SnapshotPiece { .. }
+            | Request::ReadIndex { .. }
+            | Request::StateCheck { .. }
+            | Request::ReportProxies { .. }
+            | Request::ServerLimits
+            | Request::SilentServers
+    };
+}
+
+/// Matches the requests that contain no command or other request, and are anonymous without a token.
+macro_rules! plain_request {
+    () => {
+        for_the_leader!()
+            | never_forwarded!()
+            | Request::Read(..)
+            | Request::Peers
+            | Request::Save { .. }
+            | Request::Datacenters
+            | Request::Fire(_)
+            | Request::SignLeaf(_)
+            | Request::TokenRules(_)
+            | Request::Keyring { .. }
+            | Request::Status { .. }
+            | Request::Proxies { .. }
+            | Request::Traffic { .. }
+    };
+}
+
 impl Node {
     /// Answers a request that arrived over RPC, until `deadline`. It is never forwarded: the sender finds the leader
     /// itself. A large reply puts its memory into `share`.
@@ -59,7 +96,9 @@ impl Node {
             // A leaving server checks whether it was removed. The configuration is no secret: gossip shows the servers
             // to everybody.
             request @ Request::RaftConfiguration(_) => (Caller::Agent, request),
-            request => (Caller::Token("".into()), request),
+            request @ (plain_request!() | Request::Propose(_) | Request::InDatacenter { .. }) => {
+                (Caller::Token("".into()), request)
+            }
         };
         let node = self.with_caller(caller).without_rate_limits();
         node.answer_caller(request, deadline, share).await
@@ -238,8 +277,10 @@ impl Node {
             request @ Request::SignLeaf(_) if datacenter == own && !forwarded => {
                 node.route().call_leader(request).await
             }
-            // Requests with which servers form a cluster or replicate the log stay within a datacenter.
-            _ => Err(Error::Refused(
+            never_forwarded!()
+            | Request::SignLeaf(_)
+            | Request::WithToken { .. }
+            | Request::InDatacenter { .. } => Err(Error::Refused(
                 "this request is not allowed from another datacenter".to_owned(),
             )),
         })
@@ -322,6 +363,10 @@ fn check_command(request: &Request, config: &Config) -> Result<(), Error> {
                 "this server cannot decode the command ({error}): upgrade the servers first"
             ))),
         },
-        _ => Ok(()),
+        // Another datacenter checks its own commands, and a second token is refused later.
+        Request::InDatacenter { .. }
+        | Request::WithToken { .. }
+        | Request::RaftConfiguration(_)
+        | plain_request!() => Ok(()),
     }
 }

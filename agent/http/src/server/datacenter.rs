@@ -55,16 +55,40 @@ pub(crate) fn destination(
 ) -> Option<Destination> {
     let requested = requested.unwrap_or(&settings.datacenter);
     let is_read = matches!(method, "GET" | "HEAD");
+    if is_about_agent(route) && requested != settings.datacenter {
+        return Some(Destination::Local(requested.to_owned()));
+    }
+
     match route {
-        _ if is_about_agent(route) && requested != settings.datacenter => {
-            Some(Destination::Local(requested.to_owned()))
-        }
         // Config entries, and intentions, which are part of them, are always written in the primary datacenter. The
         // others replicate them from there.
         Route::Config(_) | Route::Connect(Connect::Intentions | Connect::Intention) if !is_read => {
             Some(Destination::Primary)
         }
-        _ => (requested != settings.datacenter).then(|| Destination::Remote(requested.to_owned())),
+        Route::Kv
+        | Route::Snapshot
+        | Route::Txn
+        | Route::History(_)
+        | Route::Undo(_)
+        | Route::Status(_)
+        | Route::Agent(_)
+        | Route::Local(_)
+        | Route::Catalog(_)
+        | Route::Health(_)
+        | Route::Session(_)
+        | Route::Operator(_)
+        | Route::Query(_)
+        | Route::Coordinate(_)
+        | Route::Config(_)
+        | Route::Connect(_)
+        | Route::Event(_)
+        | Route::Mesh(_)
+        | Route::Ui(_)
+        | Route::Acl(_)
+        | Route::Tokens(_)
+        | Route::Unsupported(_) => {
+            (requested != settings.datacenter).then(|| Destination::Remote(requested.to_owned()))
+        }
     }
 }
 

@@ -399,6 +399,7 @@ impl Server {
     }
 
     /// Checks the caller's permissions for a request other than a read or a proposal.
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub(crate) fn check_request(&self, caller: &Caller, request: &Request) -> Result<(), Error> {
         // Clients find the leader with it, also those whose token cannot be resolved at the moment.
         if matches!(
