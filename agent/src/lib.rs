@@ -10,6 +10,7 @@ mod grpc;
 mod mesh;
 
 // The crates below this one, under the paths that programs know.
+pub use agent_acl as acl;
 pub use agent_ca as ca;
 pub use agent_client as client;
 pub use agent_config as config;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use agent_gossip::Status;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, lan_members};
 use crate::scenarios::{CLIENT, SERVERS, form, formed_with_client, seconds};
 
 /// The leader is cut off without a word. A client follows the next one before gossip has declared the old one failed.
@@ -32,7 +32,7 @@ pub(crate) fn removed_client_returns(seed: u64) -> u64 {
     cluster.run(seconds(3));
     cluster.set_frozen(4, true);
     cluster.wait_until("the client has failed", |cluster| {
-        let members = cluster.ask(1, |node| node.members()).unwrap_or_default();
+        let members = cluster.ask(1, lan_members).unwrap_or_default();
         let has_failed = members.iter().any(|one| one.status == Status::Failed);
         has_failed.then_some(()).ok_or(format!("{members:?}"))
     });

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
+use agent::acl::Permissions;
 use agent::node::Node;
 use agent_env::{Keep, Random as _, SeededRandom};
 use tests::{Source, Violation};
@@ -412,7 +414,12 @@ impl Cluster {
         let node = self.hosts[&number].node.borrow();
         let members = node
             .as_ref()
-            .map(|node| node.membership().wan_members())
+            .map(|node| {
+                node.membership()
+                    .pools()
+                    .wan(&Permissions::Unrestricted)
+                    .rows
+            })
             .unwrap_or_default();
         members
             .iter()
@@ -439,4 +446,12 @@ impl Cluster {
     pub(crate) fn fill(&self, number: u8, keys: u64) {
         self.send_request(number, Request::Fill(keys));
     }
+}
+
+/// All members of the LAN pool that a node knows.
+pub(crate) fn lan_members(node: &Node) -> Vec<Arc<agent_gossip::Member>> {
+    node.membership()
+        .pools()
+        .lan(&Permissions::Unrestricted)
+        .rows
 }

@@ -135,7 +135,7 @@ api_of_node! {
     fn pools(&self) -> Members, in membership;
     fn linger_after_leave(&self) -> ();
     fn local_member(&self) -> Arc<Member>, in membership;
-    fn view(&self, permissions: Permissions) -> LocalView<'_>, in local;
+    fn view(&self, permissions: Permissions) -> LocalView<'_>;
     fn events(&self) -> &Events;
     fn coordinate(&self) -> Coordinate, in membership;
     fn meta(&self) -> BTreeMap<String, String>;

@@ -295,7 +295,7 @@ impl<A: Api> Server<A> {
             Box::new((head.method.clone(), audit::path_for_log(path)))
         });
         let of_api = head.target.starts_with("/v1/");
-        let policy = self.settings().default_policy;
+        let policy = self.default_policy();
         let finish = move |mut response: Response| {
             if of_api {
                 response.set("X-Consul-Default-Acl-Policy", Value::Static(policy));
@@ -428,6 +428,22 @@ impl<A: Api> Server<A> {
         self.settings().acl || self.api.has_acls()
     }
 
+    /// The name of the ACL default policy in force. A client inherits only `deny`.
+    pub(super) fn default_policy(&self) -> &'static str {
+        if self.api.inherits_policy() {
+            "deny"
+        } else {
+            self.settings().default_policy
+        }
+    }
+
+    /// Whether services may connect where no intention matches: `default_intention_policy`, or else the policy in force.
+    pub(super) fn intentions_allow_by_default(&self) -> bool {
+        let settings = self.settings();
+        settings.intentions_allow_by_default
+            && (settings.has_intention_policy || !self.api.inherits_policy())
+    }
+
     /// Dispatches a request to its datacenter, with its token's permissions if it has one.
     fn dispatch_routed(
         &self,
@@ -466,7 +482,9 @@ impl<A: Api> Server<A> {
                 {
                     authorization::remote_permission(route, method)
                 }
-                _ => authorization::required_permission(route, method),
+                None | Some(Destination::Primary | Destination::Local(_)) => {
+                    authorization::required_permission(route, method)
+                }
             };
             let permissions = match permission {
                 Permission::Public | Permission::CheckedByServer => Permissions::Unresolved,

@@ -702,3 +702,15 @@ async fn alias_of_another_node_fails_for_a_denial_but_not_for_an_outage() {
         assert_eq!(local.check("service:web").unwrap().row.status, wanted);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn proxy_is_denied_to_an_unresolved_caller() {
+    let web = json!({"name": "web", "port": 80, "connect": {"sidecar_service": {"port": 81, "check": {"ttl": "1h"}}}});
+    let local = TestAgent::new().restart(&[web]).await;
+    assert!(local.open_view().owns_proxy("web-sidecar-proxy"));
+    assert!(!local.open_view().owns_proxy("web"));
+
+    let view = local.view(Permissions::Unresolved);
+    assert!(view.proxy("web-sidecar-proxy").is_err());
+    assert!(view.proxy("web").is_err());
+}

@@ -6,10 +6,10 @@ use tokio::sync::watch;
 
 use super::table::owner_of;
 use super::{Error, Local, NODE_MAINTENANCE, SERVICE_MAINTENANCE};
-use agent_acl::{Access, Filtered, Permissions, Resource};
+use agent_acl::{Access, Denied, Filtered, Permissions, Resource};
 use agent_state::{Check, CheckStatus, Service};
 
-/// Access to the table with the permissions of a caller. The HTTP API has no other.
+/// Access to the table with the permissions of a caller. The APIs have no other.
 pub struct LocalView<'a> {
     pub(super) local: &'a Local,
     pub(super) permissions: Permissions,
@@ -71,6 +71,62 @@ impl LocalView<'_> {
         let table = self.local.table();
         table.authorize_service(&self.permissions, id, Access::Read)?;
         Ok(table.services.get(id).map(|own| own.row.clone()))
+    }
+
+    /// Whether a service has this ID. Any caller can tell that from a denial, too.
+    pub fn has_service(&self, id: &str) -> bool {
+        self.local.table().services.contains_key(id)
+    }
+
+    /// The service that a proxy names as its own.
+    ///
+    /// # Errors
+    /// Without `service:write` on the service that it acts as, or without `service:read` if it is not a proxy.
+    pub fn proxy(&self, id: &str) -> Result<Option<Arc<Service>>, Denied> {
+        let Some(row) = self.local.service(id).map(|own| own.row) else {
+            return Ok(None);
+        };
+        let (name, access) = match agent_xds::identity(&row) {
+            Some(identity) => (identity, Access::Write),
+            None => (&*row.service, Access::Read),
+        };
+        self.permissions
+            .check(|token| token.need_owner((Resource::Service, name), id, access))?;
+        Ok(Some(row))
+    }
+
+    /// Whether the caller may act as this proxy.
+    pub fn owns_proxy(&self, id: &str) -> bool {
+        matches!(self.proxy(id), Ok(Some(row)) if agent_xds::identity(&row).is_some())
+    }
+
+    /// See [`Local::exposed_checks`]. Empty unless the caller owns the proxy.
+    pub fn exposed_checks(&self, proxy_id: &str) -> Vec<agent_xds::ExposedPath> {
+        if self.owns_proxy(proxy_id) {
+            self.local.exposed_checks(proxy_id)
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// See [`Local::expose_checks`]. Has no effect unless the caller owns the proxy.
+    pub fn expose_checks(&self, proxy_id: &str, enabled: bool) {
+        if self.owns_proxy(proxy_id) {
+            self.local.expose_checks(proxy_id, enabled);
+        }
+    }
+
+    /// Warns if another proxy uses a port of this one. Only the log names the other proxy, so it may be a hidden one.
+    pub fn warn_of_shared_ports(&self, proxy: &Service, datacenter: &str) {
+        let services = self.local.services();
+        let mut others = services
+            .values()
+            .filter(|other| other.row.kind == proxy.kind);
+        if let Some(warning) =
+            others.find_map(|other| agent_xds::sidecar_conflict(proxy, &other.row, datacenter))
+        {
+            tracing::warn!(target: "envoy", proxy = &*proxy.id, "{warning}");
+        }
     }
 
     /// The health of one instance.

@@ -68,7 +68,7 @@ use agent_acl::{Access, Permissions, Resource};
 use agent_config::Config;
 use agent_env::Env;
 use agent_gossip::{JoinError, Member};
-use agent_local::Local;
+use agent_local::{Local, LocalView};
 use agent_metrics::Metrics;
 use agent_raft::Inspector;
 use agent_state::{AclToken, Command, Outcome, Query};
@@ -132,8 +132,13 @@ impl Node {
     }
 
     /// The services and checks that are registered with this agent.
-    pub fn local(&self) -> &Local {
+    pub(crate) fn local(&self) -> &Local {
         &self.inner.local
+    }
+
+    /// The services and checks of this agent, as far as these permissions allow.
+    pub fn view(&self, permissions: Permissions) -> LocalView<'_> {
+        self.inner.local.view(permissions)
     }
 
     /// The certificates of the agent's connections.
@@ -196,7 +201,7 @@ impl Node {
     }
 
     /// The members of the LAN pool, sorted by name, this node included.
-    pub fn members(&self) -> Vec<Arc<Member>> {
+    pub(crate) fn members(&self) -> Vec<Arc<Member>> {
         self.membership().lan.members()
     }
 

@@ -78,8 +78,11 @@ impl Node {
         Ok(())
     }
 
-    /// The secret of the token that has registered a service with this agent.
-    pub fn registration_secret(&self, id: &str) -> Option<String> {
+    /// The secret of the token that has registered a proxy with this agent, if the caller may act as that proxy.
+    pub fn registration_secret(&self, permissions: &Permissions, id: &str) -> Option<String> {
+        if !self.view(permissions.clone()).owns_proxy(id) {
+            return None;
+        }
         let token = self.local().token_of_service(id)?;
         Some(self.tokens().for_catalog(&token).secret().to_owned())
     }
@@ -160,10 +163,22 @@ impl Servers for Node {
         if !matches!(&command, Command::Register(rows) if !rows.services.is_empty()) {
             own = own.without_rate_limits();
         }
+        let retry = self
+            .tokens()
+            .fallback_for_catalog(name)
+            .map(|caller| (caller, command.clone()));
+        let proposal = async move {
+            match (own.propose(command).await, retry) {
+                (Err(Error::Denied(_)), Some((caller, command))) => {
+                    own.with_caller(caller).propose(command).await
+                }
+                (outcome, _) => outcome,
+            }
+        };
         async move {
             tokio::select! {
                 biased;
-                outcome = own.propose(command) => outcome,
+                outcome = proposal => outcome,
                 // A frozen leader never responds, and the sync can repeat any write.
                 () = self.inner.router.until_leader_changes() => Err(Error::Unknown),
             }

@@ -70,7 +70,7 @@ impl Membership {
     }
 
     /// The members of the LAN pool, sorted by name, this node included.
-    pub fn members(&self) -> Vec<Arc<Member>> {
+    pub(crate) fn members(&self) -> Vec<Arc<Member>> {
         self.lan.members()
     }
 

@@ -235,7 +235,7 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     let server = server.as_ref();
     let tokens = AgentTokens::new(&env, &config, &local);
     tokens.reload(&config.acl.tokens);
-    let limiter = Limiter::new(&config, &membership, server, &tokens, &metrics);
+    let limiter = Limiter::new(&config, &membership, server, &tokens, &policy, &metrics);
     let router = Router::new(&env, &config, &membership, server, &limiter, &rpc_pool);
     let health = Health::new(&config, &membership, server, &tls, &phase.subscribe());
     let node = Node {

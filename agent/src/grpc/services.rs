@@ -25,7 +25,7 @@ const WAIT_MAX: Duration = Duration::from_secs(300);
 /// A handle with the permissions of a call's token. As in Consul, the agent's default token does not apply.
 pub(super) fn caller(node: &Node, token: &str) -> Node {
     match token {
-        "" if node.config().acl.enabled => node.with_token(ANONYMOUS_SECRET),
+        "" if node.has_acls() => node.with_token(ANONYMOUS_SECRET),
         token => node.with_token(token),
     }
 }

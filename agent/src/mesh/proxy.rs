@@ -17,7 +17,8 @@ use super::read::{Observation, Topic};
 use super::session::until;
 use super::watches::Trouble;
 use crate::node::{Error, Node};
-use agent_acl::{Access, Resource};
+use agent_acl::{Access, Permissions, Resource};
+use agent_local::LocalView;
 use agent_state::Service;
 use agent_xds::discovery::{self, SemanticVersion};
 use agent_xds::{Agent, Assignment, Config, ENVOY_VERSIONS, Stream, Subsets};
@@ -97,12 +98,12 @@ impl Proxy {
                 "node.id is missing: set it to the service ID of the proxy",
             ));
         }
+        let local = caller.view(Permissions::Unresolved);
         let registry = match envoy.metadata("node_name") {
             name if name.is_empty()
-                || name == caller.config().node_name
-                    && caller.local().service(&envoy.id).is_some() =>
+                || name == caller.config().node_name && local.has_service(&envoy.id) =>
             {
-                Registry::Agent(caller.local().watch())
+                Registry::Agent(local.watch())
             }
             name => Registry::Catalog(name.to_owned()),
         };
@@ -230,7 +231,7 @@ impl Proxy {
             Err(error) => return Err(error.into()),
         };
         let registrant = (permissions.token().is_some() && self.is_local())
-            .then(|| self.node().registration_secret(&self.id))
+            .then(|| self.node().registration_secret(&permissions, &self.id))
             .flatten();
         self.is_outdated |= self.inputs.set_tokens(permissions.clone(), registrant);
         let grants =
@@ -277,7 +278,8 @@ impl Proxy {
                     .as_ref()
                     .is_none_or(|(old, _)| *old != wanted.0)
             {
-                self.warn_of_shared_ports(&wanted.0);
+                self.local()
+                    .warn_of_shared_ports(&wanted.0, &wanted.1.datacenter);
             }
             self.build(&wanted.0, &wanted.1, stream);
             self.built_for = Some(wanted);
@@ -319,7 +321,7 @@ impl Proxy {
         let (id, registry) = (&self.id, &self.registry);
         let is_late = self.started.is_none_or(|at| at.elapsed() >= START_TIME_MAX);
         let (found, place) = match registry {
-            Registry::Agent(_) => (self.node().local().service(id).map(|local| local.row), None),
+            Registry::Agent(_) => (self.local().proxy(id).map_err(Error::from)?, None),
             Registry::Catalog(node) => {
                 match self.inputs.seen(&Topic::Registrations(node.clone())) {
                     Some(Observation::Registrations(all)) => {
@@ -355,7 +357,7 @@ impl Proxy {
     }
 
     fn agent(&self) -> Agent {
-        let (node, config) = (self.node(), self.node().config());
+        let config = self.node().config();
         let domains = [&config.domain].into_iter().chain(&config.dns.alt_domain);
         Agent {
             datacenter: config.datacenter.clone(),
@@ -366,7 +368,7 @@ impl Proxy {
             allows_by_default: config.intentions_allow_by_default(),
             uses_central_config: config.enable_central_service_config || !self.is_local(),
             exposed_checks: match self.is_local() {
-                true => node.local().exposed_checks(self.id()),
+                true => self.local().exposed_checks(self.id()),
                 false => Vec::new(),
             },
         }
@@ -413,9 +415,7 @@ impl Proxy {
         stream.configure(config.resources.into_iter().chain(endpoints));
         self.certificate_expires_at = self.inputs.first_certificate_end();
         if self.is_local() {
-            self.node()
-                .local()
-                .expose_checks(self.id(), config.exposes_checks);
+            self.local().expose_checks(self.id(), config.exposes_checks);
         }
         if let Some(started) = self.started.take() {
             if self.is_local() {
@@ -462,19 +462,9 @@ impl Proxy {
         changes
     }
 
-    fn warn_of_shared_ports(&self, service: &Service) {
-        let (services, datacenter) = (
-            self.node().local().services(),
-            &self.node().config().datacenter,
-        );
-        let mut others = services
-            .values()
-            .filter(|other| other.row.kind == service.kind);
-        if let Some(warning) =
-            others.find_map(|other| agent_xds::sidecar_conflict(service, &other.row, datacenter))
-        {
-            tracing::warn!(target: "envoy", proxy = self.id(), "{warning}");
-        }
+    /// The services of this agent, with the permissions of the stream's token.
+    fn local(&self) -> LocalView<'_> {
+        self.node().view(self.inputs.permissions().clone())
     }
 
     fn warn_of_old_envoy(&self) {

@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use agent::node::Node;
 use agent_gossip::Status;
 use agent_state::KvEntry;
 
-use super::{Cluster, Request, ip};
+use super::{Cluster, Request, ip, lan_members};
 use crate::server_info::ServerInfo;
 
 /// Time limit, in simulated time, for a blocking query to notice a change and for an alarm to be raised.
@@ -110,7 +109,7 @@ impl Cluster {
     pub(crate) fn check_unknown(&self, hosts: &[u8], strangers: &[u8]) -> Result<(), String> {
         for host in hosts {
             let node = self.hosts[host].node.borrow();
-            let members = node.as_ref().map(Node::members).unwrap_or_default();
+            let members = node.as_ref().map(lan_members).unwrap_or_default();
             let peers = self.server_info(*host).map(|info| info.configuration);
             for stranger in strangers.iter().map(|number| ip(*number)) {
                 let mut alive = members.iter().filter(|of| of.status == Status::Alive);

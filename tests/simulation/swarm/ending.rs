@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use agent::node::Node;
 use agent_client::{Client, Error};
 use agent_gossip::Status as MemberStatus;
 use agent_types::diagnosis::{self, Problem, Survivor};
@@ -13,6 +12,7 @@ use serde::Deserialize;
 use super::probes::{BASE_KEY, WRITES};
 use super::topology::RECOVERY_TOKEN;
 use super::{Broken, Swarm};
+use crate::cluster::lan_members;
 
 /// Time in which every agent and datacenter follows by itself: a TCP timeout, failure detection in the WAN pool, and
 /// two attempts to reconnect.
@@ -223,7 +223,7 @@ impl Swarm {
     }
 
     fn check_members(&self, host: u8, agents: &[u8]) -> Result<(), String> {
-        let members = self.cluster.ask(host, Node::members).unwrap_or_default();
+        let members = self.cluster.ask(host, lan_members).unwrap_or_default();
         for other in agents {
             let (id, address) = (self.cluster.node_id(*other), self.cluster.address(*other));
             let mut alive = members.iter().filter(|of| of.status == MemberStatus::Alive);

@@ -265,7 +265,7 @@ async fn check<A: Api>(server: &Server<A>, request: &Request) -> Result<Response
     struct Checked {
         allowed: bool,
     }
-    let by_default = server.settings().intentions_allow_by_default;
+    let by_default = server.intentions_allow_by_default();
     let allowed = decision.map_or(by_default, |decision| decision.allowed);
     Ok(server.json(params, &Checked { allowed }))
 }

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use super::Operation;
 use super::rates::Rates;
 use super::request_limit::RequestLimit;
+use crate::security::access::policy::EffectivePolicy;
 use crate::{AgentTokens, Caller, Error, LimitedBy, Membership, Scope, Server};
 use agent_config::Config;
 use agent_metrics::Metrics;
@@ -17,10 +18,10 @@ use agent_state::{ANONYMOUS_SECRET, Command, Mergeable, Query, Stamped, TxnOp};
 
 /// The rate and concurrency limits of an agent, and its request counts.
 pub struct Limiter {
-    config: Arc<Config>,
     membership: Arc<Membership>,
     server: Option<Arc<Server>>,
     tokens: Arc<AgentTokens>,
+    policy: Arc<EffectivePolicy>,
     pub(crate) rates: Rates,
     pub(crate) concurrency: RequestLimit,
     /// The requests of the last minute.
@@ -33,13 +34,14 @@ impl Limiter {
         membership: &Arc<Membership>,
         server: Option<&Arc<Server>>,
         tokens: &Arc<AgentTokens>,
+        policy: &Arc<EffectivePolicy>,
         metrics: &Arc<Metrics>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            config: config.clone(),
             membership: membership.clone(),
             server: server.cloned(),
             tokens: tokens.clone(),
+            policy: policy.clone(),
             rates: Rates::new(config, metrics),
             concurrency: RequestLimit::default(),
             traffic: Traffic::new(),
@@ -146,7 +148,7 @@ impl Limiter {
     /// Notes a request to this agent's HTTP API. The sample has its token: `secret`, or else the default one.
     pub fn sample_request(&self, secret: &str, now: Instant) -> Option<Box<Sample>> {
         let mut sample = self.traffic.sample(now)?;
-        if self.config.acl.enabled {
+        if self.policy.get().is_some() {
             sample.set_token(self.tokens.or_default(secret).secret());
         }
         Some(sample)
@@ -155,7 +157,7 @@ impl Limiter {
     /// As [`Self::sample_request`], for a DNS query without a token.
     pub fn sample_dns_query(&self, now: Instant) -> Option<Box<Sample>> {
         let mut sample = self.traffic.sample(now)?;
-        if self.config.acl.enabled {
+        if self.policy.get().is_some() {
             sample.set_token(self.tokens.dns().secret());
         }
         Some(sample)
@@ -165,7 +167,7 @@ impl Limiter {
     pub(crate) fn sample_call(&self, request: &Request, from: IpAddr) -> Option<Box<Sample>> {
         let mut sample = self.traffic.sample(Instant::now())?;
         let (secret, request) = request.unwrapped();
-        if self.config.acl.enabled {
+        if self.policy.get().is_some() {
             sample.set_token(
                 Some(secret)
                     .filter(|one| !one.is_empty())

@@ -122,7 +122,7 @@ impl Membership {
     }
 
     /// The members of the WAN pool, sorted by name; none if this agent is not in it.
-    pub fn wan_members(&self) -> Vec<Arc<Member>> {
+    pub(crate) fn wan_members(&self) -> Vec<Arc<Member>> {
         self.wan()
             .map_or_else(|_| Vec::new(), |wan| wan.gossip.members())
     }

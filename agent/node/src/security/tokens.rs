@@ -158,6 +158,16 @@ impl AgentTokens {
         }
     }
 
+    /// The token to try if that of [`Self::for_catalog`] is denied: the token for files, where the agent token came first.
+    pub(crate) fn fallback_for_catalog(&self, token: &CatalogToken) -> Option<Caller> {
+        let tokens = self.active.load();
+        let secret = tokens.for_config_files();
+        let is_untried = *token == CatalogToken::Files
+            && !secret.is_empty()
+            && self.for_catalog(token).secret() != secret;
+        is_untried.then(|| Caller::Token(secret.into()))
+    }
+
     pub(super) fn is_recovery(&self, secret: &str) -> bool {
         !secret.is_empty() && secret == self.active.load().agent_recovery.0
     }

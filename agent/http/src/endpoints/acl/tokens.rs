@@ -399,7 +399,7 @@ async fn expanded<A: Api>(
             .iter()
             .map(|(role, names)| RoleView::of(role, names))
             .collect(),
-        default_policy: server.settings().default_policy,
+        default_policy: server.default_policy(),
         down_policy: server.settings().down_policy,
         resolved_by_agent: &server.settings().node_name,
     };

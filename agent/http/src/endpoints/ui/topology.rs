@@ -27,7 +27,7 @@ pub(crate) fn topology<A: Api>(
     name: String,
 ) -> ResponseFuture<'_> {
     let params = request.params;
-    let default_allow = server.settings().intentions_allow_by_default;
+    let default_allow = server.intentions_allow_by_default();
     let asked = named(name, "Missing service name").and_then(|service| {
         let asked = TopologyRequest {
             ingress: is_ingress(params.get("kind"))?,

@@ -127,3 +127,32 @@ impl EffectivePolicy {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use agent_gossip::Tags;
+
+    #[test]
+    fn strictest_server_counts_until_it_has_left() {
+        let server = |status, acls| {
+            Arc::new(Member {
+                name: "server".to_owned(),
+                id: uuid::Uuid::nil(),
+                addr: ([127, 0, 0, 1], 8301).into(),
+                generation: 1,
+                status,
+                tags: Tags::from([("port", "8300"), ("acls", acls), (POLICY_TAG, "deny")]),
+            })
+        };
+        let deny = Announced::Enabled(Some(DefaultPolicy::Deny));
+        for (status, wanted) in [
+            (Status::Alive, deny),
+            (Status::Failed, deny),
+            (Status::Left, Announced::Disabled),
+        ] {
+            let servers = [server(Status::Alive, "0"), server(status, "1")];
+            assert_eq!(Announced::by_servers(&servers), Some(wanted));
+        }
+    }
+}

@@ -331,6 +331,14 @@ impl TokenResolver {
                 found_or_denied(known.holder)
             }
             (DownPolicy::Deny | DownPolicy::ExtendCache | DownPolicy::AsyncCache, _) => {
+                if self.policy.is_inherited() {
+                    // Nobody has configured this client to deny. Callers retry an error, but believe an empty list.
+                    return Err(if error == Error::AclDisabled {
+                        Error::NoLeader
+                    } else {
+                        error
+                    });
+                }
                 let no_rules = TokenRules {
                     rules: Vec::new(),
                     ..allow_all_rules()
