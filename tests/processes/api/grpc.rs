@@ -486,3 +486,23 @@ fn silent_grpc_connections_are_closed() {
             .expect("closed by the agent");
     }
 }
+
+#[test]
+fn default_token_does_not_apply_to_xds_on_a_client_without_acls() {
+    let mut cluster = server_with_acls();
+    let join = format!("-retry-join={}", cluster.address("A"));
+    let acl = format!(r#"-hcl=acl {{ tokens {{ default = "{MANAGEMENT}" }} }}"#);
+    cluster["D"].start(&[&join, "-grpc-port=8502", &acl]);
+    cluster["D"].wait_until_up();
+    cluster["D"].wait_for_line("applying the stricter ACL settings");
+    let proxy = json!({"Name": "proxy", "Kind": "connect-proxy", "Port": 81, "Proxy": {"DestinationServiceName": "web"}});
+    put(&cluster["D"], "/v1/agent/service/register", &proxy);
+
+    let method = "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources";
+    let request = Message::default()
+        .with(1, Message::default().with(1, "proxy").0)
+        .with(2, "type.googleapis.com/envoy.config.cluster.v3.Cluster");
+    let client = Client::of(&cluster["D"]);
+    let response = client.open(method, "", &request).next();
+    assert_eq!(response, Err(code::PERMISSION_DENIED));
+}

@@ -138,6 +138,14 @@ fn client_without_the_default_policy_protects_the_data_of_the_cluster() {
             eventually(line, || shows(ROOT).then_some(()).ok_or("not yet"));
             assert!(!shows(""), "{line}");
         }
+        let check = send(
+            cluster,
+            ROOT,
+            "GET connect/intentions/check?source=web&destination=db",
+            &Value::Null,
+        );
+        assert_eq!(check.text().trim(), r#"{"Allowed":false}"#);
+        assert_eq!(check.header("x-consul-default-acl-policy"), Some("deny"));
         if settings == ALLOW {
             let set = |token| {
                 send(
@@ -169,11 +177,45 @@ fn client_keeps_the_policy_without_servers_and_drops_it_with_them() {
 
     cluster["A"].kill();
     restart(cluster, "D", "");
-    assert_eq!(status(cluster, "", line), 403);
+    assert_eq!(status(cluster, "", line), 500);
+    assert_eq!(status(cluster, ROOT, "GET agent/services"), 500);
 
     restart(cluster, "A", "");
     cluster["D"].cli(&["join", &cluster.address("A")]).success();
     wait_for(cluster, "", line, 200);
+}
+
+#[test]
+fn client_without_acls_resolves_no_token_while_the_servers_allow() {
+    let mut cluster = Cluster::new();
+    restart(&mut cluster, "A", ALLOW);
+    restart(&mut cluster, "D", "");
+    wait_for(&cluster, "", "PUT kv/ready", 200);
+    assert_eq!(status(&cluster, "unknown", "GET agent/services"), 200);
+
+    cluster["A"].kill();
+    restart(&mut cluster, "D", "");
+    assert_eq!(status(&cluster, "unknown", "GET agent/services"), 200);
+}
+
+#[test]
+fn client_without_acls_registers_its_files_with_the_agent_or_default_token() {
+    let mut server = AclServer::new();
+    let rules = "node \"D\" { policy = \"write\" }\nservice \"db\" { policy = \"write\" }";
+    let agent = server.token("agent", rules).secret;
+    let web = identity(&server, "web");
+    let cluster = &mut server.cluster;
+    let join = format!("-retry-join={}", cluster.address("A"));
+    let files = format!(
+        r#"-hcl=acl {{ tokens {{ agent = "{agent}" default = "{web}" }} }} services = [{{ name = "web" }}, {{ name = "db" }}]"#
+    );
+    cluster["D"].start(&[&join, &files]);
+
+    for name in ["web", "db"] {
+        eventually(&format!("{name} is listed"), || {
+            is_listed(cluster, name).then_some(()).ok_or("not yet")
+        });
+    }
 }
 
 #[test]
