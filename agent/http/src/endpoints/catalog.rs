@@ -106,6 +106,10 @@ pub(crate) fn count_query<A: Api>(
         return;
     }
     let metrics = server.metrics();
+    if server.api().inherits_policy() {
+        // Anybody may read the metrics of such a client, so they must not name services.
+        return metrics.count_bounded(&format!("{family}.query"), &[]);
+    }
     metrics.count_bounded(&format!("{family}.query"), &[("service", service)]);
     let mut tags: Vec<_> = params.all("tag").collect();
     if !tags.is_empty() {
