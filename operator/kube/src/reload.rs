@@ -24,7 +24,7 @@ impl Kube {
         self.check_leadership()?;
         let mut targets = self.targets();
         targets.retain(|target| agents.contains(&target.node));
-        let hash = &self.desired.live_settings;
+        let hash = &self.desired.full_revision();
         for pod in &self.objects.pods {
             let name = pod.name_any();
             if targets.iter().any(|target| target.pod == name)
