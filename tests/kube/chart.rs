@@ -73,7 +73,7 @@ fn invalid_values_are_rejected() {
 #[test]
 fn on_openshift_the_operator_does_not_choose_its_user() {
     for (values, chosen) in [("", 2), ("openshift.enabled=true", 0)] {
-        let text = template(values);
+        let text = template(&format!("crds.install=false,{values}"));
         // The Deployment, and the pod of `helm test`.
         assert_eq!(text.matches("runAsNonRoot: true").count(), 2, "{text}");
         for field in ["runAsUser:", "runAsGroup:"] {

@@ -519,7 +519,6 @@ async fn objects_stay_when_their_resources_go_with_a_crd_or_with_the_cluster() {
     }
 }
 
-/// An operator that is older than the CRDs cannot read every spec.
 #[tokio::test]
 async fn a_protected_cluster_loses_an_object_only_after_a_confirmation() {
     let kind = ObjectKind::Policy;
@@ -562,6 +561,7 @@ async fn a_protected_cluster_loses_an_object_only_after_a_confirmation() {
     }
 }
 
+/// An operator that is older than the CRDs cannot read every spec.
 #[tokio::test]
 async fn a_resource_that_cannot_be_read_goes_with_its_cluster() {
     let kind = ObjectKind::ConfigEntry;
