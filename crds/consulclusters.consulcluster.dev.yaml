@@ -1501,7 +1501,9 @@ spec:
                 - message: datacenter cannot change
                   rule: self == oldSelf
               deletionProtection:
-                description: Refuse the deletion of this resource. See the condition `DeletionProtected`.
+                description: |-
+                  Refuse the deletion of this resource. See the condition `DeletionProtected`. Deleted ACL resources and config
+                  entries wait for a confirmation.
                 type: boolean
               disruptionBudget:
                 description: |-
@@ -1606,7 +1608,6 @@ spec:
                 description: 'DNS policy of all pods. Default: `ClusterFirst`.'
                 enum:
                 - ClusterFirst
-                - Default
                 - None
                 nullable: true
                 type: string
@@ -2010,7 +2011,7 @@ spec:
                     type: object
                 type: object
               podSecurityContext:
-                description: Overrides fields in the security context of all pods.
+                description: Overrides fields in the security context of all pods. `fsGroup` defaults to `runAsUser`.
                 nullable: true
                 properties:
                   appArmorProfile:
@@ -2975,7 +2976,7 @@ spec:
                     default: 2
                     description: |-
                       Seconds that an updated server must stay ready before the next server is updated: 0 to 3600.
-                      Default: 2. The first server always waits at least 15 seconds.
+                      Default: 2. The first updated server must stay ready for at least 15 seconds.
                     format: int32
                     maximum: 3600.0
                     minimum: 0.0
@@ -3089,8 +3090,10 @@ spec:
               rule: '!has(self.externalAccess) || ((!has(self.config) || !has(self.config.advertise_addr_wan)) && (!has(self.extraArgs) || self.extraArgs.all(a, !a.contains(''advertise_addr''))))'
             - message: 'dnsConfig.nameservers allows three addresses, and needs one with dnsPolicy: None'
               rule: 'has(self.dnsConfig) && has(self.dnsConfig.nameservers) && size(self.dnsConfig.nameservers) > 0 ? size(self.dnsConfig.nameservers) <= 3 : !has(self.dnsPolicy) || self.dnsPolicy != ''None'''
-            - message: 'runAsUser: 0 needs containerSecurityContext.runAsNonRoot: false'
-              rule: '(has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsUser) ? self.containerSecurityContext.runAsUser != 0 : !has(self.podSecurityContext) || !has(self.podSecurityContext.runAsUser) || self.podSecurityContext.runAsUser != 0) || (has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsNonRoot) && !self.containerSecurityContext.runAsNonRoot)'
+            - message: 'dnsPolicy: None must resolve Services: add the cluster domain, such as cluster.local, to dnsConfig.searches, and set the option ndots to 5'
+              rule: '!has(self.dnsPolicy) || self.dnsPolicy != ''None'' || (has(self.dnsConfig) && has(self.dnsConfig.searches) && size(self.dnsConfig.searches) > 0)'
+            - message: 'runAsUser: 0 needs runAsNonRoot: false in the same security context'
+              rule: '(has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsUser) ? self.containerSecurityContext.runAsUser != 0 : !has(self.podSecurityContext) || !has(self.podSecurityContext.runAsUser) || self.podSecurityContext.runAsUser != 0) || (has(self.containerSecurityContext) && has(self.containerSecurityContext.runAsNonRoot) ? !self.containerSecurityContext.runAsNonRoot : has(self.podSecurityContext) && has(self.podSecurityContext.runAsNonRoot) && !self.podSecurityContext.runAsNonRoot)'
             - message: 'mesh sets the gRPC ports, so extraArgs must not mention grpc: remove the ports, and move other gRPC settings to config'
               rule: '!has(self.mesh) || !self.mesh.enabled || !has(self.extraArgs) || self.extraArgs.all(a, !a.lowerAscii().contains(''grpc''))'
             - message: 'mesh uses port 8502: choose another externalAccess.clientGossipPort, such as 8303'
@@ -3196,9 +3199,8 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  Conditions `Ready`, `Reconciling`, `Stalled`, `Bootstrapped`, `SingleCluster`, `Available` and
-                  `Consistent` are `Unknown` while no agent responds. `ObjectsApplied` lists objects that cannot be
-                  applied.
+                  Conditions such as `Ready`, `Reconciling` and `Stalled`. Those that need an agent's answer, such as
+                  `Available`, are `Unknown` while no agent responds. `ObjectsApplied` lists objects that cannot be applied.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

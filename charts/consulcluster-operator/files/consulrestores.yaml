@@ -327,7 +327,7 @@ spec:
                 - Failed
                 type: string
               startTime:
-                description: Time when the Job was allowed to start.
+                description: Time when the restore entered the phase `Running`.
                 format: date-time
                 nullable: true
                 type: string
