@@ -1,5 +1,5 @@
 //! The default policy that an agent applies to the cluster's data. A client denies by default if its own configuration or
-//! any server does (safety rule 23).
+//! half of the servers do (safety rule 23).
 //!
 //! A policy of `None` means that ACLs are disabled. It is less strict than any other.
 
@@ -44,12 +44,15 @@ impl Announced {
         }
     }
 
-    /// The strictest settings of any server, so that neither a misconfigured server nor an outage opens the clients.
+    /// The strictest settings that at least half of the servers have, failed ones included. Neither an outage nor one
+    /// misconfigured server of three opens or closes the clients.
     pub(crate) fn by_servers(members: &[Arc<Member>]) -> Option<Self> {
         let servers = members
             .iter()
             .filter(|member| member.status != Status::Left && server_addr(member).is_some());
-        servers.map(|server| Self::by(server)).max()
+        let mut all: Vec<_> = servers.map(|server| Self::by(server)).collect();
+        all.sort_unstable();
+        all.get(all.len() / 2).copied()
     }
 }
 
@@ -134,7 +137,7 @@ mod tests {
     use agent_gossip::Tags;
 
     #[test]
-    fn strictest_server_counts_until_it_has_left() {
+    fn stricter_half_of_the_servers_counts_until_it_has_left() {
         let server = |status, acls| {
             Arc::new(Member {
                 name: "server".to_owned(),
@@ -154,5 +157,8 @@ mod tests {
             let servers = [server(Status::Alive, "0"), server(status, "1")];
             assert_eq!(Announced::by_servers(&servers), Some(wanted));
         }
+
+        let servers = ["0", "1", "0"].map(|acls| server(Status::Alive, acls));
+        assert_eq!(Announced::by_servers(&servers), Some(Announced::Disabled));
     }
 }
