@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::definitions::Source;
 use super::table::{WITHOUT_DETAILS, missing, worst};
 use super::{CatalogToken, Cause, Local, Refusal};
 use agent_config::service_definition::CheckDefinition;
@@ -49,7 +50,12 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
             let is_lost = reply
                 .as_ref()
                 .is_err_and(agent_rpc::Error::is_unknown_token);
-            if token == CatalogToken::Files || (is_lost && token != CatalogToken::Agent) {
+            let is_in_file = local
+                .table()
+                .checks
+                .get(&check.id)
+                .is_some_and(|own| own.source == Source::File);
+            if token != CatalogToken::Agent && (is_lost || is_in_file) {
                 next = Some(CatalogToken::Agent);
             }
             match reply {

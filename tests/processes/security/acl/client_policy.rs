@@ -219,6 +219,25 @@ fn client_without_acls_registers_its_files_with_the_agent_or_default_token() {
 }
 
 #[test]
+fn alias_in_a_file_with_its_own_token_falls_back_to_the_agent_token() {
+    let mut server = AclServer::new();
+    let web = server
+        .token("web", r#"service "web" { policy = "write" }"#)
+        .secret;
+    let cluster = &mut server.cluster;
+    let join = format!("-retry-join={}", cluster.address("A"));
+    let acl = format!(
+        r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ agent = "{ROOT}" }} }}"#
+    );
+    let service = format!(
+        r#"-hcl=services = [{{ name = "web" token = "{web}" checks = [{{ alias_node = "A" }}] }}]"#
+    );
+    cluster["D"].start(&[&join, &acl, &service]);
+
+    wait_for(cluster, ROOT, "GET agent/health/service/name/web", 200);
+}
+
+#[test]
 fn status_names_differing_and_failed_clients_only_with_node_read() {
     let mut server = AclServer::new();
     let operator = server.token("operator", r#"operator = "read""#).secret;
