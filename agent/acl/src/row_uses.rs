@@ -4,7 +4,7 @@
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -247,11 +247,20 @@ impl RowUses {
     fn entry(&mut self, store: &Store, step: &ConfigEntryCommand) {
         let (kind, name, stays) = match step {
             ConfigEntryCommand::Set { entry, .. } => {
+                let old = store.entry(&entry.kind, &entry.name);
+                let stored = intentions::all(old.cloned().map(Arc::new).as_slice());
+                let stored: BTreeSet<_> = stored.iter().map(intentions::Intention::id).collect();
                 let all = intentions::all(&[Arc::from(entry.clone())]);
                 for intention in all.iter().filter(|intention| !intention.id().is_empty()) {
-                    self.add(RowKey::Intention(intention.id().to_owned()), ChangesOwner);
+                    let id = intention.id();
+                    let row_use = if stored.contains(id) {
+                        KeepsOwner
+                    } else {
+                        ChangesOwner
+                    };
+                    self.add(RowKey::Intention(id.to_owned()), row_use);
                 }
-                let old = store.entry(&entry.kind, &entry.name);
+
                 (
                     &entry.kind,
                     &entry.name,

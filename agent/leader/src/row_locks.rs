@@ -97,13 +97,37 @@ mod tests {
     use futures::FutureExt as _;
 
     use super::*;
-    use agent_state::{Deregister, Store};
+    use agent_state::{Deregister, Node, Register, Service, Stamped, Store};
 
     #[test]
     fn write_waits_only_while_another_changes_one_of_its_rows() {
+        let rows = Register {
+            node: Node {
+                node: "n".into(),
+                address: "10.0.0.1".into(),
+                ..Node::default()
+            },
+            skip_node_update: false,
+            services: vec![Service {
+                id: "0".into(),
+                service: "web".into(),
+                ..Service::default()
+            }],
+            checks: Vec::new(),
+        };
+        let command = Command::Register(rows.into());
+        let mut store = Store::default();
+        store.apply(
+            1,
+            &Stamped {
+                unix_ms: 0,
+                command,
+            },
+        );
+
         let locks = RowLocks::default();
         let try_lock = |row| {
-            let uses = RowUses::of(&Store::default(), &Command::Deregister(row));
+            let uses = RowUses::of(&store, &Command::Deregister(row));
             locks.acquire(&uses).now_or_never()
         };
         let service = |id: usize| Deregister::Service {
