@@ -233,6 +233,7 @@ fn alias_in_a_file_with_its_own_token_falls_back_to_the_agent_token() {
         r#"-hcl=services = [{{ name = "web" token = "{web}" checks = [{{ alias_node = "A" }}] }}]"#
     );
     cluster["D"].start(&[&join, &acl, &service]);
+    cluster["D"].wait_until_up();
 
     wait_for(cluster, ROOT, "GET agent/health/service/name/web", 200);
 }
