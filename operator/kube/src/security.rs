@@ -156,8 +156,10 @@ pub fn credentials_by_pod(
     let all = EITHER.map(|server| EITHER.map(|https| EITHER.map(|full| of(server, https, full))));
     move |pod, server| {
         let https = pod_status::has_port(pod, names::HTTPS);
-        // Before that stage a server may not know the token yet, and it accepts all requests.
-        let full = pod_status::uses_config_file(pod, &agent_files::acl_file(Stage::Full));
+        // Before the last stage, a server may not know the token yet, and it accepts all requests. A client denies as
+        // soon as its servers do.
+        let has_stage = |stage| pod_status::uses_config_file(pod, &agent_files::acl_file(stage));
+        let full = has_stage(Stage::Full) || (!server && has_stage(Stage::Prepared));
         Arc::clone(&all[usize::from(server)][usize::from(https)][usize::from(full)])
     }
 }
