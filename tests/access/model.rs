@@ -24,6 +24,9 @@ const DISCLOSURES: &[(&str, &str, &str)] = &[
     // The health of an instance includes the checks of its agent.
     ("/v1/agent/health/", "any", "agent-check:read"),
     ("/GetEnvoyBootstrapParams", "service:read", "nodeuuid"),
+    // The counters of queries have the name of the service as a label.
+    ("/v1/agent/metrics", "agent:read", "db"),
+    ("/v1/agent/metrics", "agent:read", "web"),
     // Not in Consul: an operator needs the accessor ID to limit the rate of a busy token.
     ("/v1/operator/top", "operator:read", "accessoruuid"),
 ];

@@ -105,6 +105,10 @@ impl World {
         world.agents.remove(FAILED);
         world.wait_for(LEADER, "/v1/status/peers", ",");
         world.wait_for(LEADER, &format!("/v1/health/node/{FAILED}"), "critical");
+        // A keyring request fails on an agent that still takes the killed client for alive.
+        for name in RUNNING.into_iter().filter(|name| *name != REMOTE) {
+            world.wait_for(name, "/v1/agent/members", r#""Status":4"#);
+        }
         world
     }
 
