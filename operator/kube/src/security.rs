@@ -136,8 +136,10 @@ pub fn credentials_by_pod(
         .status
         .as_ref()
         .is_some_and(|status| condition::is_true(&status.conditions, condition::BOOTSTRAPPED));
-    let of = |server: bool, https: bool, full: bool| {
-        let tokens = secrets.filter(|_| full).map(|secrets| &secrets.tokens);
+    let of = |server: bool, https: bool, gets_tokens: bool| {
+        let tokens = secrets
+            .filter(|_| gets_tokens)
+            .map(|secrets| &secrets.tokens);
         let authorities = secrets.map(|secrets| secrets.authorities.clone());
         let name = certificate_name(cluster, server);
         Arc::new(AgentCredentials {
@@ -153,14 +155,15 @@ pub fn credentials_by_pod(
         })
     };
     const EITHER: [bool; 2] = [false, true];
-    let all = EITHER.map(|server| EITHER.map(|https| EITHER.map(|full| of(server, https, full))));
+    let all = EITHER
+        .map(|server| EITHER.map(|https| EITHER.map(|gets_tokens| of(server, https, gets_tokens))));
     move |pod, server| {
         let https = pod_status::has_port(pod, names::HTTPS);
         // Before the last stage, a server may not know the token yet, and it accepts all requests. A client denies as
         // soon as its servers do.
         let has_stage = |stage| pod_status::uses_config_file(pod, &agent_files::acl_file(stage));
-        let full = has_stage(Stage::Full) || (!server && has_stage(Stage::Prepared));
-        Arc::clone(&all[usize::from(server)][usize::from(https)][usize::from(full)])
+        let gets_tokens = has_stage(Stage::Full) || (!server && has_stage(Stage::Prepared));
+        Arc::clone(&all[usize::from(server)][usize::from(https)][usize::from(gets_tokens)])
     }
 }
 
