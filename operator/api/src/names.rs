@@ -71,6 +71,8 @@ pub const TOKEN_SERIAL: &str = "consulcluster.dev/token-serial";
 pub const COMMON_METADATA: &str = "consulcluster.dev/common-metadata";
 /// Annotation of the DaemonSet: the revision that all pods had when `spec.commonMetadata` changed its template.
 pub const RELABELED: &str = "consulcluster.dev/relabeled-revision";
+/// Annotation of a DaemonSet that has returned to the [`RELABELED`] revision, while pods may still have another one.
+pub const ROLLING_BACK: &str = "consulcluster.dev/rolling-back";
 
 /// Start of the label `ca.consulcluster.dev/CLUSTER=NAMESPACE`, by which a namespace asks for a cluster's CA ConfigMap.
 /// The copy has the same label.

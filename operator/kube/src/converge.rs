@@ -332,6 +332,7 @@ impl Kube {
         }
         let trial = observed.rollout.trials.get(&Role::NodeAgents);
         attempts.note(self.store_node_trial(trial).await)?;
+        attempts.note(Box::pin(self.roll_back_node_agents()).await)?;
         problems.extend(attempts.finish()?);
         problems.extend(self.apply_config_files(observed).await?);
         if !problems.is_empty() {

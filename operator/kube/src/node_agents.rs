@@ -1,9 +1,14 @@
 //! The DaemonSet in a rollout. Kubernetes replaces its pods, and stops at the first one that is not ready.
+//!
+//! To Kubernetes, a pod from before a change of `spec.commonMetadata` is outdated. So a revision with such pods has the
+//! strategy `OnDelete`, and after a rollback to it the operator replaces the pods of the trial.
 
 use k8s_openapi::api::apps::v1::DaemonSet;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
 use kube::ResourceExt as _;
 use kube::api::ListParams;
+use operator_api::k8s::annotate;
+use operator_plan::common_metadata;
 use operator_plan::observe::{Running, Start};
 use operator_plan::plan::rollout::{Revision, Trial, Workload};
 use operator_plan::pods::Manifest;
@@ -117,15 +122,93 @@ impl Kube {
         trial: Option<&Trial>,
     ) -> Result<Manifest<DaemonSet>, Error> {
         let mut daemon = objects::client_daemon(&self.cluster, &self.image()?, live);
-        let Some((live, trial)) = live.zip(trial) else {
+        let Some(live) = live else {
             return Ok(daemon);
         };
 
-        trial::keep_notes(&mut daemon.typed, live);
-        if let Some(former) = former_template(live).filter(|_| trial.failure.is_some()) {
-            daemon.typed.spec.get_or_insert_default().template = former;
-            daemon = Manifest::new(daemon.typed);
+        if let Some(trial) = trial {
+            trial::keep_notes(&mut daemon.typed, live);
+            if let Some(former) = former_template(live).filter(|_| trial.failure.is_some()) {
+                daemon.typed.spec.get_or_insert_default().template = former;
+                daemon = Manifest::new(daemon.typed);
+            }
         }
+        keep_relabeled_pods(&mut daemon.typed, live);
         Ok(daemon)
+    }
+
+    /// Replaces the pods of a trial as a rolling update would: unready ones first, and ready ones only while all pods are ready.
+    pub(super) async fn roll_back_node_agents(&self) -> Result<(), Error> {
+        let set = self.objects.daemon_set.as_ref();
+        let Some(set) = set.filter(|set| pod_status::is_rolling_back(set)) else {
+            return Ok(());
+        };
+        let status = set.status.clone().unwrap_or_default();
+        // Until then, the controller may create pods from the template of the trial.
+        if status.observed_generation < set.metadata.generation {
+            return Ok(());
+        }
+
+        let labels = format!(
+            "{},{}!={}",
+            names::pod_selector(&self.name, PodRole::ClientAgents.role()),
+            names::REVISION,
+            set.revision()
+        );
+        // Without a limit, because the pod that has failed may be the last one.
+        let params = ListParams::default().labels(&labels);
+        let pods = self.api::<Pod>().list(&params).await?.items;
+        if pods.is_empty() {
+            let patch =
+                json!({"metadata": {"uid": set.uid(), "annotations": {names::ROLLING_BACK: null}}});
+            return self
+                .merge(Kind::DaemonSet, &set.name_any(), &patch)
+                .await
+                .map(drop);
+        }
+
+        let stays = |pod: &Pod| pod.metadata.deletion_timestamp.is_none();
+        let are_all_ready =
+            status.number_ready >= status.desired_number_scheduled && pods.iter().all(stays);
+        let unready = pods
+            .iter()
+            .find(|pod| stays(pod) && !pod_status::is_ready(pod));
+        match unready.or(pods.first().filter(|_| are_all_ready)) {
+            Some(pod) => self.delete_found(Kind::Pod, &pod.metadata).await,
+            None => Ok(()),
+        }
+    }
+}
+
+/// The last good revision, if its pods may have been created with other common metadata than its template has.
+fn relabeled_revision(wanted: &DaemonSet, live: &DaemonSet) -> Option<String> {
+    if pod_status::is_relabeled(live) {
+        return Some(live.revision());
+    }
+
+    let former = former_template(live)?;
+    let good = pod_status::template_revision(&former);
+    let common =
+        |template: &PodTemplateSpec| template.metadata.as_ref().map(common_metadata::recorded);
+    let returns_relabeled =
+        wanted.revision() == good && wanted.template().and_then(common) != common(&former);
+    (returns_relabeled || live.annotations().get(names::RELABELED) == Some(&good)).then_some(good)
+}
+
+/// Keeps Kubernetes from replacing pods that differ from the template only by `spec.commonMetadata`.
+fn keep_relabeled_pods(wanted: &mut DaemonSet, live: &DaemonSet) {
+    let Some(revision) = relabeled_revision(wanted, live) else {
+        return;
+    };
+    // Also during the trial of another revision, which may be rolled back.
+    annotate(&mut wanted.metadata, names::RELABELED, &revision);
+    if wanted.revision() != revision {
+        return;
+    }
+
+    let spec = wanted.spec.get_or_insert_default();
+    spec.update_strategy.get_or_insert_default().type_ = Some("OnDelete".to_owned());
+    if !pod_status::is_relabeled(live) || pod_status::is_rolling_back(live) {
+        annotate(&mut wanted.metadata, names::ROLLING_BACK, "true");
     }
 }

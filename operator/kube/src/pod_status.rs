@@ -245,10 +245,18 @@ pub(super) fn is_relabeled(set: &DaemonSet) -> bool {
     })
 }
 
-/// Number of pods that have the DaemonSet's revision.
+/// Whether the operator has yet to replace the pods of a trial, because Kubernetes would replace all pods.
+pub(super) fn is_rolling_back(set: &DaemonSet) -> bool {
+    let notes = set.metadata.annotations.as_ref();
+    is_relabeled(set) && notes.is_some_and(|notes| notes.contains_key(names::ROLLING_BACK))
+}
+
+/// Number of pods that are known to have the DaemonSet's revision.
 pub(super) fn updated_pods(set: &DaemonSet) -> i32 {
     match &set.status {
-        Some(status) if is_relabeled(set) => status.current_number_scheduled,
+        Some(status) if is_relabeled(set) && !is_rolling_back(set) => {
+            status.current_number_scheduled
+        }
         Some(status) => status.updated_number_scheduled.unwrap_or(0),
         None => 0,
     }

@@ -133,6 +133,9 @@ fn selected(object: &Value, selector: &str) -> bool {
         })
         .partition(|term| !term.contains(" in "));
     exact.iter().all(|term| {
+        if let Some((key, value)) = term.split_once("!=") {
+            return label(key) != value;
+        }
         term.split_once('=')
             .is_some_and(|(key, value)| label(key) == value)
     }) && sets.iter().all(|term| {

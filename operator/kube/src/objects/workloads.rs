@@ -9,7 +9,7 @@ use operator_api::k8s::types::{
     DaemonSet, IntOrString, LabelSelector, ObjectMeta, PersistentVolumeClaim, PodTemplateSpec,
     Quantity, StatefulSet, StatefulSetSpec,
 };
-use operator_api::k8s::{annotate, set_label, variant};
+use operator_api::k8s::{set_label, variant};
 use operator_api::typed;
 use operator_plan::common_metadata;
 use operator_plan::pods::{Manifest, Template};
@@ -116,23 +116,13 @@ pub(crate) fn client_daemon(
 ) -> Manifest<DaemonSet> {
     let role = PodRole::ClientAgents;
     let mut metadata = cluster.child_metadata(&names::client_agent(own_name(cluster)));
-    let relabeled = live
-        .filter(|set| pod_status::is_relabeled(set))
-        .map(Workload::revision);
     let live = live.and_then(|set| Some((&set.metadata, set.template()?)));
     labelled_template(cluster, image, role, &mut metadata, live).map(|template| {
-        let type_ = match relabeled {
-            Some(revision) if revision == pod_status::template_revision(&template) => {
-                annotate(&mut metadata, names::RELABELED, revision);
-                "OnDelete"
-            }
-            _ => "RollingUpdate",
-        };
         let spec = typed! { DaemonSetSpec {
             selector: selector(cluster, role),
             template,
             update_strategy: DaemonSetUpdateStrategy {
-                type_,
+                type_: "RollingUpdate",
                 rolling_update: RollingUpdateDaemonSet { max_unavailable: IntOrString::Int(1) },
             },
             revision_history_limit: 1,
