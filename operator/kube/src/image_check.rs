@@ -232,7 +232,17 @@ impl Kube {
             if !self.needs_check(&wanted, answers) {
                 continue;
             }
-            let state = match self.observe_check(&image, &wanted).await? {
+            let (mut result, size) = self.observe_check(&image, &wanted).await?;
+            let mut unsupported = None;
+            if let CheckResult::Understands(formats) = &result {
+                unsupported = mismatch(formats, answers).filter(|_| subject == CheckSubject::Image);
+                if unsupported.is_none() && wanted.role == PodRole::Servers {
+                    result = Box::pin(self.observe_dns(&wanted, size))
+                        .await?
+                        .unwrap_or(result);
+                }
+            }
+            let state = match result {
                 CheckResult::Absent => Some(ImageCheckState::Due),
                 CheckResult::Open => Some(ImageCheckState::Running),
                 CheckResult::Refused(why) if wanted.role == PodRole::Servers => {
@@ -241,9 +251,7 @@ impl Kube {
                 CheckResult::Refused(why) => {
                     Some(ImageCheckState::Refused(format!("for clients: {why}")))
                 }
-                CheckResult::Understands(formats) => mismatch(&formats, answers)
-                    .filter(|_| subject == CheckSubject::Image)
-                    .map(ImageCheckState::Refused),
+                CheckResult::Understands(_) => unsupported.map(ImageCheckState::Refused),
                 CheckResult::Blocked(_, why) | CheckResult::Impossible(why) => {
                     self.warn_unchecked(wanted.role, &why);
                     None
@@ -263,7 +271,11 @@ impl Kube {
     }
 
     /// The result of the small pod, or if that cannot run, of one with the agents' resources.
-    async fn observe_check(&mut self, image: &str, wanted: &Wanted) -> Result<CheckResult, Error> {
+    async fn observe_check(
+        &mut self,
+        image: &str,
+        wanted: &Wanted,
+    ) -> Result<(CheckResult, CheckSize), Error> {
         let job = |size| objects::check_job(&self.cluster, image, wanted.role, size);
         let (small, large) = (job(CheckSize::Small), job(CheckSize::OfAgents));
         let of_small = self.check_result(&small).await?;
@@ -287,7 +299,50 @@ impl Kube {
         }
 
         self.objects.check_jobs.due = Some((wanted.clone(), due));
-        Ok(result)
+        Ok((result, size))
+    }
+
+    /// The result for changed DNS settings. None if they work.
+    ///
+    /// No trial shows this: a restarted server knows its peers' addresses, but new agents and all Jobs need names.
+    async fn observe_dns(
+        &mut self,
+        wanted: &Wanted,
+        size: CheckSize,
+    ) -> Result<Option<CheckResult>, Error> {
+        let good = self.good_template(wanted.role);
+        let Some([job, control]) =
+            good.and_then(|good| objects::dns_jobs(&self.cluster, &good, size))
+        else {
+            return Ok(None);
+        };
+
+        let why = match self.command_result(wanted, job).await? {
+            Some(CheckResult::Refused(why)) => why,
+            other => return Ok(other),
+        };
+        Ok(Some(match self.command_result(wanted, control).await? {
+            None => CheckResult::Refused(format!(
+                "with spec.dnsPolicy and spec.dnsConfig, a pod cannot reach the cluster's Service: {why}"
+            )),
+            // The cluster may be down, and the change its remedy.
+            Some(CheckResult::Refused(_)) => CheckResult::Impossible(why),
+            Some(other) => other,
+        }))
+    }
+
+    /// The result of a Job that writes no report, which becomes the due one. None if its command has succeeded.
+    async fn command_result(
+        &mut self,
+        wanted: &Wanted,
+        job: Manifest<Job>,
+    ) -> Result<Option<CheckResult>, Error> {
+        let result = self.check_result(&job).await?;
+        let agent = self.pod_of(&job).and_then(pod_status::agent_container);
+        let code =
+            agent.and_then(|agent| Some(agent.state.as_ref()?.terminated.as_ref()?.exit_code));
+        self.objects.check_jobs.due = Some((wanted.clone(), vec![job]));
+        Ok((code != Some(0)).then_some(result))
     }
 
     fn probe_job(&self, role: Role) -> Result<Manifest<Job>, Error> {

@@ -116,6 +116,14 @@ impl World {
         for container in items(&pod["spec"]["containers"]) {
             let state = if let Some((reason, message)) = self.creation_refusal(container) {
                 json!({"waiting": {"reason": reason, "message": message}})
+            } else if container["args"][0] == "catalog" {
+                // Only name servers in 10.0.0.0/8 know the cluster's Services.
+                let mut servers = items(&pod["spec"]["dnsConfig"]["nameservers"]);
+                if servers.all(|address| address.as_str().unwrap().starts_with("10.")) {
+                    json!({"terminated": {"exitCode": 0}})
+                } else {
+                    json!({"terminated": {"exitCode": 1, "message": "failed to lookup address"}})
+                }
             } else if container["name"] == "agent" {
                 let (code, message) = self.result_of(container, &validation);
                 json!({"terminated": {"exitCode": code, "message": message}})

@@ -103,3 +103,39 @@ async fn a_mistake_is_not_published_despite_a_fault_in_any_request() {
     })
     .await;
 }
+
+fn dns(server: &str) -> Value {
+    json!({"nameservers": [server], "searches": ["cluster.local"]})
+}
+
+fn dns_of_server(platform: &FakeKube) -> Value {
+    platform.world().get("pods", "demo-server-0").unwrap()["spec"]["dnsConfig"].clone()
+}
+
+#[tokio::test]
+async fn a_wrong_name_server_reaches_no_agent() {
+    let platform = settled(json!({"servers": 1})).await;
+    platform.world().change("dnsPolicy", json!("None"));
+    platform.world().change("dnsConfig", dns("192.0.2.1"));
+    rounds(&platform, 20).await;
+    let said = platform.world().condition("Stalled");
+    assert!(
+        said.contains("spec.dnsConfig") && said.contains("failed to lookup"),
+        "{said}"
+    );
+    assert_eq!(dns_of_server(&platform), Value::Null);
+
+    platform.world().change("dnsConfig", dns("10.0.0.10"));
+    rounds(&platform, 30).await;
+    assert_eq!(dns_of_server(&platform), dns("10.0.0.10"));
+    assert_eq!(platform.world().list("jobs").count(), 0);
+}
+
+#[tokio::test]
+async fn a_name_server_is_not_refused_if_the_former_one_fails_too() {
+    let platform = settled(json!({"servers": 1, "dnsConfig": dns("192.0.2.1")})).await;
+    platform.world().change("dnsConfig", dns("192.0.2.2"));
+    rounds(&platform, 30).await;
+    assert_eq!(dns_of_server(&platform), dns("192.0.2.2"));
+    assert!(platform.world().events.contains(&"CheckSkipped".to_owned()));
+}

@@ -9,12 +9,13 @@ use super::{job_hash, names, own_name, support};
 use kube::ResourceExt as _;
 use operator_api::crd::ConsulCluster;
 use operator_api::k8s::types::{Container, Job, PodTemplateSpec, Quantity};
-use operator_api::k8s::{empty_dir, set_label};
+use operator_api::k8s::{empty_dir, set_label, variant};
 use operator_api::typed;
 use operator_backup::job::REPORT;
 use operator_plan::common_metadata;
 use operator_plan::plan::rollout::check::CheckSize;
 use operator_plan::pods::{Manifest, Template};
+use operator_plan::security::{self, agent_files::HTTPS_PORT};
 
 /// How long the kubelet tries to pull the image. After that, a new Job goes on.
 const TIME_LIMIT_SECONDS: i64 = 3600;
@@ -58,16 +59,65 @@ pub(crate) fn control_job(
     good: &PodTemplateSpec,
     size: CheckSize,
 ) -> Manifest<Job> {
-    let mut template = Template::new(good.clone());
-    let containers = &mut template.pod().containers;
-    containers.sort_by_key(|container| container.name != names::CONTAINER);
-    containers.truncate(1);
-    set_size(template.agent(), size);
+    let mut template = without_sidecars(good, size);
 
     // The new common metadata may be what blocks the check.
     let mut cluster = cluster.clone();
     cluster.spec.common_metadata = common_metadata::recorded(template.metadata());
     idle_job(&cluster, template)
+}
+
+/// The Jobs that query the cluster's Service from the last good template: one with the spec's DNS settings, and its
+/// control with the former ones. None if the settings have not changed, or are the defaults.
+pub(crate) fn dns_jobs(
+    cluster: &ConsulCluster,
+    good: &PodTemplateSpec,
+    size: CheckSize,
+) -> Option<[Manifest<Job>; 2]> {
+    let mut template = without_sidecars(good, size);
+    let pod = template.pod();
+    let wanted = (
+        variant(cluster.spec.dns_policy),
+        cluster.spec.dns_config.clone(),
+    );
+    let former = (pod.dns_policy.take(), pod.dns_config.take());
+    // The API server fills in the default policy.
+    let is_cluster_first =
+        |policy: Option<&str>| policy.is_none_or(|policy| policy == "ClusterFirst");
+    let is_same = wanted.1 == former.1
+        && is_cluster_first(wanted.0.as_deref()) == is_cluster_first(former.0.as_deref());
+    if is_same || wanted.1.is_none() {
+        return None;
+    }
+
+    // This request needs neither a token nor a leader.
+    let mut args = vec!["catalog".to_owned(), "datacenters".to_owned()];
+    let host = format!("{}.{}.svc", own_name(cluster), cluster.namespace()?);
+    if security::has_https(cluster) {
+        args.push(format!("-http-addr=https://{host}:{HTTPS_PORT}"));
+        args.push(format!(
+            "-tls-server-name={}",
+            security::certificate_name(cluster, true)
+        ));
+    } else {
+        args.push(format!("-http-addr={host}:{}", names::HTTP_PORT));
+    }
+
+    Some([wanted, former].map(|settings| {
+        let mut template = template.clone();
+        let pod = template.pod();
+        (pod.dns_policy, pod.dns_config) = settings;
+        command_job(cluster, template, args.clone())
+    }))
+}
+
+fn without_sidecars(good: &PodTemplateSpec, size: CheckSize) -> Template {
+    let mut template = Template::new(good.clone());
+    let containers = &mut template.pod().containers;
+    containers.sort_by_key(|container| container.name != names::CONTAINER);
+    containers.truncate(1);
+    set_size(template.agent(), size);
+    template
 }
 
 /// The Job that shows whether a pod with the agents' resources and sidecars can start. The sidecars do not run.
@@ -83,8 +133,13 @@ pub(crate) fn probe_job(cluster: &ConsulCluster, image: &str, role: PodRole) -> 
 
 /// A Job whose agent exits at once.
 fn idle_job(cluster: &ConsulCluster, agent: Template) -> Manifest<Job> {
+    command_job(cluster, agent, vec!["version".to_owned()])
+}
+
+/// A Job that runs a command instead of the agent.
+fn command_job(cluster: &ConsulCluster, agent: Template, args: Vec<String>) -> Manifest<Job> {
     let mut template = job_template(cluster, agent);
-    template.agent().args = Some(vec!["version".to_owned()]);
+    template.agent().args = Some(args);
     let hash = operator_plan::plan::hash(&template.to_json().to_string());
     job(cluster, template, &hash)
 }
