@@ -362,7 +362,7 @@ impl Kube {
         problems.extend(self.annotate_claims(observed).await?);
 
         problems.extend(self.daemon_refusal().await?);
-        problems.extend(volumes::unusable(&self.objects.claims, &self.cluster));
+        problems.extend(volumes::unusable(&self.objects, &self.cluster));
         self.workloads_applied = true;
         Ok(problems)
     }

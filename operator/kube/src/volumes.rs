@@ -51,8 +51,15 @@ impl KubeObjects {
 }
 
 /// The claims that an earlier resource left without a volume, and with another StorageClass than the spec's.
-pub(super) fn unusable(claims: &[PersistentVolumeClaim], cluster: &ConsulCluster) -> Vec<Problem> {
+pub(super) fn unusable(live: &KubeObjects, cluster: &ConsulCluster) -> Vec<Problem> {
     let wanted = objects::storage(cluster).storage_class_name;
+    let stale_set = live.servers.as_ref().and_then(|set| {
+        let class = &objects::claim_template(set)?
+            .spec
+            .as_ref()?
+            .storage_class_name;
+        set.metadata.name.as_deref().filter(|_| *class != wanted)
+    });
     let problem = |claim: &PersistentVolumeClaim| {
         let (metadata, spec) = (&claim.metadata, claim.spec.as_ref()?);
         let creator = claim.labels().get(names::CLUSTER_UID)?;
@@ -65,9 +72,9 @@ pub(super) fn unusable(claims: &[PersistentVolumeClaim], cluster: &ConsulCluster
         let is_left =
             Some(creator) != cluster.metadata.uid.as_ref() && Some(class) != wanted.as_ref();
         let (name, namespace) = (metadata.name.as_ref()?, metadata.namespace.as_ref()?);
-        (is_empty && is_left).then(|| Problem::unbound_claim(namespace, name, class))
+        (is_empty && is_left).then(|| Problem::unbound_claim(namespace, name, class, stale_set))
     };
-    claims.iter().filter_map(problem).collect()
+    live.claims.iter().filter_map(problem).collect()
 }
 
 /// The claims whose new size was accepted, and whose volumes have not followed for [`GROWTH_TIME_MAX`].

@@ -163,15 +163,30 @@ impl Problem {
         }
     }
 
-    /// A claim of an earlier resource that never got a volume of its StorageClass.
-    pub fn unbound_claim(namespace: &str, claim: &str, class: &str) -> Self {
+    /// A claim of an earlier resource that never got a volume of its StorageClass. `stale_set` is the StatefulSet,
+    /// if its claim template has another class than the spec.
+    pub fn unbound_claim(
+        namespace: &str,
+        claim: &str,
+        class: &str,
+        stale_set: Option<&str>,
+    ) -> Self {
+        let delete = format!("kubectl --namespace {namespace} delete");
+        let pod = claim.strip_prefix("data-").unwrap_or(claim);
+        let remedy = match stale_set {
+            Some(set) => format!(
+                "delete it, its pod, and the StatefulSet that would create it again, while the other servers keep running: \
+                 {delete} statefulset {set} --cascade=orphan && {delete} pvc/{claim} pod/{pod}"
+            ),
+            None => format!("delete it with: {delete} pvc {claim}"),
+        };
         Problem {
             kind: ProblemKind::ForeignObject,
             object: format!("PersistentVolumeClaim {claim}"),
             message: format!(
                 "an earlier ConsulCluster left it with the StorageClass \"{class}\", and it was never bound to a volume"
             ),
-            remedy: format!("delete it with: kubectl --namespace {namespace} delete pvc {claim}"),
+            remedy,
             blocks: Blocks::Servers,
         }
     }

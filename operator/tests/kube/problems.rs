@@ -332,3 +332,44 @@ async fn a_port_that_is_no_longer_served_is_removed_from_the_services() {
     assert_eq!(ports("demo"), [8501_u64]);
     assert_eq!(ports("demo-server"), [8501_u64, 8300, 8301, 8301]);
 }
+
+#[tokio::test]
+async fn the_remedy_for_a_claim_with_a_bad_class_keeps_it_from_returning() {
+    let platform = settled(json!({"servers": 3, "storage": {"storageClassName": "typo"}})).await;
+    crate::security::rest(&platform).await;
+    let (pod, claim) = ("demo-server-0", "data-demo-server-0");
+    {
+        // As after a move to the class "typo", and the creation of a resource with a working class.
+        let mut world = platform.world();
+        world.agents.kill(pod);
+        world.edit("pods", pod)["spec"]["containers"][0]["image"] = json!("bad");
+        let pending = world.edit("persistentvolumeclaims", claim);
+        pending["status"] = json!({"phase": "Pending"});
+        pending["metadata"]["annotations"] = json!({});
+        pending["metadata"]["labels"][operator_api::names::CLUSTER_UID] = json!("earlier");
+        world.change("storage", json!({"storageClassName": "fast"}));
+    }
+    platform.round(&platform.operator()).await;
+    let said = problems(&platform);
+    let remedy = format!(
+        "delete statefulset demo-server --cascade=orphan && kubectl --namespace prod delete pvc/{claim} pod/{pod}"
+    );
+    assert!(said.contains(&remedy), "{said}");
+
+    for (plural, name) in [
+        ("statefulsets", "demo-server"),
+        ("persistentvolumeclaims", claim),
+        ("pods", pod),
+    ] {
+        platform.world().remove(plural, name);
+    }
+    platform.world().agents.kill(pod);
+    platform.world().agents.lose(pod);
+    settle(&platform).await;
+    serves(&platform);
+    let world = platform.world();
+    assert_eq!(
+        world.get("persistentvolumeclaims", claim).unwrap()["spec"]["storageClassName"],
+        "fast"
+    );
+}
