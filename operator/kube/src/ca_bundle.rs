@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, Patch};
 use kube::{Api, ResourceExt as _};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::objects::set_file;
 use super::{
@@ -26,6 +26,16 @@ const KEY: &str = "ca.crt";
 
 /// Maximum number of namespaces that the status names.
 const PROBLEMS_MAX: usize = 5;
+
+/// Maximum number of copies that one reconcile tries to write, so that thousands of namespaces delay no repair.
+const WRITES_MAX: usize = 100;
+
+/// A request that brings the ConfigMap of a namespace up to date.
+enum Write {
+    Create(Box<ConfigMap>),
+    Patch(Value),
+    Delete { uid: Option<String> },
+}
 
 fn text_of(map: &ConfigMap) -> &str {
     map.data
@@ -63,19 +73,40 @@ impl Kube {
         };
         let (wanted, list_error) = self.bundle_namespaces(&live).await;
 
-        let mut problems = Vec::new();
+        let due = |namespace: &String| {
+            let text = text.as_deref().filter(|_| wanted.contains(namespace));
+            let write = self.due_write(namespace, live.get(namespace), text)?;
+            Some((namespace.clone(), write))
+        };
         let mut namespaces: BTreeSet<_> = live.keys().chain(&wanted).collect();
         namespaces.remove(&self.namespace);
-        for namespace in namespaces.into_iter().chain([&self.namespace]) {
+        let mut writes: Vec<_> = namespaces.into_iter().filter_map(due).collect();
+
+        let mut problems = Vec::new();
+        if writes.len() > WRITES_MAX {
+            problems.push(Problem::ca_not_published(
+                format!("ConfigMap {name}"),
+                &format!(
+                    "{} more copies are not up to date",
+                    writes.len() - WRITES_MAX
+                ),
+                &format!("wait, because the operator writes {WRITES_MAX} at a time"),
+            ));
+            // Another order each time, so that namespaces that refuse their copies cannot starve the others.
+            let now = self.now();
+            writes.sort_by_cached_key(|(namespace, _)| {
+                operator_plan::plan::hash(&format!("{now} {namespace}"))
+            });
+            writes.truncate(WRITES_MAX);
+        }
+        writes.extend(due(&self.namespace));
+
+        for (namespace, write) in writes {
             // The cluster's own ConfigMap shows that copies are left to delete.
-            if *namespace == self.namespace && text.is_none() && !problems.is_empty() {
+            if namespace == self.namespace && text.is_none() && !problems.is_empty() {
                 break;
             }
-            let text = text.as_deref().filter(|_| wanted.contains(namespace));
-            if let Err(error) = self
-                .write_bundle(namespace, live.get(namespace), text)
-                .await
-            {
+            if let Err(error) = self.write_bundle(&namespace, write).await {
                 let remedy =
                     "allow it in that namespace, or delete the ConfigMap that has its name";
                 problems.push(to_problem(&format!("{namespace}/{name}"), error, remedy)?);
@@ -162,25 +193,34 @@ impl Kube {
         (all, None)
     }
 
-    /// Gives a namespace the ConfigMap with this text, or none.
-    async fn write_bundle(
+    async fn write_bundle(&self, namespace: &str, write: Write) -> Result<(), Error> {
+        self.check_leadership()?;
+        let api: Api<ConfigMap> = Api::namespaced(self.shared.client.clone(), namespace);
+        let name = names::ca_bundle(&self.name);
+        match write {
+            Write::Create(map) => drop(api.create(&post_params(), &map).await?),
+            Write::Patch(patch) => drop(
+                api.patch(&name, &patch_params(), &Patch::Merge(&patch))
+                    .await?,
+            ),
+            Write::Delete { uid } => {
+                ignore_not_found(api.delete(&name, &delete_params(uid, None)).await)?
+            }
+        }
+        Ok(())
+    }
+
+    /// The request that gives a namespace the ConfigMap with this text, or removes it. None if it is up to date.
+    fn due_write(
         &self,
         namespace: &str,
         live: Option<&ConfigMap>,
         text: Option<&str>,
-    ) -> Result<(), Error> {
-        self.check_leadership()?;
-        let api: Api<ConfigMap> = Api::namespaced(self.shared.client.clone(), namespace);
-        let name = names::ca_bundle(&self.name);
+    ) -> Option<Write> {
         match (live, text) {
-            (None, None) => {}
-            (None, Some(text)) => {
-                api.create(&post_params(), &self.new_bundle(namespace, text))
-                    .await?;
-            }
-            (Some(live), None) => {
-                ignore_not_found(api.delete(&name, &delete_params(live.uid(), None)).await)?
-            }
+            (None, None) => None,
+            (None, Some(text)) => Some(Write::Create(Box::new(self.new_bundle(namespace, text)))),
+            (Some(live), None) => Some(Write::Delete { uid: live.uid() }),
             (Some(live), Some(text)) => {
                 let common = &self.cluster.spec.common_metadata;
                 let mut metadata =
@@ -193,17 +233,10 @@ impl Kube {
                     metadata.get_or_insert_default()["ownerReferences"] =
                         json!([self.cluster.owner_reference()]);
                 }
-                if let Some(metadata) = metadata {
-                    let patch = if_unchanged(
-                        json!({"metadata": metadata, "data": {KEY: text}}),
-                        &live.metadata,
-                    );
-                    api.patch(&name, &patch_params(), &Patch::Merge(&patch))
-                        .await?;
-                }
+                let patch = json!({"metadata": metadata?, "data": {KEY: text}});
+                Some(Write::Patch(if_unchanged(patch, &live.metadata)))
             }
         }
-        Ok(())
     }
 
     fn new_bundle(&self, namespace: &str, text: &str) -> ConfigMap {

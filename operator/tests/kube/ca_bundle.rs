@@ -138,3 +138,47 @@ async fn an_orphaned_config_map_is_adopted_but_no_copy() {
         );
     }
 }
+
+fn count_copies(platform: &FakeKube) -> usize {
+    let world = platform.world();
+    world
+        .objects
+        .keys()
+        .filter(|(plural, _)| plural.starts_with("configmaps@team"))
+        .count()
+}
+
+#[tokio::test]
+async fn a_reconcile_writes_at_most_a_hundred_copies() {
+    let platform = settled(json!({"servers": 1, "tls": {"caBundle": {}}})).await;
+    for team in 0..130 {
+        ask(&platform, &format!("team-{team}"), "prod");
+    }
+    for (tls, counts) in [(json!({"caBundle": {}}), [100, 130]), (json!({}), [30, 0])] {
+        platform.world().change("tls", tls);
+        for (count, said) in counts.into_iter().zip(["30 more copies", "True"]) {
+            rounds(&platform, 1).await;
+            assert_eq!(count_copies(&platform), count);
+            let applied = platform.world().condition("ObjectsApplied");
+            assert!(applied.contains(said), "{applied}");
+        }
+    }
+    assert_eq!(published(&platform, "configmaps"), None);
+}
+
+#[tokio::test]
+async fn a_hundred_refused_copies_do_not_starve_another() {
+    let platform = with_a_copy().await;
+    for number in 0..100 {
+        ask(&platform, &format!("taken-{number}"), "prod");
+        let foreign = json!({"metadata": {"name": NAME}});
+        platform
+            .world()
+            .store(&format!("configmaps@taken-{number}"), NAME, foreign);
+    }
+    ask(&platform, "team", "prod");
+    for _ in 0..5 {
+        rounds(&platform, 1).await;
+    }
+    assert_eq!(count_copies(&platform), 1);
+}
