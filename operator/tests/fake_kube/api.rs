@@ -189,6 +189,7 @@ impl World {
                 return refuse(StatusCode::FORBIDDEN, "Forbidden");
             }
             "/api/v1/namespaces" => return self.read(&["namespaces"], &query),
+            "/api/v1/namespaces/kube-system" => return ok(&json!({"metadata": {"uid": "system"}})),
             "/api/v1/configmaps" => return self.all_config_maps(&query),
             "/.well-known/openid-configuration" => {
                 return ok(&json!({"issuer": "https://kubernetes"}));
@@ -295,8 +296,10 @@ impl World {
             .map(|(_, object)| list_item(rest[0], object))
             .collect();
         let items = items.join(",");
-        let list =
-            format!(r#"{{"kind":"List","apiVersion":"v1","metadata":{{}},"items":[{items}]}}"#);
+        let list = format!(
+            r#"{{"kind":"List","apiVersion":"v1","metadata":{{"resourceVersion":"{}"}},"items":[{items}]}}"#,
+            self.version
+        );
         (StatusCode::OK, list)
     }
 
@@ -328,6 +331,7 @@ impl World {
                 )
             }
             ("POST", Some(name), Some(&"eviction")) => self.evict(name, body),
+            ("PUT", Some(name), None) => self.put(plural, name, body),
             ("PUT", Some(name), Some(&"status")) => self.put_status(plural, name, body),
             ("PATCH", Some(_), Some(&"status")) if self.forbidden == "statefulsets/status" => {
                 refuse(StatusCode::FORBIDDEN, "Forbidden")
@@ -337,6 +341,18 @@ impl World {
             ("DELETE", Some(name), None) => self.delete(plural, name, body),
             _ => refuse(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed"),
         }
+    }
+
+    fn put(&mut self, plural: &str, name: &str, body: &Value) -> Answer {
+        self.version += 1;
+        let version = self.version.to_string();
+        let object = self.edit(plural, name);
+        if object["metadata"]["resourceVersion"] != body["metadata"]["resourceVersion"] {
+            return refuse(StatusCode::CONFLICT, "Conflict");
+        }
+        object.clone_from(body);
+        object["metadata"]["resourceVersion"] = json!(version);
+        ok(object)
     }
 
     /// Stores an object with the metadata that the API server adds.
@@ -653,6 +669,11 @@ impl World {
             "/v1/agent/members" => return ok(&controllers::members(&answers, &self.advertised)),
             "/v1/agent/ready" => return (StatusCode::OK, "ready".to_owned()),
             "/v1/operator/autopilot/state" => return ok(&json!({"Servers": {}})),
+            "/v1/catalog/services" => return ok(&json!({"db": []})),
+            "/v1/health/state/critical" => return ok(&json!([])),
+            "/v1/health/service/db" => {
+                return ok(&json!([{"Service": {"Address": "10.1.0.1", "Port": 5432}}]));
+            }
             "/v1/catalog/nodes" => return ok(&self.catalog_nodes()),
             "/v1/operator/raft/configuration" => return ok(&controllers::configuration(&answers)),
             "/v1/operator/autopilot/configuration" => return self.autopilot(&pod, &answers, body),

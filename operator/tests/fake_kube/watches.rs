@@ -137,7 +137,14 @@ impl Server {
                 .remove(key)
                 .is_none_or(|old| version(&old) != version(object))
             {
-                events.push((key.0.clone(), "MODIFIED", metadata(object)));
+                // The catalog sync watches whole objects.
+                let is_whole = matches!(&*key.0, "services" | "endpointslices");
+                let object = if is_whole {
+                    Value::clone(object)
+                } else {
+                    metadata(object)
+                };
+                events.push((key.0.clone(), "MODIFIED", object));
             }
         }
         for ((plural, _), object) in before {

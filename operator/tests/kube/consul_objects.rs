@@ -8,6 +8,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator::controller::consul_objects::{ObjectKind, Worker};
 use serde_json::{Value, json};
 
+use crate::common_metadata::{assert_team_of, set_team};
 use crate::fake_kube::{Cut, FakeKube, PLACE};
 use crate::image_check::settled;
 use crate::security::{rest, unprotected};
@@ -773,4 +774,15 @@ async fn an_auth_method_follows_its_rules_and_the_keys_of_kubernetes() {
     scene.delete(kind, "pods");
     scene.look(kind, "pods").await;
     assert_eq!(scene.read(PATH), Value::Null);
+}
+
+#[tokio::test]
+async fn the_secret_of_a_token_follows_the_common_metadata() {
+    let scene = Scene::with(json!({"servers": 1})).await;
+    scene.make(ObjectKind::Token, "app", json!({}));
+    for team in [Some("a"), Some("b"), None] {
+        set_team(&scene.platform, team);
+        scene.look(ObjectKind::Token, "app").await;
+        assert_team_of(&scene.platform, "secrets", "app", team);
+    }
 }

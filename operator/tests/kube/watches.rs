@@ -7,10 +7,12 @@ use std::time::Duration;
 use http::StatusCode;
 use operator::controller::{self, Metrics, Options};
 use operator::driver::kube::agents::Reach;
+use operator_catalog_sync::access::Policy;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::common_metadata::{assert_team_of, set_team};
 use crate::fake_kube::FakeKube;
 use crate::fake_kube::watches::{Break, Watched};
 use crate::image_check::settled;
@@ -62,13 +64,17 @@ async fn formed() -> FakeKube {
 
 impl Scene {
     async fn start(platform: FakeKube) -> Self {
+        Self::with_sync(platform, Policy::default()).await
+    }
+
+    async fn with_sync(platform: FakeKube, catalog_sync: Policy) -> Self {
         let options = Options {
             namespace: None,
             image: Some("agent:1".into()),
             reach: Reach::Proxy,
             identity: "test".into(),
             leads: Arc::new(|| true),
-            catalog_sync: Default::default(),
+            catalog_sync,
         };
         let api = Watched::new(&platform);
         let metrics = Arc::<Metrics>::default();
@@ -275,4 +281,41 @@ async fn a_cluster_at_rest_has_one_full_reconcile_in_ten_minutes() {
     let checks = scene.metrics.reconciles.get() - before - 1;
     assert!((10..=17).contains(&checks), "{checks}");
     assert_eq!(to_agents.len() as u64, 14 * checks);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_objects_of_the_catalog_sync_have_the_common_metadata() {
+    let platform = settled(unprotected(1)).await;
+    set_team(&platform, Some("a"));
+    platform.world().change(
+        "catalogSync",
+        json!({"toKubernetes": {"serviceType": "ClusterIP"}}),
+    );
+    crate::security::rest(&platform).await;
+    let policy = Policy {
+        is_enabled: true,
+        trusted_namespaces: ["prod".to_owned()].into(),
+        ..Policy::default()
+    };
+    let scene = Scene::with_sync(platform, policy).await;
+    let platform = &scene.platform;
+
+    let sync = platform.world().get("consulcatalogsyncs", "demo").cloned();
+    let slice = platform.world().list("endpointslices").next().cloned();
+    let slice = slice.unwrap_or_else(|| panic!("nothing was imported: {sync:?}"));
+    assert_team_of(
+        platform,
+        "endpointslices",
+        slice["metadata"]["name"].as_str().unwrap(),
+        Some("a"),
+    );
+    assert_team_of(platform, "services", "db", Some("a"));
+    assert_team_of(platform, "consulcatalogsyncs", "demo", Some("a"));
+
+    for team in [Some("b"), None] {
+        set_team(platform, team);
+        scene.make(Change::Touch("consulclusters", "demo"));
+        sleep(RECOVERY).await;
+        assert_team_of(platform, "consulcatalogsyncs", "demo", team);
+    }
 }
