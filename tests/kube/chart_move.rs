@@ -283,8 +283,16 @@ fn the_move_and_the_way_back_keep_writes_tokens_logins_and_the_mesh_ca() {
     set_token(TOKEN);
     check("consul", &tokens);
 
+    release.run("kubectl annotate service consul-ui argocd.argoproj.io/sync-options=Replace=true");
+    let sync_options = || {
+        release.run(r"kubectl get service consul-ui -o 'jsonpath={.metadata.annotations.argocd\.argoproj\.io/sync-options}'")
+    };
     release.follow(MOVE);
     assert_eq!(release.count_protected_services(), 3);
+    assert_eq!(
+        sync_options().trim(),
+        "Prune=false,Delete=false,Replace=true"
+    );
 
     // Without a ready server to copy from, the Services must not change.
     let result = release.try_run("CLUSTER=absent deploy/from-chart/move back");
@@ -297,6 +305,7 @@ fn the_move_and_the_way_back_keep_writes_tokens_logins_and_the_mesh_ca() {
 
     release.follow(BACK);
     assert_eq!(release.count_protected_services(), 0);
+    assert_eq!(sync_options().trim(), "Replace=true");
     check("consul", &tokens);
     release.assert_refused("switch", "no current snapshot");
     release.assert_refused("save", "has volumes already");
