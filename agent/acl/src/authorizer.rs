@@ -90,7 +90,7 @@ impl Authorizer {
         if resource == Resource::Intention && name == "*" {
             return match access {
                 Access::Write => self.allows_all(resource, access),
-                _ => self.allows_any(resource, access),
+                Access::Read | Access::List => self.allows_any(resource, access),
             };
         }
         let name = if resource.is_named() { name } else { "" };

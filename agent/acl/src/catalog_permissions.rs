@@ -1,7 +1,6 @@
 //! The permissions that writes to the catalog need. Each stored row that is read here must be among the `RowUses`.
 
 use super::command_permissions::Rejection;
-use super::rows::{check_row, node_row, service_row};
 use super::{Access, Denied, ResolvedToken, Resource};
 use agent_state::{Check, CheckStatus, Deregister, Node, Register, SERF_HEALTH, Service, Store};
 
@@ -33,7 +32,9 @@ impl ResolvedToken {
         access: Access,
     ) -> Result<(), Denied> {
         self.need(resource, node, access)?;
-        node_row(store, node).map_or(Ok(()), |stored| self.need(resource, &stored.node, access))
+        store
+            .node_row(node)
+            .map_or(Ok(()), |stored| self.need(resource, &stored.node, access))
     }
 
     /// Checks whether the token may register a service with this name. A proxy is found as an instance of its destination,
@@ -63,7 +64,7 @@ impl ResolvedToken {
             return Ok(());
         }
 
-        let stays = node_row(store, node).is_some_and(|known| {
+        let stays = store.node_row(node).is_some_and(|known| {
             register.skip_node_update || has_same_content(&known, &register.node)
         });
         if !stays {
@@ -103,7 +104,9 @@ impl ResolvedToken {
         service: &Service,
     ) -> Result<(), Denied> {
         self.check_service_names(service)?;
-        service_row(store, node, &service.id).map_or(Ok(()), |old| self.check_stored_service(&old))
+        store
+            .service_row(node, &service.id)
+            .map_or(Ok(()), |old| self.check_stored_service(&old))
     }
 
     /// Needs write access to the owner of a check. `new_services` are authorized, and are written before the check.
@@ -117,12 +120,14 @@ impl ResolvedToken {
         if check.service_id.is_empty() {
             self.need_on_node(store, Resource::Node, node, Write)?;
         } else if new_services.iter().all(|new| new.id != check.service_id) {
-            let service = service_row(store, node, &check.service_id).ok_or(Rejection::Missing)?;
+            let service = store
+                .service_row(node, &check.service_id)
+                .ok_or(Rejection::Missing)?;
             self.check_stored_service(&service)?;
         }
 
         // The check takes its ID away from these owners.
-        let old = check_row(store, node, &check.check_id);
+        let old = store.check_row(node, &check.check_id);
         let owners = [
             old.as_ref().map(|old| old.service_id.as_str()),
             reserved_for(&check.check_id),
@@ -153,7 +158,7 @@ impl ResolvedToken {
             Deregister::Node { node } => self.need_on_node(store, Resource::Node, node, Write),
             Deregister::Service { node, id } => self.check_removal(store, node, id, id),
             Deregister::Check { node, id } => {
-                let check = check_row(store, node, id);
+                let check = store.check_row(node, id);
                 let service_id = check.as_ref().map_or("", |check| &check.service_id);
                 self.check_removal(store, node, service_id, id)
             }
@@ -170,8 +175,9 @@ impl ResolvedToken {
     ) -> Result<(), Denied> {
         self.need_on_node(store, Resource::Node, node, Write)
             .or_else(|denied| {
-                let service =
-                    service_row(store, node, service_id).filter(|_| !service_id.is_empty());
+                let service = store
+                    .service_row(node, service_id)
+                    .filter(|_| !service_id.is_empty());
                 self.need_owner(
                     (Resource::Service, &service.ok_or(denied)?.service),
                     id,
@@ -198,7 +204,7 @@ impl ResolvedToken {
 fn has_only_failures_and_recoveries(store: &Store, register: &Register) -> bool {
     let node = &register.node.node;
     let is_allowed = |check: &Check| {
-        let is_failure_or_recovery = match check_row(store, node, &check.check_id) {
+        let is_failure_or_recovery = match store.check_row(node, &check.check_id) {
             Some(old) if check.status < old.status => {
                 old.service_id == check.service_id && old.definition.is_empty()
             }
@@ -210,7 +216,7 @@ fn has_only_failures_and_recoveries(store: &Store, register: &Register) -> bool 
     register.skip_node_update
         && register.services.is_empty()
         && register.checks.iter().all(is_allowed)
-        && node_row(store, node).is_some()
+        && store.node_row(node).is_some()
 }
 
 fn has_same_content(known: &Node, new: &Node) -> bool {

@@ -6,7 +6,6 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::rows::prepared_query;
 use super::{
     Access, Denied, Permissions, ResolvedToken, Resource, RowUses, UnfilteredOutcome,
     config_entry_permissions,
@@ -199,7 +198,7 @@ impl ResolvedToken {
         }
 
         // A new query replaces one with the same id, too.
-        let known = prepared_query(store, id);
+        let known = store.prepared_query(id);
         if known.is_none() && !matches!(step, PreparedQueryCommand::Create(_)) {
             return Err(Rejection::Missing);
         }

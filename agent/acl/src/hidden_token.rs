@@ -1,6 +1,5 @@
 //! Prepared queries that are written back as they were read: with a placeholder for their token.
 
-use super::rows::prepared_query;
 use super::{Access, Denied, HIDDEN_SECRET, ResolvedToken, Resource};
 use agent_state::{PreparedQuery, PreparedQueryCommand, QueryService, Store};
 
@@ -21,7 +20,7 @@ impl ResolvedToken {
             return Ok(false);
         }
         // The state machine refuses to update a query that does not exist.
-        let Some(known) = prepared_query(store, query.id) else {
+        let Some(known) = store.prepared_query(query.id) else {
             return Ok(false);
         };
         let may_know = known.token.is_empty() || self.may(Resource::Acl, "", Access::Write);

@@ -15,7 +15,6 @@ pub mod replication;
 mod resolved_token;
 mod resolver;
 mod row_uses;
-mod rows;
 mod rules;
 mod templates;
 #[cfg(test)]

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::reserved_for;
-use super::rows::{check_row, node_row, service_row};
 use agent_state::entries::intentions;
 use agent_state::name::fold;
 use agent_state::{
@@ -61,7 +60,7 @@ impl RowUses {
         match command {
             Command::Register(register) => {
                 let node = &register.node.node;
-                if register.skip_node_update && node_row(store, node).is_some() {
+                if register.skip_node_update && store.node_row(node).is_some() {
                     uses.add(RowKey::Node(lower(node)), KeepsOwner);
                 } else {
                     uses.set_node(store, &register.node);
@@ -174,7 +173,9 @@ impl RowUses {
 
     fn set_node(&mut self, store: &Store, node: &Node) {
         let key = RowKey::Node(lower(&node.node));
-        if node_row(store, &node.node).is_some_and(|old| old.node == node.node && old.id == node.id)
+        if store
+            .node_row(&node.node)
+            .is_some_and(|old| old.node == node.node && old.id == node.id)
         {
             return self.add(key, KeepsOwner);
         }
@@ -188,8 +189,9 @@ impl RowUses {
     }
 
     fn set_service(&mut self, store: &Store, node: &str, service: &Service) {
-        let stays =
-            service_row(store, node, &service.id).is_some_and(|old| old.service == service.service);
+        let stays = store
+            .service_row(node, &service.id)
+            .is_some_and(|old| old.service == service.service);
         self.service(
             node,
             &service.id,
@@ -200,7 +202,7 @@ impl RowUses {
     fn remove_node(&mut self, store: &Store, node: &str) {
         self.add(
             RowKey::Node(lower(node)),
-            node_row(store, node).map_or(KeepsOwner, |_| ChangesOwner),
+            store.node_row(node).map_or(KeepsOwner, |_| ChangesOwner),
         );
     }
 
@@ -208,7 +210,9 @@ impl RowUses {
         self.service(
             node,
             id,
-            service_row(store, node, id).map_or(KeepsOwner, |_| ChangesOwner),
+            store
+                .service_row(node, id)
+                .map_or(KeepsOwner, |_| ChangesOwner),
         );
     }
 
@@ -222,7 +226,7 @@ impl RowUses {
         let stays = |old: Arc<Check>| {
             old.service_id == check.service_id && old.definition == check.definition
         };
-        if check_row(store, node, id).is_some_and(stays) {
+        if store.check_row(node, id).is_some_and(stays) {
             self.add(RowKey::Check(lower(node), id.clone()), KeepsOwner);
         } else {
             self.replace_check(store, node, id);
@@ -230,7 +234,7 @@ impl RowUses {
     }
 
     fn replace_check(&mut self, store: &Store, node: &str, id: &str) {
-        let old = check_row(store, node, id);
+        let old = store.check_row(node, id);
         self.service(
             node,
             old.as_ref().map_or("", |old| &old.service_id),

@@ -43,6 +43,7 @@ mod primary;
 mod query;
 mod restore;
 mod revisions;
+mod rows;
 mod session;
 mod size;
 mod snapshot;

@@ -130,7 +130,12 @@ async fn change<A: Api>(server: &Server<A>, step: AclCommand) -> Result<bool, Er
             text: text.into(),
         }),
         Outcome::Error { text, .. } => Err(Error::internal(text)),
-        _ => Ok(true),
+        Outcome::Done => Ok(true),
+        Outcome::Bool(_)
+        | Outcome::SessionId(_)
+        | Outcome::Txn(_)
+        | Outcome::TxnFailed(_)
+        | Outcome::Virtual { .. } => Err(unexpected()),
     }
 }
 

@@ -145,7 +145,10 @@ pub(crate) fn required_permission(route: Route, method: &str) -> Permission {
         ) => CheckedByServer,
         // Depends on the event's name; lists are filtered.
         Route::Event(Event::Fire | Event::List) => CheckedByHandler,
-        Route::Acl(route) => acl_permission(route, is_read),
+        Route::Acl(route) => acl_permission(
+            route,
+            Agent(Resource::Acl, if is_read { Read } else { Write }),
+        ),
         Route::Tokens(Tokens::SetAgentToken) => Host(Resource::Agent, Write),
         // Anybody may ask what their own token allows. The handler has it resolved in the request's datacenter.
         Route::Tokens(Tokens::Authorize) => CheckedByServer,
@@ -165,18 +168,11 @@ pub(crate) fn required_permission(route: Route, method: &str) -> Permission {
 
 /// As [`required_permission`], for a request to another datacenter, where the token may have other permissions.
 pub(super) fn remote_permission(route: Route, method: &str) -> Permission {
-    // No server is asked for these.
-    let is_constant = matches!(
-        route,
-        Route::Acl(
-            Acl::TemplatedPolicies | Acl::TemplatedPolicyByName | Acl::TemplatedPolicyPreview
-        )
-    );
-    let is_forwarded = matches!(
-        route,
-        Route::Acl(_) | Route::Snapshot | Route::Event(Event::Fire)
-    );
-    if (is_forwarded && !is_constant) || is_operator_summary(route) {
+    if let Route::Acl(route) = route {
+        acl_permission(route, CheckedByServer)
+    } else if matches!(route, Route::Snapshot | Route::Event(Event::Fire))
+        || is_operator_summary(route)
+    {
         CheckedByServer
     } else {
         required_permission(route, method)
@@ -191,7 +187,8 @@ fn is_operator_summary(route: Route) -> bool {
     )
 }
 
-fn acl_permission(route: Acl, is_read: bool) -> Permission {
+/// `for_objects` is the permission of the routes that read or write stored ACL objects.
+fn acl_permission(route: Acl, for_objects: Permission) -> Permission {
     match route {
         // Bootstrap is protected by the reset index, and a token may always read itself.
         Acl::Bootstrap | Acl::TokenSelf => CheckedByServer,
@@ -218,8 +215,8 @@ fn acl_permission(route: Acl, is_read: bool) -> Permission {
         | Acl::AuthMethod
         | Acl::BindingRules
         | Acl::BindingRuleCreate
-        | Acl::BindingRule => Agent(Resource::Acl, if is_read { Read } else { Write }),
-        // Templates are constants of the program.
+        | Acl::BindingRule => for_objects,
+        // Templates are constants of the program, so no server is asked.
         Acl::TemplatedPolicies | Acl::TemplatedPolicyByName | Acl::TemplatedPolicyPreview => {
             Agent(Resource::Acl, Read)
         }

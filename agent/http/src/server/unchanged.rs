@@ -56,7 +56,28 @@ impl Cause {
                 Self::Selection
             }
             Route::Catalog(_) | Route::Health(_) | Route::Session(_) if has_acls => Self::Token,
-            _ => return None,
+            Route::Kv
+            | Route::History(_)
+            | Route::Undo(_)
+            | Route::Status(_)
+            | Route::Agent(_)
+            | Route::Local(_)
+            | Route::Catalog(_)
+            | Route::Health(_)
+            | Route::Session(_)
+            | Route::Operator(_)
+            | Route::Query(_)
+            | Route::Coordinate(_)
+            | Route::Config(_)
+            | Route::Connect(_)
+            | Route::Event(_)
+            | Route::Mesh(_)
+            | Route::Ui(_)
+            | Route::Snapshot
+            | Route::Txn
+            | Route::Acl(_)
+            | Route::Tokens(_)
+            | Route::Unsupported(_) => return None,
         };
         (request.method == Method::GET).then_some(cause)
     }

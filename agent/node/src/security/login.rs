@@ -183,7 +183,12 @@ impl Server {
     async fn propose_acl(&self, step: AclCommand, deadline: Instant) -> Result<(), Error> {
         match self.propose_own(Command::Acl(step), deadline).await? {
             Outcome::Error { text, .. } => Err(Error::Refused(text)),
-            _ => Ok(()),
+            Outcome::Done => Ok(()),
+            Outcome::Bool(_)
+            | Outcome::SessionId(_)
+            | Outcome::Txn(_)
+            | Outcome::TxnFailed(_)
+            | Outcome::Virtual { .. } => Err(Error::Unknown),
         }
     }
 }

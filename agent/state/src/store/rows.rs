@@ -1,0 +1,34 @@
+//! Looks up single rows by their key. The owners of these rows decide whether a write is authorized.
+
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use super::{Check, Node, PreparedQuery, Service, Store};
+
+impl Store {
+    /// The node with this name, in any letter case.
+    pub fn node_row(&self, node: &str) -> Option<Arc<Node>> {
+        Some(self.tables.catalog.node_row(node)?.node.clone())
+    }
+
+    /// The instance with this ID on a node.
+    pub fn service_row(&self, node: &str, id: &str) -> Option<Arc<Service>> {
+        self.tables
+            .catalog
+            .node_row(node)?
+            .services
+            .get(id)
+            .cloned()
+    }
+
+    /// The check with this ID on a node.
+    pub fn check_row(&self, node: &str, id: &str) -> Option<Arc<Check>> {
+        self.tables.catalog.node_row(node)?.checks.get(id).cloned()
+    }
+
+    /// The prepared query with this ID, not one with such a name.
+    pub fn prepared_query(&self, id: Uuid) -> Option<Arc<PreparedQuery>> {
+        self.tables.prepared.rows.get(&id).cloned()
+    }
+}
