@@ -50,12 +50,14 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
             let is_lost = reply
                 .as_ref()
                 .is_err_and(agent_rpc::Error::is_unknown_token);
-            let is_in_file = local
-                .table()
-                .checks
-                .get(&check.id)
-                .is_some_and(|own| own.source == Source::File);
-            if token != CatalogToken::Agent && (is_lost || is_in_file) {
+            let is_in_file = || {
+                local
+                    .table()
+                    .checks
+                    .get(&check.id)
+                    .is_some_and(|own| own.source == Source::File)
+            };
+            if token != CatalogToken::Agent && (is_lost || is_in_file()) {
                 next = Some(CatalogToken::Agent);
             }
             match reply {
