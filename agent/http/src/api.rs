@@ -132,6 +132,7 @@ api_of_node! {
     fn announced_primary(&self) -> Option<String>, in membership;
     fn has_acls(&self) -> bool;
     fn inherits_policy(&self) -> bool;
+    fn inherits_intention_policy(&self) -> bool;
     fn pools(&self) -> Members, in membership;
     fn linger_after_leave(&self) -> ();
     fn local_member(&self) -> Arc<Member>, in membership;

@@ -439,9 +439,7 @@ impl<A: Api> Server<A> {
 
     /// Whether services may connect where no intention matches: `default_intention_policy`, or else the policy in force.
     pub(super) fn intentions_allow_by_default(&self) -> bool {
-        let settings = self.settings();
-        settings.intentions_allow_by_default
-            && (settings.has_intention_policy || !self.api.inherits_policy())
+        self.settings().intentions_allow_by_default && !self.api.inherits_intention_policy()
     }
 
     /// Dispatches a request to its datacenter, with its token's permissions if it has one.

@@ -51,6 +51,7 @@ pub use proxies::Proxies;
 pub use route::found::{Found, Version, WholeCatalog};
 pub use route::snapshot::Snapshot;
 pub use route::{CacheControl, Route};
+pub use security::access::policy::InheritedDenial;
 pub use security::certificates::LeafWatch;
 pub use security::tokens::{AgentTokens, TokenUse};
 pub use start::encryption as gossip_encryption;
@@ -285,6 +286,16 @@ impl Node {
     /// Whether this is a client whose servers have stricter ACL settings than its own configuration.
     pub fn inherits_policy(&self) -> bool {
         self.inner.resolver.policy.is_inherited()
+    }
+
+    /// Whether this is a client that denies connections without a matching intention because its servers do.
+    pub fn inherits_intention_policy(&self) -> bool {
+        self.inner.resolver.policy.denies_connections()
+    }
+
+    /// Reports changes of the policy that a client inherits. `None` on a server.
+    pub fn watch_inherited_policy(&self) -> Option<watch::Receiver<Option<InheritedDenial>>> {
+        self.inner.resolver.policy.watch()
     }
 
     /// The caller's permissions for the administration of this agent, to which only its own configuration applies.

@@ -32,7 +32,7 @@ use super::{
     AgentTokens, Caller, Health, Inner, Limiter, Membership, Node, Phase, Proxies, Router, Scope,
     Server, TokenResolver, listen,
 };
-use crate::security::access::policy::{EffectivePolicy, POLICY_TAG};
+use crate::security::access::policy::{EffectivePolicy, INTENTION_POLICY_TAG, POLICY_TAG};
 use agent_config::{AclReplication, Bootstrap, Config};
 use agent_env::Env;
 use agent_gossip::{self, Gossip, Tags};
@@ -560,6 +560,9 @@ fn tags(config: &Config, node_id: Uuid) -> Tags {
     if !config.server {
         put("role", "node".to_owned());
         return tags;
+    }
+    if let Some(policy) = config.default_intention_policy {
+        put(INTENTION_POLICY_TAG, policy.name().to_owned());
     }
     put("role", "consul".to_owned());
     put("port", config.ports.server.to_string());

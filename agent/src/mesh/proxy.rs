@@ -16,7 +16,7 @@ use super::inputs::{Changes, Inputs, WithoutWaiting};
 use super::read::{Observation, Topic};
 use super::session::until;
 use super::watches::Trouble;
-use crate::node::{Error, Node};
+use crate::node::{Error, InheritedDenial, Node};
 use agent_acl::{Access, Permissions, Resource};
 use agent_local::LocalView;
 use agent_state::Service;
@@ -37,6 +37,7 @@ pub(super) struct Proxy {
     plane: Arc<ControlPlane>,
     id: String,
     registry: Registry,
+    inherited_policy: Option<watch::Receiver<Option<InheritedDenial>>>,
     envoy_version: Option<SemanticVersion>,
     inputs: Inputs,
     /// What the configuration was built from.
@@ -107,6 +108,7 @@ impl Proxy {
             }
             name => Registry::Catalog(name.to_owned()),
         };
+        let inherited_policy = caller.watch_inherited_policy();
         let subscriber = plane.watches.new_subscriber(caller);
         subscriber.changed.notify_one();
         Ok(Self {
@@ -114,6 +116,7 @@ impl Proxy {
             plane,
             id: envoy.id.clone(),
             registry,
+            inherited_policy,
             envoy_version: envoy.version(),
             built_for: None,
             is_outdated: false,
@@ -199,10 +202,12 @@ impl Proxy {
 
     /// Waits until [`Proxy::update`] is due.
     pub(super) async fn changed(&mut self) {
+        let new_policy = async { self.inherited_policy.as_mut()?.changed().await.ok() };
         tokio::select! {
             biased;
             () = self.inputs.subscriber.changed.notified() => {}
             () = self.registry.changed() => {}
+            Some(()) = new_policy => {}
             () = until(self.next_check) => {}
         }
     }
@@ -365,7 +370,8 @@ impl Proxy {
                 .map(|domain| domain.trim_end_matches('.').to_owned())
                 .collect(),
             address: config.advertise_addr,
-            allows_by_default: config.intentions_allow_by_default(),
+            allows_by_default: config.intentions_allow_by_default()
+                && !self.node().inherits_intention_policy(),
             uses_central_config: config.enable_central_service_config || !self.is_local(),
             exposed_checks: match self.is_local() {
                 true => self.local().exposed_checks(self.id()),

@@ -367,7 +367,7 @@ pub(crate) async fn authorize<A: Api>(
     let headers = headers.with_effective_consistency();
     let (authorized, reason) = match decision {
         None => (
-            server.settings().intentions_allow_by_default,
+            server.intentions_allow_by_default(),
             match server.settings().has_intention_policy {
                 true => "Default intention policy".to_owned(),
                 false => "Default behavior configured by ACLs".to_owned(),

@@ -233,7 +233,9 @@ fn agent_permission(route: AgentRoute) -> Permission {
         // The log names services, checks and nodes.
         AgentRoute::Monitor => Agent(Resource::Agent, Read),
         AgentRoute::Members => CheckedByHandler,
-        AgentRoute::Join | AgentRoute::Leave | AgentRoute::Reload => Host(Resource::Agent, Write),
+        AgentRoute::Join | AgentRoute::Reload => Host(Resource::Agent, Write),
+        // Leaving removes the instances and sessions of every team on this node.
+        AgentRoute::Leave => Agent(Resource::Agent, Write),
         AgentRoute::ForceLeave => Agent(Resource::Operator, Write),
         AgentRoute::Host => Host(Resource::Operator, Read),
     }

@@ -87,6 +87,10 @@ impl Api for Arc<FakeNode> {
         false
     }
 
+    fn inherits_intention_policy(&self) -> bool {
+        false
+    }
+
     fn inherits_policy(&self) -> bool {
         false
     }

@@ -92,7 +92,7 @@ pub(super) fn acl_mismatch(observed: &ClusterObservations) -> Option<Problem> {
     ))];
     steps.extend(reveal(&names));
     let what = format!(
-        "The ACL settings of these clients differ from those of the servers: {}. A client's own settings decide who may administer it, and whether its proxies accept connections that match no intention.",
+        "The ACL settings of these clients differ from those of the servers: {}. A client's own settings decide who may reload it, join it to other agents, and set its tokens.",
         list(&names)
     );
     Some(Problem::new(

@@ -10,6 +10,10 @@ const DENY: &str = r#"enabled = true default_policy = "deny""#;
 
 /// Starts or restarts the server A or the client D with these ACL settings, and the management token as its own.
 fn restart(cluster: &mut Cluster, name: &str, settings: &str) {
+    restart_with_flags(cluster, name, settings, &[]);
+}
+
+fn restart_with_flags(cluster: &mut Cluster, name: &str, settings: &str, flags: &[&str]) {
     let acl = format!(
         r#"-hcl=acl {{ {settings} tokens {{ initial_management = "{ROOT}" agent = "{ROOT}" }} }}"#
     );
@@ -18,8 +22,8 @@ fn restart(cluster: &mut Cluster, name: &str, settings: &str) {
         cluster[name].kill();
     }
     match name {
-        "A" => cluster[name].start(&["-server", "-bootstrap", &acl]),
-        _ => cluster[name].start(&[&join, &acl]),
+        "A" => cluster[name].start(&[&["-server", "-bootstrap", &acl], flags].concat()),
+        _ => cluster[name].start(&[&[join.as_str(), &acl], flags].concat()),
     }
     cluster[name].wait_until_up();
 }
@@ -161,6 +165,35 @@ fn client_without_the_default_policy_protects_the_data_of_the_cluster() {
         for line in ["GET agent/self", "GET agent/metrics", "PUT agent/reload"] {
             assert_eq!(status(cluster, "", line), 200, "{line}");
         }
+        assert_eq!(
+            ["", &web, ROOT].map(|token| status(cluster, token, "PUT agent/leave")),
+            [403, 403, 200]
+        );
+    }
+}
+
+#[test]
+fn client_denies_connections_like_its_servers_unless_an_intention_policy_allows_them() {
+    let allow = &["-default-intention-policy=allow"][..];
+    let connection =
+        json!({"Target": "db", "ClientCertURI": "spiffe://test.consul/ns/default/dc/dc1/svc/web"});
+    for (server, client, is_allowed) in [
+        (&[][..], &[][..], false),
+        (allow, &[], true),
+        (&[], allow, true),
+    ] {
+        let mut cluster = Cluster::new();
+        restart_with_flags(&mut cluster, "A", DENY, server);
+        restart_with_flags(&mut cluster, "D", ALLOW, client);
+        wait_for(&cluster, ROOT, "PUT kv/ready", 200);
+        wait_for(&cluster, "", "PUT event/fire/deploy", 403);
+
+        let reply = send(&cluster, ROOT, "POST agent/connect/authorize", &connection);
+        assert_eq!(
+            reply.json()["Authorized"],
+            is_allowed,
+            "{server:?} {client:?}"
+        );
     }
 }
 

@@ -3,7 +3,7 @@
 //!
 //! A policy of `None` means that ACLs are disabled. It is less strict than any other.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio::sync::watch;
@@ -18,6 +18,18 @@ use agent_raft::run_blocking;
 /// Gossip tag with `acl.default_policy` of an agent that has ACLs enabled.
 pub(crate) const POLICY_TAG: &str = "acl_policy";
 
+/// Gossip tag with `default_intention_policy` of a server that has this setting.
+pub(crate) const INTENTION_POLICY_TAG: &str = "intention_policy";
+
+/// What a client denies by default because its servers do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum InheritedDenial {
+    /// Access to the cluster's data. The servers have `default_intention_policy = "allow"`.
+    Data,
+    /// That access, and connections that match no intention.
+    DataAndConnections,
+}
+
 /// The ACL settings that a member announces. The stricter ones are the greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Announced {
@@ -29,8 +41,10 @@ pub(crate) enum Announced {
 /// The policy in force on this agent.
 pub(crate) struct EffectivePolicy {
     own: Option<DefaultPolicy>,
+    /// Whether this agent has its own `default_intention_policy`.
+    has_intention_policy: bool,
     /// The servers' policy while it is stricter. Only a client has this channel.
-    stricter: Option<watch::Sender<Option<DefaultPolicy>>>,
+    stricter: Option<watch::Sender<Option<InheritedDenial>>>,
     /// Keeps `stricter`, so that a restarted client is not open until it has joined.
     file: PathBuf,
 }
@@ -47,30 +61,73 @@ impl Announced {
     /// The strictest settings that at least half of the servers have, failed ones included. Neither an outage nor one
     /// misconfigured server of three opens or closes the clients.
     pub(crate) fn by_servers(members: &[Arc<Member>]) -> Option<Self> {
-        let servers = members
-            .iter()
-            .filter(|member| member.status != Status::Left && server_addr(member).is_some());
-        let mut all: Vec<_> = servers.map(|server| Self::by(server)).collect();
-        all.sort_unstable();
-        all.get(all.len() / 2).copied()
+        median_of_servers(members, Self::by)
+    }
+}
+
+impl InheritedDenial {
+    fn by_servers(members: &[Arc<Member>]) -> Self {
+        let policy = |server: &Member| {
+            let name = server.tags.get(INTENTION_POLICY_TAG);
+            name.or_else(|| server.tags.get(POLICY_TAG))
+                .and_then(DefaultPolicy::parse)
+        };
+        if median_of_servers(members, policy).flatten() == Some(DefaultPolicy::Deny) {
+            Self::DataAndConnections
+        } else {
+            Self::Data
+        }
+    }
+
+    /// A file that cannot be read denies everything.
+    fn load(env: &Env, file: &Path) -> Option<Self> {
+        if env
+            .disk
+            .read(file)
+            .is_ok_and(|content| content == Self::Data.file_content())
+        {
+            Some(Self::Data)
+        } else {
+            env.disk.exists(file).then_some(Self::DataAndConnections)
+        }
+    }
+
+    fn file_content(self) -> &'static [u8] {
+        match self {
+            Self::Data => b"deny, except connections",
+            Self::DataAndConnections => b"deny",
+        }
     }
 }
 
 impl EffectivePolicy {
     pub(crate) fn load(env: &Env, config: &Config) -> Arc<Self> {
         let file = config.data_dir.join("acl-server-policy");
-        let stricter = (!config.server)
-            .then(|| watch::Sender::new(env.disk.exists(&file).then_some(DefaultPolicy::Deny)));
+        let stricter =
+            (!config.server).then(|| watch::Sender::new(InheritedDenial::load(env, &file)));
         Arc::new(Self {
             own: config.acl.enabled.then_some(config.acl.default_policy),
+            has_intention_policy: config.default_intention_policy.is_some(),
             stricter,
             file,
         })
     }
 
     pub(crate) fn get(&self) -> Option<DefaultPolicy> {
-        self.own
-            .max(self.stricter.as_ref().and_then(|policy| *policy.borrow()))
+        self.own.max(self.denial().map(|_| DefaultPolicy::Deny))
+    }
+
+    fn denial(&self) -> Option<InheritedDenial> {
+        *self.stricter.as_ref()?.borrow()
+    }
+
+    /// Whether the servers' policy denies the connections that match no intention.
+    pub(crate) fn denies_connections(&self) -> bool {
+        !self.has_intention_policy && self.denial() == Some(InheritedDenial::DataAndConnections)
+    }
+
+    pub(crate) fn watch(&self) -> Option<watch::Receiver<Option<InheritedDenial>>> {
+        self.stricter.as_ref().map(watch::Sender::subscribe)
     }
 
     /// Whether the servers' policy replaces that of this agent's configuration.
@@ -96,13 +153,16 @@ impl EffectivePolicy {
         servers.mark_changed();
         let update = async {
             while servers.changed().await.is_ok() {
-                let policy = match Announced::by_servers(&lan.servers()) {
+                let members = lan.servers();
+                let policy = match Announced::by_servers(&members) {
                     None | Some(Announced::Enabled(None)) => continue,
                     // While the servers allow by default, a client without ACLs must keep working in an outage.
                     Some(Announced::Disabled | Announced::Enabled(Some(DefaultPolicy::Allow))) => {
                         None
                     }
-                    Some(Announced::Enabled(deny)) => deny.filter(|_| deny != self.own),
+                    Some(Announced::Enabled(deny)) => {
+                        (deny != self.own).then(|| InheritedDenial::by_servers(&members))
+                    }
                 };
                 stricter.send_if_modified(|known| std::mem::replace(known, policy) != policy);
             }
@@ -114,21 +174,34 @@ impl EffectivePolicy {
         }
     }
 
-    async fn store(&self, env: &Env, policy: Option<DefaultPolicy>) {
-        if let Some(name) = policy.map(DefaultPolicy::name) {
-            tracing::warn!(target: "acl", "applying the stricter ACL settings of the servers: set acl.enabled = true and acl.default_policy = {name:?} on this client");
+    async fn store(&self, env: &Env, policy: Option<InheritedDenial>) {
+        if policy.is_some() {
+            tracing::warn!(target: "acl", "applying the stricter ACL settings of the servers: set acl.enabled = true and acl.default_policy = \"deny\" on this client");
         }
 
         let disk = env.disk.clone();
         let file = self.file.clone();
         let stored = run_blocking(disk.wants_threads(), move || match policy {
-            Some(policy) => write_atomic(&*disk, &file, policy.name().as_bytes()),
+            Some(policy) => write_atomic(&*disk, &file, policy.file_content()),
             None => disk.remove_file(&file),
         });
         if let Ok(Err(error)) = stored.await {
             tracing::warn!(target: "acl", "failed to store the default policy of the servers in {}: {error}", self.file.display());
         }
     }
+}
+
+/// The greatest value that at least half of the servers reach, failed ones included.
+fn median_of_servers<T: Ord + Copy>(
+    members: &[Arc<Member>],
+    value: impl Fn(&Member) -> T,
+) -> Option<T> {
+    let servers = members
+        .iter()
+        .filter(|member| member.status != Status::Left && server_addr(member).is_some());
+    let mut all: Vec<_> = servers.map(|server| value(server)).collect();
+    all.sort_unstable();
+    all.get(all.len() / 2).copied()
 }
 
 #[cfg(test)]
