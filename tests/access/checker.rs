@@ -58,6 +58,7 @@ pub(crate) struct Checker {
     /// The accepted writes, to explain a changed row.
     writes: Vec<String>,
     fresh_markers: usize,
+    fresh_numbers: usize,
 }
 
 impl Checker {
@@ -74,7 +75,14 @@ impl Checker {
         let constants = [
             ("certificate", pair.cert.pem()),
             ("privatekey", pair.signing_key.serialize_pem()),
-            ("publickey", pair.signing_key.public_key_pem()),
+            (
+                "publickey",
+                rcgen::KeyPair::generate().expect("a key").public_key_pem(),
+            ),
+            (
+                "secretkey",
+                include_str!("../../agent/acl/src/login/tests/client_key.pem").to_owned(),
+            ),
             ("gossipkey", GOSSIP_KEY.to_owned()),
             (
                 "domain",
@@ -98,6 +106,7 @@ impl Checker {
             known: BTreeSet::new(),
             writes: Vec::new(),
             fresh_markers: 0,
+            fresh_numbers: 0,
         }
     }
 
@@ -109,6 +118,22 @@ impl Checker {
             '~' => {
                 self.fresh_markers += 1;
                 format!("{writer}{}-{:06}", set.number, self.fresh_markers)
+            }
+            '%' => {
+                // Odd, so that no size in bytes equals it, and a duration has no final zero to drop.
+                let number = if writer == FIRST_TEAM {
+                    self.fresh_numbers += 1;
+                    2 * self.fresh_numbers + 1
+                } else {
+                    1
+                };
+                match name {
+                    "" => (731_900_000 + number).to_string(),
+                    _ if name.ends_with("time") => {
+                        format!("9h7m{}.{:03}s", number / 1000, number % 1000)
+                    }
+                    _ => (62_000 + number).to_string(),
+                }
             }
             '^' => self.value('@', name, set.neighbour(), writer),
             _ if name.starts_with(char::is_uppercase) => self
@@ -147,8 +172,14 @@ impl Checker {
     pub(crate) fn creation(&mut self, line: &Line, set: Set) -> Request {
         let text = line.expand(|sign, name| {
             let value = self.value(sign, name, set, set.team);
-            if sign != '$' && set.team == FIRST_TEAM {
-                self.markers.add(name, &value, &line.permission);
+            // Of the constants, only keys and certificates are markers, by one line of their PEM.
+            let marker = if sign == '$' {
+                value.split("\\n").nth(2)
+            } else {
+                Some(value.as_str())
+            };
+            if let Some(marker) = marker.filter(|_| set.team == FIRST_TEAM) {
+                self.markers.add(name, marker, &line.permission);
             }
             value
         });
@@ -183,8 +214,13 @@ impl Checker {
 
     /// Sends a request with a token of the second team, and checks its status and markers.
     pub(crate) fn attempt(&mut self, line: &Line, set: Set, agent: &str, token: &Token) {
-        // A client's own file decides who may stop it, configure it and list its gossip members.
+        // The second team may administer its own clients. Their files let anybody do so, except to stop them or read their logs.
+        let is_closed = token.name == "none"
+            && ["/v1/agent/leave", "/v1/agent/monitor"]
+                .iter()
+                .any(|route| line.template.starts_with(route));
         let is_open = LAX_CLIENTS.contains(&agent)
+            && !is_closed
             && (line.is_local()
                 || CHECKED_BY_CLIENT
                     .iter()

@@ -7,6 +7,7 @@
 //! not their timing. `AGENT=PATH` checks another binary.
 
 mod checker;
+mod fields;
 mod model;
 mod table;
 mod wire;
@@ -85,6 +86,7 @@ fn run(seed: u64) -> usize {
     }
     checker.compare_rows();
 
+    checker.proxies_deny_by_default();
     checker.owner_makes_every_change();
     checker.violations.len()
 }
@@ -211,6 +213,13 @@ impl Checker {
             }
         }
         self.expect_all_markers("no row has", &found);
+        for field in fields::unmarked(&self.rows, &self.markers) {
+            self.report(
+                "control",
+                &field,
+                &format!("{field} needs a marker in objects.txt, or a reason in unmarked.txt"),
+            );
+        }
     }
 
     fn expect_all_markers(&mut self, problem: &str, found: &BTreeMap<String, usize>) {
@@ -249,6 +258,11 @@ impl Checker {
 
     fn owner_sees_every_marker(&mut self) {
         self.world.settle(&[CLIENT]);
+        self.world.wait_for(
+            CLIENT,
+            "/v1/coordinate/nodes",
+            &self.names[&(UNNAMED, "spare".to_owned())],
+        );
         let mut found = BTreeMap::new();
         for line in REQUESTS
             .iter()
@@ -366,6 +380,31 @@ impl Checker {
             let agent = *self.random.pick(&agents);
             let token = self.draw_token();
             self.attempt(&line, set, agent, &token);
+        }
+    }
+
+    /// A proxy that denies by default lists the allowed sources, and any other lists the denied ones.
+    fn proxies_deny_by_default(&mut self) {
+        let intentions = r#"/v1/config {"Kind":"service-intentions","Name":"jade-guarded",
+            "Sources":[{"Name":"friend","Action":"allow"},{"Name":"stranger","Action":"deny"}]}"#;
+        let proxy = r#"/v1/agent/service/register {"Kind":"connect-proxy","Name":"jade-guard","Port":7,
+            "Proxy":{"DestinationServiceName":"jade-guarded"}}"#;
+        self.world.manage(LEADER, "PUT", intentions);
+        self.world.wait_for(
+            FOLLOWER,
+            "/v1/config/service-intentions?stale",
+            "jade-guarded",
+        );
+        for agent in LAX_CLIENTS {
+            self.world.manage(agent, "PUT", proxy);
+            let config = self.world.manage(agent, "XDS", "jade-guard").body;
+            if !config.contains("svc/friend") || config.contains("svc/stranger") {
+                self.report(
+                    "proxy",
+                    agent,
+                    &format!("a proxy of {agent} allows connections that match no intention"),
+                );
+            }
         }
     }
 

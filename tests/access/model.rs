@@ -19,8 +19,9 @@ const GLOBAL: [&str; 5] = ["acl", "operator", "mesh", "keyring", "peering"];
 /// What a route shows beyond the permission of an object, as in Consul: a part of the request, the permission that
 /// suffices, and the name or usual permission of the markers.
 const DISCLOSURES: &[(&str, &str, &str)] = &[
-    // Whoever knows the name of a prepared query may execute it, and learns which service it looks for.
+    // Whoever knows the name of a prepared query may execute it, and learns its service and its DNS TTL.
     ("/execute", "any", "db"),
+    ("/execute", "any", "dnstime"),
     // The health of an instance includes the checks of its agent.
     ("/v1/agent/health/", "any", "agent-check:read"),
     ("/GetEnvoyBootstrapParams", "service:read", "nodeuuid"),
@@ -181,7 +182,7 @@ pub(crate) fn is_of_second_team(row: &Value) -> bool {
 /// A value that only the first team's objects contain.
 #[derive(Default)]
 pub(crate) struct Marker {
-    /// Its name in the tables; empty for `~`.
+    /// Its name in the tables; empty for `~` and `%`.
     pub(crate) name: String,
     /// The permissions of the objects that contain it. Each of them reveals it.
     pub(crate) permissions: BTreeSet<String>,
@@ -220,12 +221,22 @@ impl Markers {
             .to_owned(),
         );
 
+        let after = |starts: &[&str]| -> Vec<String> {
+            starts
+                .iter()
+                .map(|start| format!("{start}{value}"))
+                .collect()
+        };
+        let in_field = |field: &str| after(&[&format!("{field}\":"), &format!("{field}\": ")]);
         let spellings = match name {
+            // The same digits may occur by chance inside a longer number.
+            "" if value.parse::<u32>().is_ok() => after(&[":", " ", "[", ",", "=", "\""]),
             "" => vec![
                 value.to_owned(),
                 base64::prelude::BASE64_STANDARD.encode(value),
             ],
-            _ if name.ends_with("port") => vec![format!("Port\":{value}")],
+            _ if name.ends_with("port") => in_field("Port"),
+            _ if name.starts_with(char::is_uppercase) => in_field(name),
             _ => vec![value.to_owned(), value.to_uppercase()],
         };
         for spelling in spellings.into_iter().map(String::into_bytes) {

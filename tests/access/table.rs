@@ -9,11 +9,14 @@
 //! | `@NAME` | the same in upper case |
 //! | `^name` | the corresponding name of the second team |
 //! | `~` | a marker that appears nowhere else |
+//! | `%`, `%time` | the same as a number or, if the name ends in `time`, a duration |
+//! | `%Field` | the same as a 16-bit number, which counts only in a field whose name ends in `Field` |
 //! | `$name` | a constant of the run; a line with `$kind` is repeated for each kind of config entry |
 //! | option `>name` | the ID in the response becomes `@name` |
 //! | option `once` | only the first set of objects has this object |
 //! | option `both` | the second team has such an object from the start |
 //! | option `=404`, `=any` | the status that the owner gets, if it is not 200 |
+//! | line `= <name> TEXT` | the text that replaces `<name>` in the following lines |
 //! | line `? a b=1` | the parameters that a seed may add to the following requests |
 
 use std::sync::LazyLock;
@@ -81,7 +84,7 @@ impl Line {
         let mut rest = self.template.as_str();
         while let Some(at) = rest
             .bytes()
-            .position(|byte| matches!(byte, b'@' | b'^' | b'~' | b'$'))
+            .position(|byte| matches!(byte, b'@' | b'^' | b'~' | b'%' | b'$'))
         {
             let (name, after) = split_name(&rest[at + 1..]);
             text += &rest[..at];
@@ -99,11 +102,25 @@ fn split_name(text: &str) -> (&str, &str) {
 fn parse(table: &str) -> Vec<Line> {
     let table = table.replace("\n    ", "");
     let mut parameters = Vec::new();
+    let mut fragments: Vec<(String, String)> = Vec::new();
     let mut lines = Vec::new();
     for text in table
         .lines()
         .filter(|text| !text.is_empty() && !text.starts_with('#'))
     {
+        let text = fragments
+            .iter()
+            .fold(text.to_owned(), |text, (name, fragment)| {
+                text.replace(name, fragment)
+            });
+        if let Some((name, fragment)) = text
+            .strip_prefix("= ")
+            .and_then(|rest| rest.split_once(' '))
+        {
+            fragments.push((name.to_owned(), fragment.to_owned()));
+            continue;
+        }
+
         let mut words = text.split(' ').map(str::to_owned).peekable();
         let permission = words.next().expect("a first word");
         if permission == "?" {

@@ -14,8 +14,11 @@ use tests::{Connection, DEADLINE, resolve_at};
 
 pub(crate) const DNS_QUERY: &str = "/hashicorp.consul.dns.DNSService/Query";
 
-/// Routes whose responses do not end. Only their status is read.
-const STREAMS: [&str; 2] = ["/v1/agent/monitor", "/v1/agent/metrics/stream"];
+/// An endless response, of which the first report is read.
+const METRICS_STREAM: &str = "/v1/agent/metrics/stream";
+
+/// An endless response, of which only the status is read. It may stay silent, and `agent:read` grants the whole log.
+const LOG_STREAM: &str = "/v1/agent/monitor";
 
 /// The xDS resources that a proxy asks for, in Envoy's order.
 const XDS_TYPES: [&str; 3] = [
@@ -83,13 +86,18 @@ impl Request {
         let sign = if path.contains('?') { '&' } else { '?' };
         let path = format!("{path}{sign}dc={}&token={secret}", self.datacenter);
         let connect = || Connection::open((self.agent, 8500).into(), DEADLINE);
-        if STREAMS.iter().any(|stream| path.starts_with(stream))
-            && connect()?.open_stream(&path).is_ok()
-        {
-            return Ok(Response {
-                status: 200,
-                ..Response::default()
-            });
+        if path.starts_with(METRICS_STREAM) || path.starts_with(LOG_STREAM) {
+            let mut stream = connect()?;
+            if stream.open_stream(&path).is_ok() {
+                let mut response = Response {
+                    status: 200,
+                    ..Response::default()
+                };
+                if path.starts_with(METRICS_STREAM) {
+                    response.body = String::from_utf8(stream.next_lines()?.context("no report")?)?;
+                }
+                return Ok(response);
+            }
         }
 
         let reply = connect()?.request(method, &path, body.as_bytes())?;

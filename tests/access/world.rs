@@ -258,6 +258,8 @@ impl World {
         let mut rows = BTreeSet::new();
         for (agent, paths) in [
             (CLIENT, local),
+            // Only an agent with a matching service keeps this event.
+            (CLIENT, "event/list?name=ruby-filtered0"),
             (LEADER, local),
             (REMOTE, local),
             (LEADER, stored),
@@ -300,7 +302,7 @@ impl World {
                     // The leader keeps the status of members, gateways and routes up to date.
                     if row["CheckID"] == "serfHealth" || row["Status"].is_object() {
                         for field in ["Status", "Output", "ModifyIndex"] {
-                            row[field].take();
+                            row.as_object_mut().expect("an object").remove(field);
                         }
                     }
                     if !model::is_of_second_team(&row) {
