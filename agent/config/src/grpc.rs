@@ -144,12 +144,22 @@ mod tests {
     }
 
     #[test]
-    fn the_automatic_certificate_is_used_on_request_only() {
-        let client = r#"ports { grpc_tls = 8503 } auto_encrypt { tls = true } tls { defaults { ca_file = "ca" }"#;
-        assert_eq!(loaded(&format!("{client} }}")).config.tls.grpc, None);
-        let tls = loaded(&format!("{client} grpc {{ use_auto_cert = true }} }}"))
-            .config
-            .tls;
-        assert!(tls.grpc.is_some() && tls.grpc_uses_auto_cert);
+    fn use_auto_cert_affects_only_the_plaintext_port() {
+        for (setting, plaintext) in [
+            ("", Some(8502)),
+            ("use_auto_cert = false", Some(8502)),
+            ("use_auto_cert = true", None),
+        ] {
+            let client = |ports: &str| {
+                let tls =
+                    format!(r#"tls {{ defaults {{ ca_file = "ca" }} grpc {{ {setting} }} }}"#);
+                loaded(&format!(
+                    "ports {{ {ports} }} auto_encrypt {{ tls = true }} {tls}"
+                ))
+                .config
+            };
+            assert!(client("grpc_tls = 8503").tls.grpc.is_some(), "{setting}");
+            assert_eq!(client("grpc = 8502").ports.grpc, plaintext, "{setting}");
+        }
     }
 }

@@ -15,9 +15,6 @@ pub struct Tls {
     /// TLS of gRPC; `None` without `ports.grpc_tls`, or if the settings are unusable. Block `tls.grpc` over
     /// `tls.defaults`.
     pub grpc: Option<TlsInterface>,
-    /// Whether gRPC presents the certificate of `auto_encrypt` if it has no files. Key `tls.grpc.use_auto_cert`. Default
-    /// false.
-    pub grpc_uses_auto_cert: bool,
     /// TLS of the servers' RPC: Raft and forwarded requests. Block `tls.internal_rpc` over `tls.defaults`.
     pub rpc: TlsInterface,
     /// Whether servers must have a certificate with the name `server.DATACENTER.DOMAIN`, both when they accept and when
@@ -102,7 +99,6 @@ pub(super) fn check(
         rpc: interface("internal_rpc", &rpc, auto.tls)?,
         https: interface("https", &https, auto.tls)?,
         grpc: grpc(layer, auto, warnings),
-        grpc_uses_auto_cert: grpc_uses_auto_cert(layer, auto),
         verify_server_hostname,
         https_handshake_timeout: at_least(
             "limits.https_handshake_timeout",
@@ -122,23 +118,21 @@ pub(super) fn check(
     Ok(tls)
 }
 
-/// Whether gRPC has a certificate, from files or from `auto_encrypt`.
+/// Whether a certificate is configured for gRPC: a file, or `use_auto_cert`.
 pub(super) fn grpc_has_certificate(layer: &Layer, auto: &AutoEncrypt) -> bool {
     let blocks = [&layer.tls.grpc, &layer.tls.defaults];
     let file = first_set(&blocks, |l| l.cert_file.clone());
-    file.is_some_and(|file| !file.is_empty()) || grpc_uses_auto_cert(layer, auto)
-}
-
-fn grpc_uses_auto_cert(layer: &Layer, auto: &AutoEncrypt) -> bool {
-    auto.tls && layer.tls.grpc.use_auto_cert == Some(true)
+    file.is_some_and(|file| !file.is_empty())
+        || (auto.tls && layer.tls.grpc.use_auto_cert == Some(true))
 }
 
 /// The settings of `ports.grpc_tls`. Unusable ones are no error, because release 0.2.0 started with them.
 fn grpc(layer: &Layer, auto: &AutoEncrypt, warnings: &mut Vec<String>) -> Option<TlsInterface> {
     layer.ports.grpc_tls.filter(|Number(port)| *port > 0)?;
-    if !grpc_has_certificate(layer, auto) {
+    // As in Consul, this port falls back to the certificate of `auto_encrypt`, whatever `use_auto_cert` says.
+    if !auto.tls && !grpc_has_certificate(layer, auto) {
         warnings.push(
-            "ports.grpc_tls is set, but there is no certificate, so every connection to it fails: set cert_file and key_file in tls.grpc or tls.defaults, or tls.grpc.use_auto_cert on a client with auto_encrypt.tls"
+            "ports.grpc_tls is set, but there is no certificate, so every connection to it fails: set cert_file and key_file in tls.grpc or tls.defaults, or auto_encrypt.tls on a client"
                 .to_owned(),
         );
         return None;
@@ -149,7 +143,7 @@ fn grpc(layer: &Layer, auto: &AutoEncrypt, warnings: &mut Vec<String>) -> Option
         ..layer.tls.grpc.clone()
     };
     let blocks = [&incoming_only, &layer.tls.defaults];
-    interface("grpc", &blocks, grpc_uses_auto_cert(layer, auto))
+    interface("grpc", &blocks, auto.tls)
         .inspect_err(|error| {
             warnings.push(format!("every connection to ports.grpc_tls fails: {error}"));
         })

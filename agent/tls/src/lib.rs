@@ -436,9 +436,7 @@ impl ActiveConfig {
             },
             https: https.map(|https| https.config),
             grpc: match &settings.grpc {
-                Some(tls) => {
-                    setup::grpc(tls, own.as_ref().filter(|_| settings.grpc_uses_auto_cert))?
-                }
+                Some(tls) => setup::grpc(tls, own.as_ref())?,
                 None => None,
             },
             for_checks: match settings.name_for_checks.clone() {
