@@ -22,6 +22,7 @@ mod entries;
 mod fields;
 mod keys;
 mod settings;
+mod unknown;
 
 /// The namespace and the partition that every Consul has.
 const DEFAULT: &str = "default";
@@ -92,6 +93,8 @@ struct Conversion {
 impl Conversion {
     fn add(&mut self, record: Record) {
         let Record { kind, value, .. } = record;
+        let unknown = unknown::fields(kind, &value);
+        let owner = (!unknown.is_empty()).then(|| name_of(&value));
         let is_default = |field| matches!(text_field(&value, field), "" | DEFAULT);
         let added = match is_default("Namespace") && is_default("Partition") {
             true => self.add_value(kind, value),
@@ -102,6 +105,10 @@ impl Conversion {
         };
         if let Err(Refused(reason, name)) = added {
             self.left_out.add(&type_name(kind), reason, &name);
+        } else if let Some(owner) = owner {
+            for path in unknown {
+                self.left_out.add_field(&type_name(kind), &path, &owner);
+            }
         }
     }
 
@@ -205,7 +212,7 @@ fn without_place(kind: u8) -> &'static str {
 
 /// What an object of Consul is called: its name, or else its id.
 fn name_of(value: &Value) -> String {
-    let names = ["Name", "Node", "Key", "ID"].map(|field| text_field(value, field));
+    let names = ["Name", "Node", "Key", "ID", "AccessorID"].map(|field| text_field(value, field));
     let name = names.into_iter().find(|name| !name.is_empty());
     name.unwrap_or_default().to_owned()
 }

@@ -11,9 +11,12 @@ const NAMES_MAX: usize = 5;
 /// Longest name in characters.
 const NAME_CHARS_MAX: usize = 200;
 
+/// Number of items from which further unknown fields share one item for each type.
+const ITEMS_MAX: usize = 200;
+
 /// Records that were not taken over, by type and reason.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LeftOut(BTreeMap<(String, &'static str), (usize, Vec<String>)>);
+pub struct LeftOut(BTreeMap<(String, String), (usize, Vec<String>)>);
 
 /// Records of one type that were left out for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,11 +35,24 @@ pub struct LeftOutItem {
 
 impl LeftOut {
     /// Adds a record. `name` may be empty.
-    pub fn add(&mut self, kind: &str, reason: &'static str, name: &str) {
-        let (count, names) = self.0.entry((kind.to_owned(), reason)).or_default();
+    pub fn add(&mut self, kind: &str, reason: &str, name: &str) {
+        let (count, names) = self
+            .0
+            .entry((kind.to_owned(), reason.to_owned()))
+            .or_default();
         *count += 1;
         if !name.is_empty() && names.len() < NAMES_MAX {
             names.push(name.chars().take(NAME_CHARS_MAX).collect());
+        }
+    }
+
+    /// Adds a field that was left out of the record `name`.
+    pub(crate) fn add_field(&mut self, kind: &str, path: &str, name: &str) {
+        let reason = "this version does not support the field";
+        if self.0.len() < ITEMS_MAX {
+            self.add(kind, &format!("{reason} {path:.NAME_CHARS_MAX$}"), name);
+        } else {
+            self.add(kind, reason, &format!("{name}: {path}"));
         }
     }
 
@@ -47,7 +63,7 @@ impl LeftOut {
             .map(|((kind, reason), (count, names))| LeftOutItem {
                 kind: kind.clone(),
                 count: *count,
-                reason: (*reason).to_owned(),
+                reason: reason.clone(),
                 names: names.clone(),
             })
             .collect()

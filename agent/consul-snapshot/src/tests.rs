@@ -474,6 +474,31 @@ fn unknown_types_are_named_and_skipped() {
 }
 
 #[test]
+fn named_ports_are_kept_and_unknown_fields_are_losses() {
+    let ports = json!([{"Name": "http", "Port": 80, "Default": true}, {"Name": "admin", "Port": 81, "Default": false, "New": 1}]);
+    let web = json!({"ID": "web", "Service": "web", "Port": 0, "Ports": ports, "Meta": {"a": "b"}, "Unset": {"Mode": ""}});
+    let role = json!({"Name": "r", "NodeIdentities": [{"NodeName": "n", "New": true}]});
+    let converted = convert_records(vec![
+        (
+            record::REGISTER,
+            message(json!({"Node": "n", "Service": web})),
+        ),
+        (record::KVS, message(json!({"Key": "k", "New": "x"}))),
+        (record::ACL_ROLE, message(role)),
+    ]);
+    let web = service(node(&converted.rows, "n"), "web");
+    assert_eq!((web.port, web.ports().len()), (80, 2));
+    assert_eq!(
+        lines(&converted.left_out),
+        [
+            "1 ACLRole: this version does not support the field NodeIdentities.New (r)",
+            "1 KVS: this version does not support the field New (k)",
+            "1 Register: this version does not support the field Service.Ports.New (n)",
+        ]
+    );
+}
+
+#[test]
 fn a_token_with_a_legacy_type_is_left_out_only_for_rules_of_its_own() {
     let management = vec![agent_state::GLOBAL_MANAGEMENT];
     for (kind, rules, wanted) in [

@@ -15,7 +15,8 @@ use super::fields::{is_unset, remove, row, set, text, without_unset};
 use super::{PEERING, Refused, UNREADABLE};
 use crate::value::{into_bytes, into_json, take};
 use agent_state::{
-    Check, CheckStatus, Locality, Mesh, Node, NodeCoordinate, NodeInfo, Service, Session, VirtualIp,
+    Check, CheckStatus, Locality, Mesh, Node, NodeCoordinate, NodeInfo, Service, ServicePort,
+    Session, VirtualIp,
 };
 use agent_types::coordinate::Coordinate;
 use agent_types::duration;
@@ -72,11 +73,14 @@ fn service(mut fields: Json) -> Result<Service, serde_json::Error> {
     let proxy = without_unset(remove(&mut fields, "Proxy"));
     let connect = without_unset(remove(&mut fields, "Connect"));
     let locality = remove(&mut fields, "Locality");
+    let ports: Option<Vec<ServicePort>> = serde_json::from_value(remove(&mut fields, "Ports"))?;
     let service = Service {
         mesh: mesh(&proxy, &connect),
         ..row(&Service::default(), fields)?
     };
-    Ok(service.with_locality(serde_json::from_value::<Locality>(locality).ok()))
+    Ok(service
+        .with_locality(serde_json::from_value::<Locality>(locality).ok())
+        .with_ports(&ports.unwrap_or_default()))
 }
 
 /// The settings for the service mesh, as if the service had been registered here.

@@ -40,8 +40,7 @@ fn read(fields: Json, left_out: &mut LeftOut) -> Result<ConfigEntry, Refused> {
         !is_derived && !find(&fields, path).is_some_and(is_unset)
     };
     for path in ignored.iter().filter(is_lost) {
-        let reason = "this version does not support the field";
-        left_out.add(&type_name(CONFIG_ENTRY), reason, &format!("{name}: {path}"));
+        left_out.add_field(&type_name(CONFIG_ENTRY), path, &name);
     }
     Ok(ConfigEntry {
         create_index: number(&fields, "CreateIndex"),
