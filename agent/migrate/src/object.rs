@@ -62,12 +62,13 @@ impl Inventory {
 }
 
 /// Objects in which an empty value differs from none, such as a timeout of 0 or a subset without a filter.
-const EXACT_OBJECTS: [&str; 6] = [
+const EXACT_OBJECTS: [&str; 7] = [
     "Config",
     "Limits",
     "Meta",
     "NodeMeta",
     "PassiveHealthCheck",
+    "ServiceMeta",
     "Subsets",
 ];
 
@@ -75,16 +76,32 @@ const EXACT_OBJECTS: [&str; 6] = [
 /// [`EXACT_OBJECTS`], an absent field equals null, false, 0, and an empty text, list or object.
 pub(crate) fn is_same(a: &Value, b: &Value) -> bool {
     match (a, b) {
-        (Value::Object(_) | Value::Null, Value::Object(_) | Value::Null) => {
-            set_fields(a).union(&set_fields(b)).all(|field| {
-                let (a, b) = (&a[*field], &b[*field]);
-                is_same(a, b) && (!EXACT_OBJECTS.contains(field) || set_fields(a) == set_fields(b))
-            })
-        }
+        (Value::Object(_) | Value::Null, Value::Object(_) | Value::Null) => set_fields(a)
+            .union(&set_fields(b))
+            .all(|field| is_same_field(field, &a[*field], &b[*field])),
         (Value::Array(a), Value::Array(b)) => {
             a.len() == b.len() && a.iter().zip(b).all(|(a, b)| is_same(a, b))
         }
         _ => a == b || (is_empty(a) && is_empty(b)),
+    }
+}
+
+fn is_same_field(name: &str, a: &Value, b: &Value) -> bool {
+    is_same(a, b) && (!EXACT_OBJECTS.contains(&name) || set_fields(a) == set_fields(b))
+}
+
+/// Removes the empty fields that the API adds to an object, because an older Consul refuses those that it does not know.
+/// Nested settings stay as they are: an empty block there may override a default.
+pub(crate) fn remove_unset(value: &mut Value) {
+    match value {
+        Value::Object(fields) => fields.retain(|name, value| {
+            if matches!(name.as_str(), "Service" | "Check" | "Checks" | "Definition") {
+                remove_unset(value);
+            }
+            !is_same_field(name, value, &Value::Null)
+        }),
+        Value::Array(items) => items.iter_mut().for_each(remove_unset),
+        _ => {}
     }
 }
 

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::Kind;
 use crate::compare::{Action, Write};
-use crate::object::Object;
+use crate::object::{Object, remove_unset};
 
 /// A request to the new side.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +29,8 @@ impl Request {
     }
 
     fn put(path: &str, body: &Value) -> Self {
+        let mut body = body.clone();
+        remove_unset(&mut body);
         Self::new(Method::PUT, path.to_owned(), body.to_string())
     }
 }
@@ -62,6 +64,7 @@ pub(crate) fn request(kind: Kind, write: &Write<'_>) -> Request {
             if let Value::Object(fields) = &mut body {
                 fields.extend(object.at_creation.clone());
             }
+            remove_unset(&mut body);
             let (method, path) = match kind {
                 Kind::Queries => (
                     Method::POST,
@@ -108,6 +111,26 @@ mod tests {
             id: id.to_owned(),
             value,
             ..Object::default()
+        }
+    }
+
+    #[test]
+    fn empty_fields_are_sent_only_where_they_have_a_meaning() {
+        for (kind, shown, wanted) in [
+            (
+                Kind::ConfigEntries,
+                json!({"TransparentProxy": {}, "Config": {"a": 0}, "Subsets": {"v1": {}}, "Listeners": [{"TLS": {}}]}),
+                json!({"Config": {"a": 0}, "Subsets": {"v1": {}}, "Listeners": [{"TLS": {}}]}),
+            ),
+            (
+                Kind::Nodes,
+                json!({"Service": {"PeerName": "", "Weights": {"Passing": 1, "Warning": 0}}, "Checks": [{"Name": "c", "Interval": ""}]}),
+                json!({"Service": {"Weights": {"Passing": 1, "Warning": 0}}, "Checks": [{"Name": "c"}]}),
+            ),
+        ] {
+            let old = &object("", shown);
+            assert_eq!(sent(kind, Action::Create(old)).1, wanted);
+            assert_eq!(sent(kind, Action::Change { old, new: old }).1, wanted);
         }
     }
 
