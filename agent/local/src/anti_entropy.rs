@@ -84,6 +84,7 @@ pub fn full_sync_interval(nodes: usize) -> Duration {
 
 /// Keeps the catalog in sync with the agent until the agent stops.
 pub(super) async fn run(local: Local, servers: Arc<dyn Servers>) {
+    super::run::wait_for_inherited_checks(&local).await;
     let mut driver = Driver {
         local: &local,
         servers: &*servers,
@@ -254,11 +255,15 @@ impl Driver<'_> {
             self.read_retry = Some((now + backoff.next_pause(random) * self.factor(), backoff));
         }
         sync.unread = failure;
-        if self
+        let has_inherited = self
             .local
             .table()
-            .drop_kept_results(|own| sync.lists(own), now)
-        {
+            .inherit_results(|own| sync.listed(own), now);
+        let has_dropped = self
+            .local
+            .table()
+            .drop_kept_results(|own| sync.lists(own), now);
+        if has_inherited || has_dropped {
             self.local.changed();
         }
     }

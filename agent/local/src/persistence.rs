@@ -80,6 +80,8 @@ struct ResultFile {
     output: String,
     /// 0 if the result has no deadline.
     expires_unix_ms: u64,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_in_catalog: bool,
 }
 
 impl Persistence {
@@ -175,6 +177,7 @@ impl Persistence {
                 status: file.status,
                 output: file.output,
                 expires: now.checked_add(left).filter(|_| !left.is_zero()),
+                is_in_catalog: file.is_in_catalog,
             };
             Ok((file.id, result))
         };
@@ -314,6 +317,7 @@ impl Persistence {
                 status: result.status,
                 output: result.output.clone(),
                 expires_unix_ms: left.map_or(0, |left| unix_ms + left.as_millis() as u64),
+                is_in_catalog: result.is_in_catalog,
             };
             let outcome = self.results.write_unsynced(id, result, &json!(file));
             // Without any file, a restart would also give a TTL check its initial status for a whole new TTL.

@@ -105,12 +105,25 @@ impl Local {
 pub(super) async fn start_checks(local: &Local, were_healthy: &BTreeSet<String>) {
     let (first_run, mut running) = mpsc::channel(1);
     local.reconcile_runners(move |own| {
+        if own.inherits_result {
+            // Runs at once, but does not delay the start.
+            return Some(mpsc::channel(1).0);
+        }
         let is_early = were_healthy.contains(&own.definition.id)
             || (own.row.status == CheckStatus::Critical && !own.definition.runs_program());
         is_early.then(|| first_run.clone())
     });
     // Until a slower run ends, its check has the stored result while that is valid, and otherwise its initial status.
     let _ = tokio::time::timeout(START_PROBE_TIME_MAX, running.recv()).await;
+}
+
+/// Gives the checks that Consul ran last a moment to finish before the first sync, because ACLs may hide their results
+/// in the catalog.
+pub(super) async fn wait_for_inherited_checks(local: &Local) {
+    let mut version = local.watch();
+    let is_pending = || local.table().checks.values().any(|own| own.inherits_result);
+    let finished = async { while is_pending() && version.changed().await.is_ok() {} };
+    let _ = tokio::time::timeout(START_PROBE_TIME_MAX, finished).await;
 }
 
 /// Runs a check periodically until its task is dropped.

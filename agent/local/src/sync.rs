@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::table::{LocalCheck, Table};
 use agent_env::{Backoff, Random};
 use agent_rpc::Error;
-use agent_state::{CheckStatus, Outcome};
+use agent_state::{Check, CheckStatus, Outcome};
 use changes::{Change, Content, changes, is_name_taken};
 use confirmed::Confirmed;
 pub(super) use confirmed::Inventory;
@@ -108,11 +108,14 @@ impl SyncState {
 
     /// Whether the catalog is known to show a check as at least as healthy as the table does.
     pub(super) fn lists(&self, own: &LocalCheck) -> bool {
-        let theirs = self.confirmed.checks.get(&own.row.check_id);
-        self.unread.is_none()
-            && theirs.is_some_and(|theirs| {
-                theirs.row.service_id == own.row.service_id && theirs.row.status <= own.row.status
-            })
+        self.listed(own)
+            .is_some_and(|theirs| theirs.status <= own.row.status)
+    }
+
+    /// The row that the catalog is known to have for a check.
+    pub(super) fn listed(&self, own: &LocalCheck) -> Option<&Check> {
+        let theirs = &*self.confirmed.checks.get(&own.row.check_id)?.row;
+        (self.unread.is_none() && theirs.service_id == own.row.service_id).then_some(theirs)
     }
 
     /// The most urgent changes that are due, as commands. Forgets the failures of changes that are no longer needed.

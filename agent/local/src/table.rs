@@ -76,6 +76,8 @@ pub struct LocalCheck {
     pub(super) has_new_target: bool,
     /// Whether the agent has yet to run the check. Its status is the initial one, or that from before a restart until `expires`.
     pub(super) awaits_result: bool,
+    /// Whether Consul ran the check last, so that only the catalog has its result. Ends with a result or a read of the catalog.
+    pub(super) inherits_result: bool,
     exposure: Exposure,
     /// The exposed port from before a restart, until the check is exposed again.
     former_port: Option<u16>,
@@ -348,6 +350,7 @@ impl Table {
                 || old.is_some_and(|old| old.has_new_target && old.awaits_result),
             awaits_result: !matches!(definition.kind, Kind::Ttl(_) | Kind::Maintenance)
                 && old.is_none_or(|old| old.awaits_result || has_new_target),
+            inherits_result: !has_new_target && old.is_some_and(|old| old.inherits_result),
             former_port: old.and_then(|old| old.former_port),
             exposure: old.map(|old| old.exposure.clone()).unwrap_or_default(),
             output_due: old.and_then(|old| old.output_due),

@@ -10,7 +10,7 @@ use super::{LocalCheck, Table, is_local_alias};
 use crate::output::truncate;
 use agent_config::service_definition::{CheckDefinition, Kind};
 use agent_env::bounded;
-use agent_state::CheckStatus;
+use agent_state::{Check, CheckStatus};
 
 /// Output of a check whose TTL has expired, followed by the previous output.
 const EXPIRED: &str = "TTL expired";
@@ -22,6 +22,8 @@ pub(crate) struct LastResult {
     pub(crate) output: String,
     /// The deadline of a TTL check, or of the result of a slow check.
     pub(crate) expires: Option<Instant>,
+    /// See [`LocalCheck::inherits_result`].
+    pub(crate) is_in_catalog: bool,
 }
 
 impl LastResult {
@@ -30,12 +32,14 @@ impl LastResult {
             status: check.row.status,
             output: check.row.output.clone(),
             expires: check.expires,
+            is_in_catalog: check.inherits_result,
         }
     }
 
     /// Whether this is the state of the check. Only a reported output counts: the next run produces any other one again.
     pub(crate) fn is_current(&self, check: &LocalCheck) -> bool {
         (self.status, self.expires) == (check.row.status, check.expires)
+            && self.is_in_catalog == check.inherits_result
             && (self.expires.is_none() || self.output == check.row.output)
     }
 }
@@ -79,6 +83,36 @@ impl Table {
         {
             check.expires = Some(now + check.result_lifetime());
         }
+    }
+
+    /// Gives the checks that Consul ran last their results from the catalog, until their first run here ends. That puts
+    /// no instance into service, and ends no session. Returns whether anything changed.
+    pub(crate) fn inherit_results<'a>(
+        &mut self,
+        listed: impl Fn(&LocalCheck) -> Option<&'a Check>,
+        now: Instant,
+    ) -> bool {
+        let mut has_changed = false;
+        for check in self
+            .checks
+            .values_mut()
+            .filter(|check| check.inherits_result)
+        {
+            (check.inherits_result, has_changed) = (false, true);
+            let Some(theirs) = listed(check) else {
+                continue;
+            };
+            // An alias has no deadline, because an outage of the servers is no result.
+            if !matches!(check.definition.kind, Kind::Alias { .. }) {
+                check.expires = Some(now + check.result_lifetime());
+            }
+            let row = Arc::make_mut(&mut check.row);
+            (row.status, row.output) = (theirs.status, theirs.output.clone());
+        }
+        if has_changed {
+            self.refresh_aliases(now);
+        }
+        has_changed
     }
 
     /// Ends the results from before a restart that the catalog lacks: only a new run puts an instance into service.
@@ -144,6 +178,7 @@ impl Table {
             false if check.definition.has_output() => output.to_owned(),
             false => truncate(output, max),
         };
+        check.inherits_result = false;
         let is_first = std::mem::take(&mut check.awaits_result);
         let deregister_at = check.deregister_at();
         check.track_critical(status, now);
@@ -191,7 +226,7 @@ impl Table {
             && check.row.output.is_empty();
         let was_reported = match check.definition.kind {
             Kind::Ttl(_) | Kind::Maintenance => check.critical_since.is_some(),
-            _ => !check.awaits_result,
+            _ => !check.awaits_result || check.inherits_result,
         };
         (was_reported || !is_initial) && !is_local_alias(&check.definition, &self.node.node)
     }
@@ -211,6 +246,10 @@ impl Table {
                 }
                 (Kind::Ttl(_), None) => (CheckStatus::Critical, expired(&result.output)),
                 (Kind::Maintenance, _) => continue,
+                _ if result.is_in_catalog => {
+                    check.inherits_result = !is_local_alias(&check.definition, &self.node.node);
+                    continue;
+                }
                 (Kind::Alias { .. }, _) => (result.status, result.output.clone()),
                 (_, Some(expires)) if result.status < check.row.status => {
                     check.expires = Some(expires.min(now + check.result_lifetime()));

@@ -350,6 +350,39 @@ async fn slow_check_keeps_its_listed_status_until_its_next_result_is_due() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn check_that_consul_ran_has_its_listed_status_until_its_first_result_is_due() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let files = [
+        json!({"name": "web", "check": {"checkid": "slow", "http": url, "interval": "1h", "timeout": "1h"}}),
+        json!({"name": "proxy", "check": {"checkid": "alias", "aliasservice": "web"}}),
+    ];
+    let statuses = |local: &Local| ["slow", "alias"].map(|id| status(local, id));
+    for listed in [Passing, CheckStatus::Warning, Critical] {
+        let servers = TestServers::new(None);
+        let consul = TestAgent::new().restart(&files).await;
+        consul.report(&consul.check("slow").unwrap().definition, listed, "");
+        consul.start(servers.clone());
+        consul.wait_for_catalog().await;
+        consul.stop().await;
+
+        let (agent, began) = (TestAgent::new(), Instant::now());
+        let result = json!({"CheckID": "slow", "Status": "critical", "Output": "", "ExpiresUnixMs": 0, "IsInCatalog": true});
+        write(&agent, "/data/checks/state/slow", &result.to_string());
+        agent.restart(&files).await.stop().await;
+        let local = agent.restart(&files).await;
+        assert_eq!((statuses(&local), Instant::now()), ([Critical; 2], began));
+        local.start(servers);
+        local.wait_for_catalog().await;
+        assert_eq!(statuses(&local), [listed; 2]);
+        local
+            .table()
+            .tick(Instant::now() + Duration::from_secs(7200));
+        assert_eq!(statuses(&local), [Critical; 2]);
+    }
+}
+
 #[tokio::test]
 async fn sidecar_does_not_get_the_configured_port_of_a_later_one() {
     let files = [("a", 0), ("b", 21000)].map(
