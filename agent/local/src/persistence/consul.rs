@@ -3,18 +3,22 @@
 //! Consul crashes at a file of this agent in `services/` or `checks/`. So its files stay there, and this agent keeps its
 //! own below [`REGISTRATIONS`].
 
-use std::collections::BTreeMap;
+mod merge;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use md5::{Digest as _, Md5};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::VERSION;
-use super::directory::{Changes, Directory};
 use crate::maintenance;
 use agent_config::service_definition::{self, CheckDefinition, Kind, RawDefinition};
 use agent_env::{Env, bounded_file, write_atomic};
@@ -26,6 +30,15 @@ pub const REGISTRATIONS: &str = "registrations";
 const SERVICES: &str = "services";
 const CHECKS: &str = "checks";
 const RESULTS: &str = "checks/state";
+
+/// Fields in Consul's files that no user has written.
+const DERIVED: [&str; 5] = [
+    "CreateIndex",
+    "ModifyIndex",
+    "LocallyRegisteredAsSidecar",
+    "ProxyGRPC",
+    "ProxyHTTP",
+];
 
 /// Why services and checks cannot be converted.
 #[derive(Debug, thiserror::Error)]
@@ -41,47 +54,98 @@ pub enum Error {
 /// What was registered through Consul's API: the contents of this agent's files, by ID.
 #[derive(Debug, Default)]
 pub struct Registrations {
-    services: BTreeMap<String, Value>,
-    checks: BTreeMap<String, Value>,
-    results: BTreeMap<String, Value>,
+    services: BTreeMap<String, Converted>,
+    checks: BTreeMap<String, Converted>,
+    results: BTreeMap<String, Converted>,
+    left_out: Vec<String>,
+}
+
+/// The content for a file of this agent, and the revision of Consul's file that it comes from.
+#[derive(Debug)]
+struct Converted {
+    content: Value,
+    revision: Revision,
+}
+
+/// Identifies one write of a file. The time reveals a registration that was repeated with the same content.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Revision {
+    /// Since the Unix epoch.
+    modified: Duration,
+    checksum: u32,
+}
+
+impl Revision {
+    fn of(path: &Path, file: &Value) -> Self {
+        Self {
+            // A running Consul may have deleted the file since it was read.
+            modified: modified(path).unwrap_or_default(),
+            checksum: crc32c::crc32c(file.to_string().as_bytes()),
+        }
+    }
 }
 
 impl Registrations {
     /// Reads Consul's files in a data directory.
     pub fn read(directory: &Path) -> Result<Self, Error> {
         let mut all = Self::default();
-        let stored = |raw: RawDefinition| json!({"Version": VERSION, "Definition": raw.0});
-        for (path, file) in files(&directory.join(SERVICES), "Service")? {
-            let (id, raw) = service(&file).map_err(|error| Error::Definition(path, error))?;
-            all.services.insert(id, stored(raw));
-        }
+        let stored = |raw: RawDefinition, revision| Converted {
+            content: json!({"Version": VERSION, "Definition": raw.0}),
+            revision,
+        };
+        let mut checks = Vec::new();
+        let mut checked = BTreeSet::new();
         for (path, file) in files(&directory.join(CHECKS), "Check")? {
-            let registered = fs::metadata(&path).and_then(|found| found.modified());
-            let (own, raw) = check(&file).map_err(|error| Error::Definition(path, error))?;
-            // The initial status holds for the first TTL.
-            if let (Kind::Ttl(ttl), Ok(registered)) = (&own.kind, registered) {
-                let expires = registered.duration_since(UNIX_EPOCH).unwrap_or_default() + *ttl;
-                let first = result(
-                    &own.id,
-                    text(&file["Check"], "Status"),
-                    "",
-                    expires.as_secs(),
-                );
-                all.results.insert(own.id.clone(), first);
+            if file["ChkType"].is_object() {
+                checked.insert(text(&file["Check"], "ServiceID").to_owned());
             }
-            all.results.extend(early_run(&own));
-            all.checks.insert(own.id, stored(raw));
+            checks.push((Revision::of(&path, &file), path, file));
         }
-        for (_, file) in files(&directory.join(RESULTS), "Expires")? {
+        for (path, file) in files(&directory.join(SERVICES), "Service")? {
+            let revision = Revision::of(&path, &file);
+            let (id, raw, unknown) =
+                service(&file).map_err(|error| Error::Definition(path.clone(), error))?;
+            if file["LocallyRegisteredAsSidecar"] == true && !checked.contains(&id) {
+                let defaults = default_sidecar_checks(&id, &raw).into_iter().flatten();
+                checks.extend(defaults.map(|file| (revision, path.clone(), file)));
+            }
+            all.leave_out("service", &id, &unknown);
+            all.services.insert(id, stored(raw, revision));
+        }
+        for (path, file) in files(&directory.join(RESULTS), "Expires")? {
             let [id, status, output] = ["CheckID", "Status", "Output"].map(|key| text(&file, key));
             let expires = file["Expires"].as_u64().unwrap_or_default();
+            let content = result(id, status, output, expires);
+            let revision = Revision::of(&path, &file);
             all.results
-                .insert(id.to_owned(), result(id, status, output, expires));
+                .insert(id.to_owned(), Converted { content, revision });
+        }
+        for (revision, path, file) in checks {
+            let (own, raw, unknown) =
+                check(&file).map_err(|error| Error::Definition(path, error))?;
+            if let Kind::Ttl(ttl) = own.kind {
+                // The initial status holds for the first TTL.
+                let expires = (revision.modified + ttl).as_secs();
+                let content = result(&own.id, text(&file["Check"], "Status"), "", expires);
+                all.results
+                    .entry(own.id.clone())
+                    .or_insert(Converted { content, revision });
+            } else if let Some((id, content)) = result_in_catalog(&own) {
+                all.results.insert(id, Converted { content, revision });
+            }
+            all.leave_out("check", &own.id, &unknown);
+            all.checks.insert(own.id, stored(raw, revision));
         }
         Ok(all)
     }
 
-    /// Creates [`REGISTRATIONS`] atomically. `services` and `checks` are those of the configuration files.
+    /// The fields that this version does not support, as in `the field Priority of the service "web"`.
+    pub fn left_out(&self) -> &[String] {
+        &self.left_out
+    }
+
+    /// Creates [`REGISTRATIONS`], or applies to it what Consul has changed since the last call. After a crash, call it
+    /// again before that directory is used. `services` and `checks` are those of the configuration files.
     pub fn store(
         &self,
         env: &Env,
@@ -89,29 +153,23 @@ impl Registrations {
         services: &[RawDefinition],
         checks: &[RawDefinition],
     ) -> io::Result<()> {
+        for field in &self.left_out {
+            tracing::warn!(target: "agent", "ignoring {field}, which this version does not support");
+        }
         let services = services.iter().flat_map(RawDefinition::services).flatten();
         let configured = services.flat_map(|service| service.checks);
         let configured = configured.chain(checks.iter().flat_map(RawDefinition::to_check));
-        let mut results = self.results.clone();
-        results.extend(configured.filter_map(|check| early_run(&check)));
-        let new = directory.join(REGISTRATIONS).with_extension("tmp");
-        if new.exists() {
-            fs::remove_dir_all(&new)?;
+        let results = configured.filter_map(|check| result_in_catalog(&check));
+        merge::store(env, directory, self, results.collect())
+    }
+
+    fn leave_out(&mut self, kind: &str, id: &str, unknown: &[String]) {
+        for field in unknown {
+            if !DERIVED.iter().any(|name| name.eq_ignore_ascii_case(field)) {
+                self.left_out
+                    .push(format!("the field {field} of the {kind} {id:?}"));
+            }
         }
-        fs::create_dir(&new)?;
-        for (name, files) in [
-            (SERVICES, &self.services),
-            (CHECKS, &self.checks),
-            (RESULTS, &results),
-        ] {
-            let mut changes = Changes::default();
-            changes.writes.extend(files.clone());
-            let mut target = Directory::new(env.disk.clone(), new.join(name));
-            target.prepare(&changes, Value::clone)?;
-            target.commit(&changes)?;
-        }
-        fs::rename(new, directory.join(REGISTRATIONS))?;
-        env.disk.sync_dir(directory)
     }
 }
 
@@ -201,16 +259,42 @@ fn files(directory: &Path, field: &str) -> Result<BTreeMap<PathBuf, Value>, Erro
     Ok(found)
 }
 
-fn service(file: &Value) -> Result<(String, RawDefinition), service_definition::Error> {
+/// When a file was last written, since the Unix epoch.
+fn modified(path: &Path) -> io::Result<Duration> {
+    let time = fs::metadata(path)?.modified()?;
+    Ok(time.duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
+/// The ID, the definition and the unknown fields of a service.
+fn service(
+    file: &Value,
+) -> Result<(String, RawDefinition, Vec<String>), service_definition::Error> {
     let mut fields = file["Service"].clone();
     fields["Name"] = fields["Service"].take();
     fields["Token"] = file["Token"].clone();
     remove_unset(&mut fields);
-    let (mut raw, _) = RawDefinition::service(fields)?;
+    let (mut raw, unknown) = RawDefinition::service(fields)?;
     if file["LocallyRegisteredAsSidecar"] == true {
         raw.0["locallyregisteredassidecar"] = true.into();
     }
-    Ok((raw.to_service()?.service.id, raw))
+    Ok((raw.to_service()?.service.id, raw, unknown))
+}
+
+/// The files of a sidecar's default checks. Consul 1.16 deletes them at a restart or reload, and keeps the checks in memory.
+fn default_sidecar_checks(id: &str, sidecar: &RawDefinition) -> Option<Vec<Value>> {
+    let RawDefinition(fields) = sidecar;
+    let parent = id.strip_suffix(&service_definition::sidecar_id(""))?;
+    let block = json!({"address": fields["address"], "proxy": fields["proxy"]});
+    let parent = RawDefinition(json!({"name": parent, "connect": {"SidecarService": block}}));
+    let port = sidecar.to_service().ok()?.service.port;
+    let defaults = parent.split().ok()?.1?.with_port(port);
+
+    let checks = defaults.0["checks"].as_array()?.iter().zip(1..);
+    let files = checks.map(|(check, number)| {
+        let row = json!({"CheckID": format!("service:{id}:{number}"), "Name": check["name"], "ServiceID": id});
+        json!({"Check": row, "ChkType": check, "Token": fields["token"]})
+    });
+    Some(files.collect())
 }
 
 /// Removes the fields for which Go has written its zero value, except where zero has a meaning.
@@ -230,11 +314,16 @@ fn remove_unset(value: &mut Value) {
     }
 }
 
-fn check(file: &Value) -> Result<(CheckDefinition, RawDefinition), service_definition::Error> {
+fn check(
+    file: &Value,
+) -> Result<(CheckDefinition, RawDefinition, Vec<String>), service_definition::Error> {
     let (row, token) = (&file["Check"], text(file, "Token"));
     let service = text(row, "ServiceID");
-    let raw = if text(row, "CheckID") == maintenance::id(service) {
-        maintenance::definition(service, text(row, "Notes"), token)
+    let (raw, unknown) = if text(row, "CheckID") == maintenance::id(service) {
+        (
+            maintenance::definition(service, text(row, "Notes"), token),
+            Vec::new(),
+        )
     } else {
         let mut fields = file["ChkType"].as_object().cloned().unwrap_or_default();
         // An initial status does not outlast a restart of Consul either. H2PING uses TLS by default.
@@ -246,19 +335,23 @@ fn check(file: &Value) -> Result<(CheckDefinition, RawDefinition), service_defin
             fields.insert(name.to_owned(), row[name].clone());
         }
         fields.insert("Token".to_owned(), token.into());
-        RawDefinition::check(fields.into())?.0
+        RawDefinition::check(fields.into())?
     };
-    Ok((read_check(&raw)?, raw))
+    Ok((read_check(&raw)?, raw, unknown))
 }
 
 fn read_check(raw: &RawDefinition) -> Result<CheckDefinition, service_definition::Error> {
     maintenance::read(raw).map_or_else(|| raw.to_check(), Ok)
 }
 
-/// Consul stores no result of a check that it runs. A passing one makes this agent run the check before its first sync,
-/// and is never reported itself.
-fn early_run(check: &CheckDefinition) -> Option<(String, Value)> {
-    (!check.interval.is_zero()).then(|| (check.id.clone(), result(&check.id, "passing", "", 0)))
+/// Consul stores no result of a check that it runs. This placeholder makes the agent take the one in the catalog.
+fn result_in_catalog(check: &CheckDefinition) -> Option<(String, Value)> {
+    if matches!(check.kind, Kind::Ttl(_) | Kind::Maintenance) {
+        return None;
+    }
+    let mut placeholder = result(&check.id, "critical", "", 0);
+    placeholder["IsInCatalog"] = true.into();
+    Some((check.id.clone(), placeholder))
 }
 
 fn result(id: &str, status: &str, output: &str, expires_unix_seconds: u64) -> Value {
@@ -269,6 +362,8 @@ fn result(id: &str, status: &str, output: &str, expires_unix_seconds: u64) -> Va
 fn service_for_consul(file: &Value) -> Result<(String, Value), service_definition::Error> {
     let mut raw = RawDefinition::persisted(file["Definition"].clone());
     let own = raw.to_service()?;
+    // An older Consul skips a file with a field that it does not know, even an empty one.
+    remove_unset(&mut raw.0);
     raw.0["id"] = json!(own.service.id);
     raw.0["Service"] = json!(own.service.service);
     let file = json!({"Service": raw.0, "Token": own.token.0, "Source": "remote", "LocallyRegisteredAsSidecar": own.sidecar});
@@ -281,9 +376,9 @@ fn check_for_consul(file: &Value) -> Result<(String, Value), service_definition:
     let row = json!({"CheckID": own.id, "Name": own.name, "Notes": own.notes, "ServiceID": own.service_id,
         "Status": "critical", "Type": own.kind.name()});
     let mut fields = raw.0.as_object().cloned().unwrap_or_default();
-    // Consul refuses an empty duration, and fields that belong to the row.
+    // Consul refuses an empty duration, empty fields of later versions, and fields that belong to the row.
     fields.retain(|name, value| {
-        *value != ""
+        (name == "h2pingusetls" || !is_empty(value))
             && !matches!(
                 name.as_str(),
                 "id" | "serviceid" | "token" | "namespace" | "partition" | "enterprisemeta"

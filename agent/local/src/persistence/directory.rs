@@ -30,7 +30,7 @@ pub(super) struct Directory<T> {
 /// Files to write and to delete, by ID.
 pub(super) struct Changes<T> {
     pub(super) writes: Vec<(String, T)>,
-    deletes: Vec<String>,
+    pub(super) deletes: Vec<String>,
 }
 
 impl<T> Default for Changes<T> {
