@@ -33,6 +33,7 @@ mod owner;
 pub(crate) mod permission;
 mod reaper;
 mod reload;
+mod scratch;
 mod service_manager;
 mod set_aside;
 mod signals;
@@ -235,6 +236,9 @@ async fn serve(
     let shutdown_delay = signals::shutdown_delay(variable)?;
     // Before anything is started, so that a signal during the start cannot kill the process without cleaning up.
     let mut signals = signals::listen(shutdown_delay)?;
+    if scratch::is_scratch(&reloader.current()) {
+        scratch::stop_with_parent()?;
+    }
     // Before the node reads its certificates, so that no change is missed.
     let is_automatic = reloader.current().auto_reload_config;
     let auto_reload = is_automatic.then(|| auto_reload::prepare(reloader.clone()));

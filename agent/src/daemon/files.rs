@@ -3,16 +3,19 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::{Error, failed};
+use super::{Error, failed, scratch};
 use crate::config::Config;
 use agent_env::{bounded_file, startup};
 
-/// The temporary data folder of an agent in development mode, deleted on drop.
+/// The temporary data folder of an agent in development mode or of a scratch server, deleted on drop.
 pub(super) struct TemporaryDataDir(Option<PathBuf>);
 
 impl TemporaryDataDir {
     pub(super) fn create(config: &Config) -> Result<Self, Error> {
         use std::os::unix::fs::DirBuilderExt as _;
+        if scratch::is_scratch(config) {
+            return Ok(Self(Some(config.data_dir.clone())));
+        }
         if !config.data_dir_is_temporary {
             return Ok(Self(None));
         }
