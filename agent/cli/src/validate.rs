@@ -67,14 +67,7 @@ fn validate(flags: &Flags, agent: &[String], io: &mut Io<'_>, binary: &Binary) -
     let loaded = config::files::read(&paths, format)
         .and_then(|files| config::load(&files, &agent.settings, &Machine::detect()))
         .map_err(Failure::because("Config validation failed"))?;
-    let tls = Tls::load(&loaded.config).map_err(Failure::because("Config validation failed"))?;
-    // Releases up to 0.4.0 accept such a CA, so an upgrade would cut this agent off.
-    if let Some(defect @ (Defect::NoCa(_) | Defect::ExpiredCa(_))) = tls.defect() {
-        return Err(Failure::Message(format!(
-            "Config validation failed: {defect}"
-        )));
-    }
-    check_start(&loaded.config).map_err(Failure::because("Config validation failed"))?;
+    let tls = check(&loaded.config)?;
     if let Some(file) = &flags.report {
         write_text(file, &version::document(binary).to_string())?;
     }
@@ -97,6 +90,18 @@ fn validate(flags: &Flags, agent: &[String], io: &mut Io<'_>, binary: &Binary) -
         }
     }
     Ok(0)
+}
+
+/// Checks a configuration against the files of this machine, and returns its certificates.
+pub(super) fn check(config: &Config) -> Result<Tls, Failure> {
+    let failed = "Config validation failed";
+    let tls = Tls::load(config).map_err(Failure::because(failed))?;
+    // Releases up to 0.4.0 accept such a CA, so an upgrade would cut this agent off.
+    if let Some(defect @ (Defect::NoCa(_) | Defect::ExpiredCa(_))) = tls.defect() {
+        return Err(Failure::because(failed)(defect));
+    }
+    check_start(config).map_err(Failure::because(failed))?;
+    Ok(tls)
 }
 
 /// Checks what a start needs on this machine besides certificates and free ports.

@@ -1,0 +1,148 @@
+//! Rehearses a takeover beside the running Consul agent, which it only reads from.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::consul::Consul;
+use super::invocation::{Invocation, consul_pid};
+use crate::{Failure, validate};
+use process::Process;
+
+mod certificates;
+mod compare;
+mod data;
+mod listeners;
+mod process;
+
+/// The result of a rehearsal, as messages for the user.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// What the swap would break.
+    pub(super) errors: Vec<String>,
+    /// What the swap would leave out, and what could not be checked.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Findings {
+    fn add(&mut self, is_error: bool, text: String) {
+        if is_error {
+            self.errors.push(text);
+        } else {
+            self.warnings.push(text);
+        }
+    }
+}
+
+/// Checks this host, and on the leader also the data. Enters Consul's working directory.
+pub(super) async fn run(consul: &Consul, is_leader: bool) -> Result<Findings, Failure> {
+    let mut findings = Findings::default();
+    findings.errors.extend(separate_raft(&consul.directory));
+    match check_host(consul, &mut findings).await {
+        Err(Failure::Message(why)) => findings.errors.push(why),
+        other => other?,
+    }
+
+    if is_leader {
+        let warnings = cluster_warnings(&consul.about, consul.primary.as_deref());
+        findings.warnings.extend(warnings);
+        data::check(consul, &mut findings).await?;
+    }
+    Ok(findings)
+}
+
+async fn check_host(consul: &Consul, findings: &mut Findings) -> Result<(), Failure> {
+    let found = consul_pid(&consul.directory)
+        .and_then(|pid| Invocation::of(pid).ok().zip(Process::read(pid)));
+    let Some((invocation, process)) = found else {
+        findings.warnings.push(
+            "Consul's process is not visible from here, so its flags, configuration, listeners, certificates and permissions were not checked. Repeat this command as root, or in a container run 'agent validate' with Consul's flags and files.".to_owned(),
+        );
+        return Ok(());
+    };
+    let binary = std::env::current_exe().map_err(Failure::because("Cannot find this binary"))?;
+    findings.errors.extend(process.execution_error(&binary));
+
+    let loaded = invocation.load()?;
+    let config = &loaded.config;
+    findings.warnings.extend(loaded.warnings);
+
+    let ours = listeners::of(config);
+    listeners::compare(&consul.about, &ours, &process.connected_ports, findings);
+    let lowest_port = listeners::lowest_port(&ours);
+    findings
+        .errors
+        .extend(lowest_port.and_then(|port| process.capability_error(&binary, port)));
+
+    let tls = Arc::new(validate::check(config)?);
+    findings
+        .warnings
+        .extend(tls.defect().map(|defect| defect.to_string()));
+    certificates::check_rpc(consul, config, &tls, findings).await?;
+    certificates::check_apis(config, &tls, &process.connected_ports, findings).await
+}
+
+/// The error if the swap cannot rename `raft/`.
+fn separate_raft(directory: &Path) -> Option<String> {
+    let raft = directory.join(agent_data_dir::RAFT);
+    let is_separate =
+        fs::symlink_metadata(&raft).ok()?.dev() != fs::metadata(directory).ok()?.dev();
+    is_separate.then(|| {
+        format!(
+            "{} is a separate file system, so the swap cannot rename it: move it to the file system of the data directory.",
+            raft.display()
+        )
+    })
+}
+
+/// Warnings about Consul's edition and other datacenters. `primary` is set in a secondary datacenter.
+fn cluster_warnings(about: &Value, primary: Option<&str>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let settings = &about["DebugConfig"];
+    if text(&about["Config"], "Version").contains("+ent")
+        || text(settings, "VersionMetadata").starts_with("ent")
+    {
+        warnings.push(
+            "This is Consul Enterprise: only the default namespace and partition are taken over."
+                .to_owned(),
+        );
+    }
+
+    if let Some(primary) = primary {
+        warnings.push(format!(
+            "Swap the primary datacenter {primary} first, and name its servers in retry_join_wan here. Until this datacenter reaches them, it signs no certificates for the mesh or auto_encrypt."
+        ));
+    } else if !matches!(
+        text(&about["Stats"]["consul"], "known_datacenters"),
+        "" | "0" | "1"
+    ) {
+        warnings.push(
+            "Other datacenters cannot reach this one until they are swapped too. With ACLs, enable token replication there first.".to_owned(),
+        );
+    }
+    warnings
+}
+
+/// A string field, which is empty if it is missing.
+fn text<'a>(object: &'a Value, field: &str) -> &'a str {
+    object[field].as_str().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn warns_of_enterprise_and_other_datacenters() {
+        let about = |version: &str, datacenters: &str| json!({"Config": {"Version": version}, "Stats": {"consul": {"known_datacenters": datacenters}}});
+        assert!(cluster_warnings(&about("1.16.4", "1"), None).is_empty());
+        assert!(cluster_warnings(&about("1.16.4+ent", "1"), None)[0].contains("Enterprise"));
+        assert!(cluster_warnings(&about("1.16.4", "2"), None)[0].contains("token replication"));
+        assert!(cluster_warnings(&about("1.16.4", "2"), Some("east"))[0].contains("east first"));
+    }
+}
