@@ -7,6 +7,7 @@ pub mod awaited;
 pub mod consul_raft;
 pub mod plan;
 pub mod probe;
+pub mod progress;
 mod server;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,8 @@ use agent_env::{Env, bounded_file};
 use agent_local::consul_files::{self, REGISTRATIONS, Registrations};
 use plan::Plan;
 
+pub use server::{check_term, first_state};
+
 /// Directory with the plan, the last snapshot, and what was moved out of the way.
 pub const FORMER: &str = "before-takeover";
 
@@ -33,13 +36,13 @@ const GOSSIP_SNAPSHOTS: [&str; 2] = ["remote.snapshot", "local.snapshot"];
 const LAST_SEEN: &str = "server_metadata.json";
 
 /// Term of the state that the former leader starts with. An elected leader writes its entries in a later one.
-const FOUNDING_TERM: u64 = 1;
+pub const FOUNDING_TERM: u64 = 1;
 
 /// Most members of Consul's gossip snapshot that a client without `retry_join` tries.
 const REMEMBERED_MAX: usize = 32;
 
 /// How to give up a takeover before the new cluster has formed.
-pub const CANCEL: &str = "Nothing is lost. To start over, stop the servers that were swapped, run 'agent takeover undo -data-dir=DIR' on them, and start Consul on all servers.";
+pub const CANCEL: &str = "Nothing is lost. To start over, run 'agent takeover cancel' on all servers. If you swapped them by hand, stop them, run 'agent takeover undo -data-dir=DIR', and start Consul.";
 
 /// Why a directory is not taken over.
 #[derive(Debug, thiserror::Error)]
@@ -52,17 +55,15 @@ pub enum Error {
         source: io::Error,
     },
     #[error(
-        "{0} has the Raft data of a Consul server, and starting without that data could form an empty cluster. To bring it over:
-  1. Start Consul again on all servers, and run 'agent takeover prepare' on each.
-  2. Replace Consul with this binary on all servers but the leader.
-  3. On the leader, run 'agent takeover save'. Then replace Consul there, and on the clients.
-The guide is docs/start/migration.md. To start without Consul's data, run 'agent operator raft set-aside -data-dir={0}'."
+        "{0} has the Raft data of a Consul server, and starting without that data could form an empty cluster. 
+To keep the data, start Consul again, run 'agent takeover prepare', and follow docs/start/migration.md.
+To start without Consul's data, run 'agent operator raft set-aside -data-dir={0}'."
     )]
     NotPrepared(PathBuf),
     #[error("{0} is in use, so Consul may still be running on this data directory: stop it first")]
     Running(String),
     #[error(
-        "Consul has begun an election since 'agent takeover prepare' (term {prepared}, now {found}), so {leader} may lack writes. {CANCEL}"
+        "Consul has begun an election (term {prepared}, now {found}), so {leader} may lack writes, and the swap must be cancelled. {CANCEL}"
     )]
     Election {
         prepared: u64,
@@ -70,11 +71,11 @@ The guide is docs/start/migration.md. To start without Consul's data, run 'agent
         leader: String,
     },
     #[error(
-        "this server was Consul's leader, and 'agent takeover save' has not succeeded here. {CANCEL}"
+        "this server was Consul's leader, and its last snapshot was not saved, so the swap must be cancelled. {CANCEL}"
     )]
     NotSaved,
     #[error(
-        "Consul has written to its log since 'agent takeover save', so the snapshot may lack writes. Start Consul again, stop what writes to it, and repeat 'agent takeover save'."
+        "Consul has written to its log since 'agent takeover save', so the snapshot may lack writes. Besides applications, the agents write their network coordinates every few seconds. Use 'agent takeover swap', or start Consul with disable_coordinates = true, stop what writes to it, and repeat 'agent takeover save'."
     )]
     Written,
     #[error(
@@ -108,7 +109,7 @@ pub async fn at_start(env: &Env, config: &Config) -> Result<Vec<SocketAddr>, Err
     if let Some(plan) = &plan {
         server::replace_raft(env, config, plan).await?;
     }
-    put_aside(env, directory, &directory.join(REGISTRATIONS))?;
+
     let stored = registrations.store(env, directory, &config.services, &config.checks);
     stored.map_err(failed("copy Consul's services and checks in", directory))?;
     for name in GOSSIP_SNAPSHOTS {
@@ -143,13 +144,18 @@ pub fn undo(env: &Env, directory: &Path) -> Result<Option<PathBuf>, Error> {
         rename(env, &former.join(RAFT), &directory.join(RAFT))?;
     }
     if consul_members(directory).is_none() && directory.join(REGISTRATIONS).exists() {
+        for name in ["services", "checks"] {
+            put_aside(env, directory, &directory.join(name))?;
+        }
         consul_files::write_back(env, directory)?;
-        for name in GOSSIP_SNAPSHOTS {
-            if former.join(name).exists() {
-                rename(env, &former.join(name), &directory.join("serf").join(name))?;
-            }
+        put_aside(env, directory, &directory.join(REGISTRATIONS))?;
+    }
+    for name in GOSSIP_SNAPSHOTS {
+        if former.join(name).exists() {
+            rename(env, &former.join(name), &directory.join("serf").join(name))?;
         }
     }
+
     Ok(aside)
 }
 
@@ -164,11 +170,19 @@ pub fn has_former_raft(directory: &Path) -> bool {
     directory.join(FORMER).join(RAFT).exists()
 }
 
+/// Whether this agent has been a member of a cluster since it took the directory over.
+pub fn has_joined(directory: &Path) -> bool {
+    !own_gossip_snapshot(directory)["cluster"].is_null()
+}
+
+fn own_gossip_snapshot(directory: &Path) -> serde_json::Value {
+    let snapshot = bounded_file::read(directory.join("serf/local.snapshot")).unwrap_or_default();
+    serde_json::from_slice(&snapshot).unwrap_or_default()
+}
+
 /// The servers that a client without `retry_join` knew at `agent takeover prepare`, until it has joined or left a cluster.
 fn prepared_servers(config: &Config) -> Vec<SocketAddr> {
-    let snapshot =
-        bounded_file::read(config.data_dir.join("serf/local.snapshot")).unwrap_or_default();
-    let snapshot: serde_json::Value = serde_json::from_slice(&snapshot).unwrap_or_default();
+    let snapshot = own_gossip_snapshot(&config.data_dir);
     if config.retry_join.is_empty() && snapshot["cluster"].is_null() && snapshot["left"] != true {
         plan::read_servers(&config.data_dir)
     } else {
@@ -202,16 +216,27 @@ fn parse_members(snapshot: &str) -> Option<Vec<SocketAddr>> {
     is_of_consul.then(|| addresses.take(REMEMBERED_MAX).collect())
 }
 
-/// Moves `path`, if it exists, into [`FORMER`], where it replaces that of an earlier takeover.
+/// Moves `path`, if it exists, into [`FORMER`].
 fn put_aside(env: &Env, directory: &Path, path: &Path) -> Result<(), Error> {
     let Some(name) = path.file_name().filter(|_| path.exists()) else {
         return Ok(());
     };
     let to = create_former(directory)?.join(name);
-    if to.is_dir() {
-        fs::remove_dir_all(&to).map_err(failed("remove", &to))?;
-    }
+    keep_earlier(env, &to)?;
     rename(env, path, &to)
+}
+
+/// Frees a path by appending a number to the name of the file that has it.
+fn keep_earlier(env: &Env, path: &Path) -> Result<(), Error> {
+    let mut numbered = (1..=u32::MAX).map(|number| {
+        let mut name = path.as_os_str().to_owned();
+        name.push(format!(".{number}"));
+        PathBuf::from(name)
+    });
+    match numbered.find(|name| !name.exists()) {
+        Some(free) if path.exists() => rename(env, path, &free),
+        _ => Ok(()),
+    }
 }
 
 fn create_former(directory: &Path) -> Result<PathBuf, Error> {

@@ -15,10 +15,10 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
-use super::Server;
 use crate::Node;
 use crate::limits::ReplyShare;
 use crate::security::certificates::certify;
+use agent_data_dir::takeover::probe;
 use agent_env::connection_limit::{ConnectionLimit, HandshakeSlot, ServerPort};
 use agent_env::{BoxStream, Listener};
 use agent_leader::peers::server_addr;
@@ -328,14 +328,15 @@ async fn connection(
     service: &Arc<Service>,
     requests: &Handle,
 ) -> Result<(), transport::Error> {
-    let Some(stream) = Box::pin(unless_takeover_probe(stream, calls)).await else {
-        return Ok(());
-    };
     let tls = &calls.node.inner.tls;
     let handshake_timeout = calls.node.inner.config.limits.rpc_handshake_timeout;
     let settings = TlsChanges::new(tls);
     let versions = calls.node.membership().versions.own();
     let handshake = async {
+        let Some(stream) = Box::pin(unless_takeover_probe(stream, &calls.node)).await else {
+            return Ok(None);
+        };
+
         let accepted = if tls.accepts_rpc() && !is_peer(&calls.node, calls.from) {
             // Thousands of clients connect at once when a server returns, and each takes a millisecond.
             let (tls, threads) = (tls.clone(), calls.node.env().threads.clone());
@@ -355,14 +356,17 @@ async fn connection(
             transport::Error::Protocol(format!("no TLS handshake: {e}"))
         })?;
         let (connection, purpose) = transport::accept(stream, versions, calls.named).await?;
-        Ok((connection, purpose, peer))
+        Ok(Some((connection, purpose, peer)))
     };
     // Boxed, like the purposes of servers below: the task of each of thousands of clients would keep room for them.
     let handshake = Box::pin(slot.run(handshake));
-    let (connection, purpose, peer) = tokio::time::timeout(handshake_timeout, handshake)
+    let accepted = tokio::time::timeout(handshake_timeout, handshake)
         .await
         .unwrap_or(None)
         .unwrap_or(Err(transport::Error::Timeout(handshake_timeout)))?;
+    let Some((connection, purpose, peer)) = accepted else {
+        return Ok(());
+    };
     if let Some(why) = refusal(tls, peer, purpose) {
         return Err(transport::Error::Protocol(why.to_owned()));
     }
@@ -427,24 +431,15 @@ async fn connection(
     }
 }
 
-/// The connection, unless it is a probe of `agent takeover`. Only a server that waits for Consul's data looks for those.
-async fn unless_takeover_probe(stream: BoxStream, calls: &Calls) -> Option<BoxStream> {
-    let inner = &calls.node.inner;
-    let (Some(server), Some(plan)) = (
-        &inner.server,
-        calls.node.server().and_then(Server::pending_takeover),
-    ) else {
+/// The connection, unless it is a probe of `agent takeover`. Only a server that has replaced Consul looks for those.
+async fn unless_takeover_probe(stream: BoxStream, node: &Node) -> Option<BoxStream> {
+    let Some(server) = node.server().filter(|server| server.has_replaced_consul) else {
         return Some(stream);
     };
-    let raft_id = server.consensus.identity().raft_id();
-    let other = agent_data_dir::takeover::probe::intercept(
-        stream,
-        plan.cluster(),
-        inner.membership.id,
-        raft_id,
-    );
-    let other = tokio::time::timeout(inner.config.limits.rpc_handshake_timeout, other);
-    other.await.ok()?.ok()?
+    let own = || server.takeover_responder();
+    probe::intercept(stream, &server.config, &node.inner.tls, own)
+        .await
+        .ok()?
 }
 
 /// Whether a connection comes from the address of a server in the Raft configuration.

@@ -9,6 +9,8 @@ use super::{Membership, Phase, WriteTimers, health, limits, route, security};
 use agent_config::Config;
 use agent_data_dir::takeover;
 use agent_data_dir::takeover::plan::Plan;
+use agent_data_dir::takeover::probe::{self, Responder};
+use agent_data_dir::takeover::progress::Progress;
 use agent_env::Env;
 use agent_leader::autopilot::Stability;
 use agent_leader::{AclDuty, PendingCoordinates, SessionTimers};
@@ -67,6 +69,7 @@ pub(crate) struct Server {
     pub(super) quota: limits::quota::StateQuota,
     /// Differences between the states of the servers.
     pub(super) state_check: health::state_check::StateCheck,
+    pub(super) has_replaced_consul: bool,
 }
 
 impl Server {
@@ -82,7 +85,9 @@ impl Server {
         Arc::new(Self {
             consensus,
             shared,
+            has_replaced_consul: probe::is_expected(env, &config.data_dir),
             env: env.clone(),
+
             config: config.clone(),
             membership: membership.clone(),
             rpc_pool: rpc_pool.clone(),
@@ -114,6 +119,20 @@ impl Server {
     /// The cluster of this server's Raft data.
     pub(super) fn cluster(&self) -> Option<Uuid> {
         self.consensus.identity().cluster()
+    }
+
+    /// What this server tells `agent takeover` on other hosts.
+    pub(super) fn takeover_responder(&self) -> Responder {
+        let status = self.consensus.status();
+        let has_data = status.last_term > takeover::FOUNDING_TERM && status.applied_index > 0;
+        Responder {
+            node_id: self.membership.id,
+            waiting_as: self.pending_takeover().map(|_| status.id),
+            progress: Progress {
+                cluster: self.cluster().unwrap_or_default(),
+                is_serving: has_data && status.leader.is_some(),
+            },
+        }
     }
 
     /// The plan of a takeover from Consul, while this server waits for the data.

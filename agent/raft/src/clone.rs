@@ -21,6 +21,34 @@ use agent_state::{CloneOrigin, Store};
 /// Address of the only voter until it leads and records its own. The former one belongs to the original.
 const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
+/// What a stopped server has, including entries that are not known to be committed.
+pub struct StoredState {
+    /// The server's Raft ID.
+    pub raft_id: RaftId,
+    /// Position of its last entry; zero if it has none.
+    pub last: Position,
+    /// The voters: two sets in a joint configuration.
+    pub voters: Vec<BTreeSet<RaftId>>,
+    /// The state after the last entry.
+    pub store: Store,
+}
+
+/// Applies the whole log of a `raft/` directory.
+///
+/// # Errors
+/// The directory cannot be read.
+pub async fn read_state(env: &Env, directory: &Path) -> io::Result<StoredState> {
+    let identity = Identity::open(env, directory, true).map_err(io::Error::other)?;
+    let (mut log, snapshots) = open(env, directory)?;
+    let replayed = Replayed::read(&mut log, &snapshots).await?;
+    Ok(StoredState {
+        raft_id: identity.raft_id(),
+        last: replayed.last.map(position).unwrap_or_default(),
+        voters: replayed.membership.membership().get_joint_config().clone(),
+        store: replayed.store,
+    })
+}
+
 /// Position of the last entry in the log or snapshot of a `raft/` directory; `None` if it has none.
 ///
 /// # Errors
@@ -30,10 +58,14 @@ pub async fn last_entry(env: &Env, directory: &Path) -> io::Result<Option<Positi
     let in_log = log.get_log_state().await?.last_log_id;
     let latest = snapshots.latest().map_err(io::Error::other)?;
     let in_snapshot = latest.and_then(|file| file.meta().last_log_id.map(LogId::from));
-    Ok(in_log.max(in_snapshot).map(|id| Position {
+    Ok(in_log.max(in_snapshot).map(position))
+}
+
+fn position(id: LogId) -> Position {
+    Position {
         term: id.leader_id.term,
         index: id.index,
-    }))
+    }
 }
 
 /// Creates the `raft/` directory of a server that has no data yet, and can only join `cluster`.

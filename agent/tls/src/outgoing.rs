@@ -70,6 +70,34 @@ impl Outgoing {
     }
 }
 
+impl Tls {
+    /// Whether [`Tls::secure`] makes a handshake.
+    pub fn verifies_servers(&self) -> bool {
+        self.first_config().is_some()
+    }
+
+    /// Makes the handshake with a server of this datacenter on an open connection, as an agent does at its start.
+    ///
+    /// # Errors
+    /// The handshake fails.
+    pub async fn secure(&self, stream: BoxStream) -> io::Result<BoxStream> {
+        let Some(config) = self.first_config() else {
+            return Ok(stream);
+        };
+        let handshake = TlsConnector::from(config).connect(self.server_name.clone(), stream);
+        Ok(Box::new(handshake.await?))
+    }
+
+    fn first_config(&self) -> Option<Arc<ClientConfig>> {
+        let active = self.active.load();
+        if self.waits_for_certificate() {
+            active.without_certificate.clone()
+        } else {
+            active.rpc_out.clone()
+        }
+    }
+}
+
 impl Net for Outgoing {
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         self.net.listen(addr)

@@ -9,15 +9,17 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
-use super::{Error, FORMER, create_former, failed};
+use super::{Error, FORMER, create_former, failed, keep_earlier};
 use agent_client::archive::ARCHIVE_BYTES_MAX;
 use agent_env::{Env, bounded_file, write_atomic};
+use agent_raft::RaftId;
 
 const PLAN: &str = "plan.json";
 const SNAPSHOT: &str = "consul.snap";
 const SERVERS: &str = "servers.json";
+const REHEARSED: &str = "rehearsed";
 
-/// Consul's cluster at `agent takeover prepare`.
+/// Consul's cluster at `agent takeover prepare` or `swap`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// Node ID of this server.
@@ -30,6 +32,15 @@ pub struct Plan {
     pub term: u64,
     /// Set on the leader, by `agent takeover save`.
     pub saved: Option<Fence>,
+    /// Raft IDs of the followers at that time. A follower that has run Consul again has a new one.
+    #[serde(default)]
+    pub fenced_by: Vec<RaftId>,
+    /// Node IDs of the followers that do not vote.
+    #[serde(default)]
+    pub non_voters: Vec<Uuid>,
+    /// Whether the new cluster serves already, so that this server joins it without data.
+    #[serde(default)]
+    pub has_formed: bool,
 }
 
 /// A server in Consul's Raft configuration.
@@ -96,17 +107,35 @@ impl Plan {
         write(env, directory, PLAN, text.as_bytes())
     }
 
-    pub(super) fn remove(env: &Env, directory: &Path) -> Result<(), Error> {
-        let former = directory.join(FORMER);
-        match fs::remove_file(former.join(PLAN)).and_then(|()| env.disk.sync_dir(&former)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed.map_err(failed("remove the plan in", &former)),
-        }
+    /// Removes the plan of a data directory, so that no new agent starts with it.
+    pub fn remove(env: &Env, directory: &Path) -> Result<(), Error> {
+        remove(env, directory, PLAN)
     }
+}
+
+/// Whether `count` of `voters` servers are so many that the others have no quorum.
+pub fn blocks_quorum(count: usize, voters: usize) -> bool {
+    count >= voters.div_ceil(2)
+}
+
+/// Records that `agent takeover prepare` has succeeded.
+pub fn note_rehearsal(env: &Env, directory: &Path) -> Result<(), Error> {
+    write(env, directory, REHEARSED, b"")
+}
+
+/// Undoes [`note_rehearsal`].
+pub fn forget_rehearsal(env: &Env, directory: &Path) -> Result<(), Error> {
+    remove(env, directory, REHEARSED)
+}
+
+/// Whether the last `agent takeover prepare` has succeeded.
+pub fn is_rehearsed(directory: &Path) -> bool {
+    directory.join(FORMER).join(REHEARSED).exists()
 }
 
 /// Stores the last snapshot of Consul.
 pub fn write_snapshot(env: &Env, directory: &Path, archive: &[u8]) -> Result<(), Error> {
+    keep_earlier(env, &directory.join(FORMER).join(SNAPSHOT))?;
     write(env, directory, SNAPSHOT, archive)
 }
 
@@ -133,4 +162,13 @@ pub(super) fn read_servers(directory: &Path) -> Vec<SocketAddr> {
 fn write(env: &Env, directory: &Path, name: &str, content: &[u8]) -> Result<(), Error> {
     let path = create_former(directory)?.join(name);
     write_atomic(&*env.disk, &path, content).map_err(failed("write", &path))
+}
+
+fn remove(env: &Env, directory: &Path, name: &str) -> Result<(), Error> {
+    let former = directory.join(FORMER);
+    let path = former.join(name);
+    match fs::remove_file(&path).and_then(|()| env.disk.sync_dir(&former)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(failed("remove", &path)),
+    }
 }

@@ -5,17 +5,24 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use super::Error;
-use super::plan::{Plan, Server};
+use super::consul_raft::BOLT_DB;
+use super::plan::{Plan, Server, blocks_quorum};
+use super::progress::{self, Progress};
+use crate::RAFT;
+use agent_config::Config;
 use agent_env::{BoxStream, Env};
 use agent_raft::{PeerNode, RaftId};
+use agent_tls::Tls;
 
 /// Begins the request and the response. Neither TLS nor the server protocols of Consul and this agent begin with a `t`.
 const MAGIC: &[u8; 8] = b"takeover";
@@ -24,26 +31,30 @@ const MAGIC: &[u8; 8] = b"takeover";
 const START_TIME_MAX: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
+/// What a swapped server tells about itself.
+pub struct Responder {
+    /// Its node ID.
+    pub node_id: Uuid,
+    /// Its Raft ID, while it waits for Consul's data.
+    pub waiting_as: Option<RaftId>,
+    /// The state of its cluster.
+    pub progress: Progress,
+}
+
 /// Waits until all followers of the plan respond, and returns them as Raft peers.
 pub async fn waiting_followers(
     env: &Env,
     plan: &Plan,
 ) -> Result<BTreeMap<RaftId, PeerNode>, Error> {
-    let responses = plan.followers.iter().map(|server| {
-        timeout(START_TIME_MAX, async move {
-            loop {
-                match ask(env, plan.cluster(), server).await {
-                    Ok(raft_id) => return raft_id,
-                    Err(_) => sleep(RETRY_PAUSE).await,
-                }
-            }
-        })
-    });
+    let responses = plan
+        .followers
+        .iter()
+        .map(|server| wait_for(env, plan, server));
     let (mut peers, mut missing) = (BTreeMap::new(), Vec::new());
     for (server, response) in plan.followers.iter().zip(join_all(responses).await) {
         match response {
-            Ok(raft_id) => drop(peers.insert(raft_id, peer(server))),
-            Err(_) => missing.push(format!("{} ({})", server.name, server.address)),
+            Some(raft_id) => drop(peers.insert(raft_id, peer(server))),
+            None => missing.push(format!("{} ({})", server.name, server.address)),
         }
     }
     if missing.is_empty() {
@@ -53,25 +64,67 @@ pub async fn waiting_followers(
     }
 }
 
-/// Responds if the connection is a probe. Returns any other connection, with nothing consumed.
+/// Whether so many other voters wait for the data that the remaining servers have no quorum.
+pub(super) async fn others_block_elections(env: &Env, plan: &Plan) -> bool {
+    let voters = plan.servers().count() - plan.non_voters.len();
+    let others = plan.followers.iter();
+    let others =
+        others.filter(|server| server.id != plan.own && !plan.non_voters.contains(&server.id));
+    let mut pending: FuturesUnordered<_> =
+        others.map(|server| wait_for(env, plan, server)).collect();
+
+    let mut waiting = 0;
+    while !blocks_quorum(waiting, voters) && blocks_quorum(waiting + pending.len(), voters) {
+        waiting += usize::from(pending.next().await.flatten().is_some());
+    }
+    blocks_quorum(waiting, voters)
+}
+
+async fn wait_for(env: &Env, plan: &Plan, server: &Server) -> Option<RaftId> {
+    let response = async {
+        loop {
+            match ask(env, plan.cluster(), server).await {
+                Ok(raft_id) => return raft_id,
+                Err(_) => sleep(RETRY_PAUSE).await,
+            }
+        }
+    };
+    timeout(START_TIME_MAX, response).await.ok()
+}
+
+/// Whether the server with this data directory has replaced Consul, and therefore responds to probes.
+pub fn is_expected(env: &Env, directory: &Path) -> bool {
+    env.disk.exists(&directory.join(RAFT).join(BOLT_DB))
+}
+
+/// Responds if the connection is a probe, also one of [`progress`]. Returns any other connection, with nothing consumed.
 pub async fn intercept(
     stream: BoxStream,
-    cluster: Uuid,
-    node_id: Uuid,
-    raft_id: RaftId,
+    config: &Config,
+    tls: &Tls,
+    own: impl FnOnce() -> Responder,
 ) -> io::Result<Option<BoxStream>> {
-    let mut stream = BufReader::new(stream);
-    if stream.fill_buf().await?.first() != MAGIC.first() {
-        return Ok(Some(Box::new(stream)));
+    // Larger reads bypass the buffer.
+    let mut stream = BufReader::with_capacity(1, stream);
+    match stream.fill_buf().await?.first() {
+        None => return stream.write_all(progress::MAGIC).await.map(|()| None),
+        Some(first) if *first != MAGIC[0] => return Ok(Some(Box::new(stream))),
+        Some(_) => {}
     }
-    let expected = request(cluster, node_id);
-    let mut received = vec![0; expected.len()];
-    stream.read_exact(&mut received).await?;
-    if received == expected {
-        stream
-            .write_all(&[*MAGIC, raft_id.to_be_bytes()].concat())
-            .await?;
-        stream.flush().await?;
+
+    let magic = stream.read_u64().await?.to_be_bytes();
+    let own = own();
+    if magic == *progress::MAGIC {
+        progress::respond(Box::new(stream), config, tls, own.node_id, own.progress).await?;
+    } else if let Some(raft_id) = own.waiting_as {
+        let mut ids = [0; 2 * size_of::<Uuid>()];
+        stream.read_exact(&mut ids).await?;
+        if [&magic[..], &ids].concat() == request(own.progress.cluster, own.node_id) {
+            stream
+                .write_all(&[*MAGIC, raft_id.to_be_bytes()].concat())
+                .await?;
+            stream.flush().await?;
+        }
     }
     Ok(None)
 }

@@ -50,19 +50,14 @@ pub(super) async fn replace_raft(env: &Env, config: &Config, plan: &Plan) -> Res
     if new.exists() {
         fs::remove_dir_all(&new).map_err(failed("remove", &new))?;
     }
-    if plan.is_leader() {
+    if plan.is_leader() && !plan.has_formed {
         write_leader(env, directory, plan, &consul).await?;
     } else {
-        let (prepared, found, leader) = (plan.term, consul.term()?, plan.leader.name.clone());
-        if found != prepared {
-            return Err(Error::Election {
-                prepared,
-                found,
-                leader,
-            });
+        if !plan.has_formed {
+            check_term(env, plan, consul.term()?).await?;
+            tracing::info!(target: "agent", "waiting for the data of Consul's leader {}", plan.leader.name);
         }
         agent_raft::clone::write_empty(env, &new, plan.cluster()).map_err(failed("write", &new))?;
-        tracing::info!(target: "agent", "waiting for Consul's data: run 'agent takeover save' on {leader}, and replace Consul there");
     }
     // Consul cannot open a directory as its log. Otherwise it would start here without data, and could form a cluster.
     let guarded = fs::create_dir(new.join(BOLT_DB)).and_then(|()| env.disk.sync_dir(&new));
@@ -73,6 +68,21 @@ pub(super) async fn replace_raft(env: &Env, config: &Config, plan: &Plan) -> Res
         &directory.join(FORMER).join(RAFT),
     )?;
     rename(env, &new, &directory.join(RAFT))
+}
+
+/// Checks that a follower whose Consul is in term `found` has not helped to elect a later leader.
+///
+/// A late follower begins elections when the leader has lost its quorum. None of them can have succeeded if enough others
+/// have stopped in the term of the plan.
+pub async fn check_term(env: &Env, plan: &Plan, found: u64) -> Result<(), Error> {
+    if found == plan.term || probe::others_block_elections(env, plan).await {
+        return Ok(());
+    }
+    Err(Error::Election {
+        prepared: plan.term,
+        found,
+        leader: plan.leader.name.clone(),
+    })
 }
 
 async fn write_leader(
@@ -92,6 +102,9 @@ async fn write_leader(
     let store = store.map_err(failed("convert the snapshot in", &directory.join(FORMER)))?;
     // Again, because the followers may have gone back to Consul since the snapshot was saved.
     let followers = probe::waiting_followers(env, plan).await?;
+    if !plan.fenced_by.iter().all(|id| followers.contains_key(id)) {
+        return Err(Error::NotSaved);
+    }
     let (new, own) = (directory.join(UNFINISHED), probe::peer(&plan.leader));
     let written =
         agent_raft::clone::write_founder(env, &new, plan.cluster(), store, own, followers);
@@ -100,7 +113,7 @@ async fn write_leader(
 
 /// The state of the new cluster. It is restored at the index after Consul's last one, so that no result has a lower index
 /// than it had there.
-pub(super) fn first_state(archive: &[u8], unix_ms: u64) -> io::Result<Store> {
+pub fn first_state(archive: &[u8], unix_ms: u64) -> io::Result<Store> {
     let snapshot = consul_snapshot::read(archive).map_err(io::Error::other)?;
     for item in snapshot.left_out.iter().filter(|item| item.is_loss()) {
         tracing::warn!(target: "agent", %item, "Not restored from the Consul snapshot");

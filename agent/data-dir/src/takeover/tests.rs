@@ -4,6 +4,8 @@ use uuid::Uuid;
 
 use super::consul_raft::{ConsulRaft, sample};
 use super::plan::{Fence, Server};
+use super::probe::Responder;
+use super::progress::{Progress, Seen};
 use super::*;
 use agent_config::testing::load_text;
 
@@ -56,6 +58,9 @@ impl Host {
             followers: (2..=count).map(server).collect(),
             term: 7,
             saved,
+            fenced_by: Vec::new(),
+            non_voters: Vec::new(),
+            has_formed: false,
         };
         plan.write(&Env::real(), self.path()).unwrap();
         plan::write_snapshot(&Env::real(), self.path(), SNAPSHOT).unwrap();
@@ -150,32 +155,121 @@ async fn only_server_starts_only_with_the_log_of_its_snapshot() {
     );
 }
 
+/// Runs the server ports of the first followers, which wait with the Raft ID 42. Updates their addresses in the plan.
+async fn serve(plan: &mut Plan, followers: usize, config: &Config) {
+    let mut listeners = Vec::new();
+    for follower in &mut plan.followers[..followers] {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        follower.address = listener.local_addr().unwrap();
+        listeners.push((follower.id, listener));
+    }
+    let progress = Progress {
+        cluster: plan.cluster(),
+        is_serving: false,
+    };
+    for (node_id, listener) in listeners {
+        let (config, tls) = (config.clone(), agent_tls::Tls::load(config).unwrap());
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let own = || Responder {
+                    node_id,
+                    waiting_as: Some(42),
+                    progress,
+                };
+                drop(probe::intercept(Box::new(stream), &config, &tls, own).await);
+            }
+        });
+    }
+}
+
 #[tokio::test]
 async fn follower_responds_only_to_a_leader_with_the_same_plan() {
-    let plan = Host::new(true).prepare(2, 3, None);
+    let host = Host::new(true);
+    let mut plan = host.prepare(2, 3, None);
+    serve(&mut plan, 1, &host.config).await;
     let later = Plan {
         term: 8,
         ..plan.clone()
     };
-    let (env, listener) = (
-        Env::real(),
-        tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(),
-    );
-    let address = listener.local_addr().unwrap();
     for (asking, number, expected) in [(&plan, 2, Some(42)), (&later, 2, None), (&plan, 3, None)] {
-        let respond = async {
-            let stream = Box::new(listener.accept().await.unwrap().0);
-            probe::intercept(stream, plan.cluster(), plan.own, 42)
-                .await
-                .unwrap();
-        };
         let asked = Server {
-            address,
+            address: plan.followers[0].address,
             ..server(number)
         };
-        let (response, ()) = tokio::join!(probe::ask(&env, asking.cluster(), &asked), respond);
+        let response = probe::ask(&Env::real(), asking.cluster(), &asked).await;
         assert_eq!(response.ok(), expected);
     }
+}
+
+#[tokio::test]
+async fn late_follower_starts_if_the_waiting_voters_prevent_an_election() {
+    let host = Host::new(true);
+    let mut plan = host.prepare(5, 5, None);
+    serve(&mut plan, 3, &host.config).await;
+    check_term(&Env::real(), &plan, 9).await.unwrap();
+    plan.non_voters = vec![server(2).id, server(3).id];
+    assert!(matches!(
+        check_term(&Env::real(), &plan, 9).await,
+        Err(Error::Election { .. })
+    ));
+}
+
+#[tokio::test]
+async fn leader_refuses_a_snapshot_from_before_a_follower_ran_consul_again() {
+    let host = Host::new(true);
+    let mut plan = host.prepare(1, 2, Some(Fence::NoQuorum));
+    serve(&mut plan, 1, &host.config).await;
+    for (raft_id, starts) in [(41, false), (42, true)] {
+        plan.fenced_by = vec![raft_id];
+        plan.write(&Env::real(), host.path()).unwrap();
+        assert_eq!(host.start().await.is_ok(), starts);
+    }
+}
+
+#[tokio::test]
+async fn client_believes_only_a_known_server_with_its_gossip_key() {
+    let keyring = |letters: &[char]| {
+        let keys = letters
+            .iter()
+            .map(|letter| format!("{letter}{}==", "A".repeat(21)));
+        json!(keys.collect::<Vec<_>>()).to_string()
+    };
+    let (host, client, env) = (Host::new(true), Host::new(false), Env::real());
+    let mut plan = host.prepare(2, 3, None);
+    serve(&mut plan, 1, &host.config).await;
+    let known = &plan.followers[0];
+    let believes = async |server| {
+        matches!(
+            progress::see(&env, &client.config, server).await,
+            Seen::Agent(_)
+        )
+    };
+    let unknown = Server {
+        id: Uuid::max(),
+        ..known.clone()
+    };
+    assert!(believes(known).await);
+    assert!(!believes(&unknown).await);
+
+    client.write("serf/local.keyring", keyring(&['a']));
+    assert!(!believes(known).await);
+    host.write("serf/local.keyring", keyring(&['b']));
+    assert!(!believes(known).await);
+    host.write("serf/local.keyring", keyring(&['b', 'a']));
+    assert!(believes(known).await);
+}
+
+#[test]
+fn snapshot_of_an_earlier_attempt_is_kept() {
+    let host = Host::new(true);
+    for content in ["first", "second", "third"] {
+        plan::write_snapshot(&Env::real(), host.path(), content.as_bytes()).unwrap();
+    }
+    let read = |name| fs::read_to_string(host.path().join(FORMER).join(name)).unwrap();
+    assert_eq!(
+        ["consul.snap.1", "consul.snap.2", "consul.snap"].map(read),
+        ["first", "second", "third"]
+    );
 }
 
 #[test]

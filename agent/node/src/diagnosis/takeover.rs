@@ -12,7 +12,7 @@ pub(super) fn waits_for_data(observed: &ClusterObservations) -> Option<Problem> 
     let (node, leader) = (&observed.node, observed.awaited_leader.as_ref()?);
     let steps = vec![
         Step::manual(format!(
-            "Replace Consul on the other followers. Then run `agent takeover save` on {leader}, and replace Consul there."
+            "Run `agent takeover swap` on all servers. In a swap by hand, replace Consul on the other followers, run `agent takeover save` on {leader}, and replace Consul there."
         )),
         Step::manual(format!("If that fails: {CANCEL}")),
     ];
