@@ -210,6 +210,21 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     Ok(u8::from(failed > 0))
 }
 
+/// Does what `-prune` does, without asking. Returns the number of objects that could not be copied.
+pub(super) async fn mirror(from: Client, to: Client, io: &mut Io<'_>) -> Result<usize, Failure> {
+    let options = flags::parse::<Flags>("migrate", &["-prune".to_owned()])?.options()?;
+    let random: Arc<dyn Random> = Arc::new(OsRandom);
+    let from = ReadOnly::new(from, Side::Old, Arc::clone(&random));
+    let screen = Screen::new(&mut *io.err);
+    let mut migration = Migration::new(from, Target::new(to, random), options, &screen);
+    migration.plan().await.map_err(message)?;
+
+    screen.begin("Copied");
+    let result = migration.copy().await.map_err(message)?;
+    screen.print(&summary::result(&result));
+    Ok(failed(&result))
+}
+
 /// Copies, and follows if that was asked for. A signal ends the copy, or the following in order.
 async fn copy(
     flags: &Flags,

@@ -1,46 +1,122 @@
-//! `agent takeover`: replaces Consul in its own data directories.
+//! `agent takeover`: replaces Consul in its own data directories. `docs/internals/takeover.md` has the protocol.
 
-use std::fs;
-use std::io;
-use std::os::unix::fs::{MetadataExt as _, lchown};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::time::Duration;
 
-use clap::{Parser, ValueEnum};
+use clap::{Args, Parser, ValueEnum};
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::api::ApiFlags;
 use super::{CommandResult, Failure, Io, command, flags};
-use agent_data_dir as data_dir;
-use agent_data_dir::takeover::consul_raft::ConsulRaft;
-use agent_data_dir::takeover::plan::{self, Fence, Plan};
-use agent_data_dir::takeover::{self, CANCEL, FORMER, probe};
+use agent_client::Client;
+use agent_data_dir::takeover;
 use agent_env::Env;
-use agent_local::consul_files::Registrations;
+use agent_types::duration::GoDuration;
+use agent_types::escape;
+use back::Verb;
 use consul::Consul;
+use unit::Unit;
 
+mod arm;
+mod back;
+mod board;
 mod consul;
+mod decide;
+mod host;
+mod invocation;
+mod manual;
+mod rehearsal;
+mod scratch;
+mod swap;
+mod unit;
 
-/// Most snapshots that are taken until one has everything. Writes may still be on their way at the first.
-const ATTEMPTS_MAX: usize = 5;
+/// The variable with which tests replace `/` in the paths of unit files and records.
+const ROOT: &str = "AGENT_TAKEOVER_ROOT";
+
+/// Most hosts that a message names.
+const NAMES_MAX: usize = 20;
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Command {
-    /// Checks a running Consul agent, and prepares its data directory
+    /// Step 1, on all hosts: rehearses the swap while Consul keeps serving
     Prepare,
-    /// Saves the last snapshot on Consul's leader, and proves that it lacks no write
+    /// Step 2, on all hosts: lets each client swap itself once the servers are swapped
+    Arm,
+    /// Step 3, on all servers at once: replaces Consul
+    Swap,
+    /// Disarms a host, and undoes a swap before the new cluster has formed
+    Cancel,
+    /// Returns to Consul with all writes: first on the servers, then on the clients
+    Back,
+    /// For a swap by hand: saves the last snapshot on Consul's leader
     Save,
-    /// Gives the data directory of a stopped agent back to Consul
+    /// For a swap by hand: gives the data directory of a stopped agent back to Consul
     Undo,
+    #[value(hide = true)]
+    Watch,
 }
 
-/// Run this on the machine of the Consul agent, as its user or as root, with a management token. The order is: 'prepare' on
-/// all agents, replace Consul on the followers, 'save' on the leader, replace Consul there and on the clients.
+/// Saves the last snapshot on Consul's leader, and proves that it lacks no write. Run this after you have replaced Consul on
+/// the followers, as Consul's user or as root, with a management token.
 #[derive(Parser)]
-struct Flags {
+struct SaveFlags {
     #[command(flatten)]
-    api: ApiFlags,
-    /// Data directory of the agent [default: the one that it reports]
+    consul: ConsulFlags,
+}
+
+/// Checks that this agent can replace the Consul agent on this host. On the leader, it also converts a snapshot, and compares
+/// the result with Consul's responses. Run this as Consul's user or as root; a server needs a management token.
+#[derive(Parser)]
+struct PrepareFlags {
+    #[command(flatten)]
+    consul: ConsulFlags,
+    /// Prepare the host although the rehearsal has found errors
     #[arg(long)]
-    data_dir: Option<PathBuf>,
+    force: Option<bool>,
+}
+
+/// Readies a prepared host for the swap. A client gets a systemd unit that replaces Consul once the new servers have a leader.
+/// Run this as root, with a token that can write the keys below consulcluster-takeover/.
+#[derive(Parser)]
+struct ArmFlags {
+    #[command(flatten)]
+    step: StepFlags,
+}
+
+/// Replaces Consul with this binary. Run this as root on all servers at once, with a management token. On a client, it does
+/// what an armed client does by itself.
+#[derive(Parser)]
+struct SwapFlags {
+    #[command(flatten)]
+    step: StepFlags,
+    /// On a server: proceed although some clients are not armed
+    #[arg(long)]
+    ignore_clients: Option<bool>,
+    /// On a client: swap without checking the servers
+    #[arg(long)]
+    force: Option<bool>,
+}
+
+/// Disarms this host. If the swap has begun, also starts Consul again, unless that could lose writes. Run this as root, first on
+/// all servers at once.
+#[derive(Parser)]
+struct CancelFlags {
+    #[command(flatten)]
+    step: StepFlags,
+}
+
+/// Returns to Consul, and copies the writes of the new cluster. Run this as root, first on all servers at once, with a management
+/// token from before the swap.
+#[derive(Parser)]
+struct BackFlags {
+    #[command(flatten)]
+    step: StepFlags,
+    /// On a server: proceed although some clients seem to run Consul
+    #[arg(long)]
+    ignore_clients: Option<bool>,
+    /// On a server: proceed without the objects that Consul refuses
+    #[arg(long)]
+    force: Option<bool>,
 }
 
 /// Gives the data directory of a stopped agent back to Consul: with today's services, checks and maintenance, and on a
@@ -55,200 +131,138 @@ struct UndoFlags {
     force: Option<bool>,
 }
 
+#[derive(Args)]
+struct ConsulFlags {
+    #[command(flatten)]
+    api: ApiFlags,
+    /// Data directory of the agent [default: the one that it reports]
+    #[arg(long)]
+    data_dir: Option<PathBuf>,
+}
+
+#[derive(Args)]
+struct StepFlags {
+    #[command(flatten)]
+    api: ApiFlags,
+    /// Consul's systemd unit
+    #[arg(long, default_value = "consul")]
+    unit: String,
+    /// Longest wait for other hosts or for an agent
+    #[arg(long, default_value = "2m")]
+    wait: GoDuration,
+}
+
+/// The settings of a step that controls Consul's unit.
+struct Step {
+    /// A client of the local agent, whichever product that is.
+    client: Client,
+    token: Option<String>,
+    unit: Unit,
+    wait: Duration,
+    ignores_clients: bool,
+    is_forced: bool,
+}
+
 /// Runs the command.
 pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let (command, args) = command::parse("takeover", args)?;
     let env = Env::real();
-    match command {
-        Command::Prepare => prepare(&env, &connect("takeover prepare", args, io).await?, io).await,
-        Command::Save => save(&env, &connect("takeover save", args, io).await?, io).await,
-        Command::Undo => undo(&env, flags::parse("takeover undo", args)?, io).await,
-    }
-}
-
-async fn connect(name: &'static str, args: &[String], io: &mut Io<'_>) -> Result<Consul, Failure> {
-    let flags: Flags = flags::parse(name, args)?;
-    Consul::find(flags.api.client(io)?, flags.data_dir.as_deref()).await
-}
-
-async fn prepare(env: &Env, consul: &Consul, io: &mut Io<'_>) -> CommandResult {
-    let (node, directory) = (&consul.node, &consul.directory);
-    let registrations = Registrations::read(directory).map_err(takeover::Error::from)?;
-    if !consul.is_server {
-        let servers = consul.servers().await?;
-        if servers.is_empty() {
-            io.warn(format!("{node} shows no server to this token: it needs retry_join to find them after the swap."));
+    let result = match command {
+        Command::Prepare => {
+            let flags: PrepareFlags = flags::parse("takeover prepare", args)?;
+            let consul = flags.consul.connect(io).await?;
+            return manual::prepare(&env, &consul, flags::on(flags.force), io).await;
         }
-        plan::write_servers(env, directory, &servers)?;
-        give_to_owner(directory, &[FORMER])?;
-        writeln!(
-            io.out,
-            "{node} is a client, and ready with {registrations}."
-        )?;
-        return Ok(0);
-    }
-    if takeover::has_former_raft(directory) {
-        return Err(Failure::Message(format!(
-            "{} has Raft data from an earlier takeover: move it elsewhere first.",
-            directory.join(FORMER).display()
-        )));
-    }
-    let plan = consul.plan().await?;
-    if raft_of(consul)?.term()? != plan.term {
-        return Err(consul::electing());
-    }
-    let role = if plan.is_leader() {
-        let (_, mut snapshot) = consul.snapshot().await?;
-        if let Some(primary) = &consul.primary {
-            snapshot
-                .left_out
-                .retain(|item| item.kind != "ConnectCAConfig");
-            io.warn(format!(
-                "Swap the primary datacenter {primary} first, and name its servers in retry_join_wan here. Until this datacenter reaches them, it signs no certificates for the mesh or auto_encrypt."
-            ));
+        Command::Save => {
+            let flags: SaveFlags = flags::parse("takeover save", args)?;
+            return manual::save(&env, &flags.consul.connect(io).await?, io).await;
         }
-        for item in snapshot.left_out.iter().filter(|item| item.is_loss()) {
-            io.warn(format!("Not supported: {item}"));
+        Command::Undo => return manual::undo(&env, flags::parse("takeover undo", args)?, io).await,
+        Command::Arm => {
+            let flags: ArmFlags = flags::parse("takeover arm", args)?;
+            arm::arm(&flags.step.load(io)?).await
         }
-        "the leader"
-    } else {
-        "a follower"
+        Command::Watch => {
+            let step = flags::parse::<ArmFlags>("takeover watch", args)?
+                .step
+                .load(io)?;
+            arm::watch(&step.unit, step.wait, io).await
+        }
+        Command::Swap => {
+            let flags: SwapFlags = flags::parse("takeover swap", args)?;
+            let step = Step {
+                ignores_clients: flags::on(flags.ignore_clients),
+                is_forced: flags::on(flags.force),
+                ..flags.step.load(io)?
+            };
+            swap::swap(&step).await
+        }
+        Command::Cancel => {
+            let flags: CancelFlags = flags::parse("takeover cancel", args)?;
+            back::run(Verb::Cancel, &flags.step.load(io)?, io).await
+        }
+        Command::Back => {
+            let flags: BackFlags = flags::parse("takeover back", args)?;
+            let step = Step {
+                ignores_clients: flags::on(flags.ignore_clients),
+                is_forced: flags::on(flags.force),
+                ..flags.step.load(io)?
+            };
+            back::run(Verb::Back, &step, io).await
+        }
     };
-    plan.write(env, directory)?;
-    give_to_owner(directory, &[FORMER])?;
-    writeln!(
-        io.out,
-        "{node} is {role} in term {}, and ready with {registrations}.",
-        plan.term
-    )?;
+    writeln!(io.out, "{}", result?)?;
     Ok(0)
 }
 
-async fn save(env: &Env, consul: &Consul, io: &mut Io<'_>) -> CommandResult {
-    let (node, directory) = (&consul.node, &consul.directory);
-    let Some(mut plan) = Plan::read(directory)?.filter(Plan::is_leader) else {
-        return Err(Failure::Message(format!(
-            "{node} was not prepared as the leader: run this command on the server that 'agent takeover prepare' has named."
-        )));
-    };
-    probe::waiting_followers(env, &plan).await?;
-    let unproven = |why: &str| Failure::Message(format!("{why}. {CANCEL}"));
-    for _ in 0..ATTEMPTS_MAX {
-        let (archive, snapshot) = consul.snapshot().await.map_err(|failure| match failure {
-            Failure::Message(why) => unproven(&why),
-            other => other,
-        })?;
-        let peers = consul.peers().await?;
-        if let Some(new) = peers
-            .iter()
-            .find(|peer| plan.servers().all(|known| known.id != peer.id))
-        {
-            return Err(unproven(&format!(
-                "Server {} has joined since 'agent takeover prepare'",
-                new.node
-            )));
-        }
-        // Before the indexes are read, so that the fingerprint covers no entry that they do not.
-        let fence = if peers.iter().any(|peer| peer.voter && peer.id != plan.own) {
-            Fence::NoQuorum
-        } else {
-            Fence::SameLog(raft_of(consul)?.fingerprint()?)
-        };
-        let (index, raft) = (snapshot.about.index, consul.raft().await?);
-        let needed = match fence {
-            // After a restart, Consul applies its log only once it has a quorum.
-            Fence::NoQuorum if raft.commit_index == 0 => {
-                return Err(unproven(&format!(
-                    "Consul has restarted on {node}, so its snapshot may lack writes"
-                )));
-            }
-            Fence::NoQuorum => raft.commit_index,
-            Fence::SameLog(_) => raft.last_index,
-        };
-        if index < needed {
-            continue;
-        }
-        plan.saved = Some(fence);
-        plan::write_snapshot(env, directory, &archive)?;
-        plan.write(env, directory)?;
-        give_to_owner(directory, &[FORMER])?;
-        let proof = match fence {
-            Fence::NoQuorum => "Consul has no quorum, and accepts no more",
-            Fence::SameLog(_) => "If Consul accepts another, this agent will refuse to start",
-        };
-        writeln!(
-            io.out,
-            "Saved all writes up to index {index}. {proof}.\nNext: replace Consul on {node} and on the clients."
-        )?;
-        return Ok(0);
+impl ConsulFlags {
+    async fn connect(self, io: &mut Io<'_>) -> Result<Consul, Failure> {
+        Consul::find(self.api.client(io)?, self.data_dir.as_deref()).await
     }
-    Err(unproven(
-        "Consul still accepts writes: stop what writes to it, and try again",
-    ))
 }
 
-async fn undo(env: &Env, flags: UndoFlags, io: &mut Io<'_>) -> CommandResult {
-    let Some(directory) = flags.data_dir.filter(|path| path.is_dir()) else {
-        return Err(Failure::Usage(
-            "-data-dir must name the agent's data directory".to_owned(),
-        ));
-    };
-    let _lock = data_dir::lock(&directory, "stop it first").map_err(Failure::from)?;
-    give_to_owner(&directory, &["agent.lock"])?;
-    if takeover::has_former_raft(&directory) && !flags::on(flags.force) {
-        let has_formed = takeover::may_have_writes(env, &directory).await;
-        give_to_owner(&directory, &[data_dir::RAFT])?;
-        if has_formed {
-            let text = "The new cluster has formed, and Consul's data lacks its writes. Follow \"Go back\" in docs/start/migration.md, which copies them and adds -force.";
-            return Err(Failure::Message(text.to_owned()));
-        }
+impl StepFlags {
+    fn load(mut self, io: &mut Io<'_>) -> Result<Step, Failure> {
+        // A broken ssh connection must not end a step during the outage. The handler outlasts its stream.
+        drop(signal(SignalKind::hangup()).map_err(Failure::because("Cannot handle signals"))?);
+        let root = (io.env)(ROOT).unwrap_or_else(|| "/".to_owned());
+        Ok(Step {
+            token: self.api.load_token(io)?,
+            client: self.api.client(io)?,
+            unit: Unit::new(&self.unit, root.into())?,
+            wait: self.wait.0,
+            ignores_clients: false,
+            is_forced: false,
+        })
     }
-    let aside = takeover::undo(env, &directory)?;
-    give_to_owner(&directory, &["services", "checks"])?;
-    if let Some(aside) = aside {
-        writeln!(
-            io.out,
-            "Moved this agent's Raft data to {}.",
-            aside.display()
-        )?;
-    }
-    writeln!(io.out, "Next: start Consul on {}.", directory.display())?;
-    Ok(0)
 }
 
-fn raft_of(consul: &Consul) -> Result<ConsulRaft, Failure> {
-    ConsulRaft::find(&consul.directory).ok_or_else(|| {
-        let directory = consul.directory.display();
-        Failure::Message(format!(
-            "{directory} has no Raft data of Consul: copy the data with 'agent migrate' instead."
-        ))
-    })
+fn ensure(holds: bool, message: impl FnOnce() -> String) -> Result<(), Failure> {
+    holds
+        .then_some(())
+        .ok_or_else(|| Failure::Message(message()))
 }
 
-/// Gives the files that root has written below these names to the agent's user, who owns the node ID.
-fn give_to_owner(directory: &Path, names: &[&str]) -> Result<(), Failure> {
-    fn give(path: &Path, owner: &fs::Metadata) -> io::Result<()> {
-        let found = fs::symlink_metadata(path)?;
-        if found.is_dir() {
-            fs::read_dir(path)?.try_for_each(|entry| give(&entry?.path(), owner))?;
+/// Adds the next step to the message of a failure.
+fn with_next(next: &str) -> impl FnOnce(Failure) -> Failure {
+    move |failure| match failure {
+        Failure::Message(text) => {
+            let text = text
+                .trim_end_matches(takeover::CANCEL)
+                .trim_end_matches(['.', ' ']);
+            Failure::Message(format!("{text}.\nNext: {next}"))
         }
-        // A hard link may lead to a file outside of the directory.
-        if found.uid() != owner.uid() && (found.is_dir() || found.nlink() == 1) {
-            lchown(path, Some(owner.uid()), Some(owner.gid()))?;
-        }
-        Ok(())
+        other => other,
     }
-    let Ok(owner) = fs::metadata(directory.join("node-id")).or_else(|_| fs::metadata(directory))
-    else {
-        return Ok(());
-    };
-    let paths = names.iter().map(|name| directory.join(name));
-    let given = paths
-        .filter(|path| path.exists())
-        .try_for_each(|path| give(&path, &owner));
-    given.map_err(Failure::because(
-        "Error giving the new files to the agent's user",
-    ))
+}
+
+fn names(hosts: &[String]) -> String {
+    let (shown, rest) = hosts.split_at(hosts.len().min(NAMES_MAX));
+    let shown = escape::lines(&shown.join(", ")).to_string();
+    match rest.len() {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
 }
 
 impl From<takeover::Error> for Failure {

@@ -1,5 +1,6 @@
 //! What `agent takeover` reads from the API of the local Consul agent. Nothing here needs a quorum.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,11 +12,13 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use uuid::Uuid;
 
+use super::manual::raft_of;
 use crate::Failure;
 use agent_client::archive::ARCHIVE_BYTES_MAX;
 use agent_client::{Client, Response};
 use agent_data_dir::consul_snapshot::{self, ConsulSnapshot};
 use agent_data_dir::takeover::plan::{Plan, Server};
+use agent_data_dir::takeover::{self, FORMER};
 
 /// Longest time for the download of a snapshot.
 const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(600);
@@ -25,7 +28,10 @@ const ALIVE: u8 = 1;
 
 /// A running agent of Consul whose data directory is on this machine.
 pub(super) struct Consul {
-    client: Client,
+    pub(super) client: Client,
+
+    /// The response of `/v1/agent/self`.
+    pub(super) about: Value,
     id: Uuid,
     pub(super) node: String,
     pub(super) is_server: bool,
@@ -97,18 +103,25 @@ impl Consul {
             node: node.to_owned(),
             is_server: own["Config"]["Server"] == true,
             primary: is_secondary.then(|| primary.to_owned()),
-            directory: directory.to_owned(),
+            directory: std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned()),
+
+            about: own,
         })
     }
 
     /// The cluster as this server sees it now.
     pub(super) async fn plan(&self) -> Result<Plan, Failure> {
-        let members: Vec<Member> = get(&self.client, "/v1/agent/members").await?;
-        let (mut leader, mut followers) = (None, Vec::new());
+        if takeover::has_former_raft(&self.directory) {
+            return Err(Failure::Message(format!(
+                "{} has Raft data from an earlier takeover: move it elsewhere first.",
+                self.directory.join(FORMER).display()
+            )));
+        }
+        let members = self.living_members().await?;
+        let (mut leader, mut followers, mut non_voters) = (None, Vec::new(), Vec::new());
+
         for peer in self.peers().await? {
-            let member = members
-                .iter()
-                .find(|one| one.name == peer.node && one.status == ALIVE);
+            let member = members.iter().find(|one| one.name == peer.node);
             let Some(member) = member else {
                 return Err(Failure::Message(format!(
                     "Server {} ({}) is not alive, or the token may not see it: start it, or remove it with 'consul force-leave'.",
@@ -121,6 +134,7 @@ impl Consul {
                 address: peer.address,
                 gossip: SocketAddr::new(member.addr, member.port),
             };
+            non_voters.extend((!peer.voter).then_some(peer.id));
             if peer.leader {
                 leader = Some(server);
             } else {
@@ -129,24 +143,55 @@ impl Consul {
         }
         followers.sort_by_key(|server| server.id);
         let raft = self.raft().await?;
+        if raft_of(&self.directory)?.term()? != raft.term {
+            return Err(electing());
+        }
         let leader = leader.filter(|leader| (leader.id == self.id) == raft.is_leader);
         Ok(Plan {
             own: self.id,
             leader: leader.ok_or_else(electing)?,
             followers,
             term: raft.term,
+            non_voters,
             saved: None,
+            fenced_by: Vec::new(),
+            has_formed: false,
         })
     }
 
-    /// The gossip addresses of the living servers that the token may see.
-    pub(super) async fn servers(&self) -> Result<Vec<SocketAddr>, Failure> {
-        let mut members: Vec<Member> = get(&self.client, "/v1/agent/members").await?;
-        members.retain(|one| one.status == ALIVE && one.tags["role"] == "consul");
-        Ok(members
-            .iter()
-            .map(|one| SocketAddr::new(one.addr, one.port))
+    /// The living servers that the token may see.
+    pub(super) async fn servers(&self) -> Result<Vec<Server>, Failure> {
+        let server = |member: Member| {
+            let tag = |name: &str| member.tags[name].as_str();
+            tag("role").filter(|role| *role == "consul")?;
+            Some(Server {
+                id: tag("id")?.parse().ok()?,
+                address: SocketAddr::new(member.addr, tag("port")?.parse().ok()?),
+                gossip: SocketAddr::new(member.addr, member.port),
+                name: member.name,
+            })
+        };
+        Ok(self
+            .living_members()
+            .await?
+            .into_iter()
+            .filter_map(server)
             .collect())
+    }
+
+    /// The gossip addresses of the living clients, by name.
+    pub(super) async fn clients(&self) -> Result<BTreeMap<String, SocketAddr>, Failure> {
+        let members = self.living_members().await?.into_iter();
+        let clients = members.filter(|member| member.tags["role"] == "node");
+        Ok(clients
+            .map(|member| (member.name, SocketAddr::new(member.addr, member.port)))
+            .collect())
+    }
+
+    async fn living_members(&self) -> Result<Vec<Member>, Failure> {
+        let mut members: Vec<Member> = get(&self.client, "/v1/agent/members").await?;
+        members.retain(|member| member.status == ALIVE);
+        Ok(members)
     }
 
     pub(super) async fn peers(&self) -> Result<Vec<Peer>, Failure> {
@@ -192,7 +237,7 @@ impl Consul {
     }
 }
 
-pub(super) fn electing() -> Failure {
+fn electing() -> Failure {
     Failure::Message(
         "Consul has no stable leader: try again when 'consul operator raft list-peers' shows one."
             .to_owned(),

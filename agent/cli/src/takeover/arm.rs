@@ -1,0 +1,162 @@
+//! `agent takeover arm`, and how an armed client swaps itself.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::board::Board;
+use super::consul::Consul;
+use super::host::{Host, Mode, POLL_INTERVAL, Phase, Record, SOCKET, retry};
+use super::invocation::consul_pid;
+use super::unit::Unit;
+use super::{Step, ensure};
+use crate::{Failure, Io};
+use agent_data_dir::takeover::progress::{self, Seen};
+use agent_data_dir::takeover::{self, plan};
+use agent_env::Env;
+
+/// Time between two connections of an armed client to servers that run Consul.
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Linux allows 107 bytes in the path of a socket, and that of HTTPS is one byte longer.
+const SOCKET_PATH_MAX_BYTES: usize = 106;
+
+/// Records how Consul runs on this host. On a client, also starts the unit that runs [`watch`].
+pub(super) async fn arm(step: &Step) -> Result<String, Failure> {
+    let unit = &step.unit;
+    let mut host = Host::discover(unit, step.wait).await?;
+    let node = host.record.node.clone();
+    let next = "Next: when all hosts are armed, run 'agent takeover swap' on all servers at once.";
+    match Record::read(unit)?.map(|record| record.phase) {
+        None | Some(Phase::Disarmed | Phase::Armed) => {}
+        Some(Phase::Swapping) => return Ok(format!("{node} is armed.\n{next}")),
+        Some(Phase::Swapped) => {
+            return Ok(format!("{node} is swapped.\nNext: run 'agent status'."));
+        }
+        Some(Phase::Returning | Phase::Resuming) => return Err(super::back::unfinished(&node)),
+    }
+
+    let consul = Consul::find(step.client.clone(), Some(&host.record.directory)).await?;
+    check(&host)?;
+    host.record.servers = consul.servers().await?;
+    let seen = host.see_servers().await;
+    ensure(seen.contains(&Seen::Consul), || {
+        format!(
+            "{node} reaches no Consul server ({}). Check that the token has node:read for the servers, and that they are running.",
+            host.describe(&seen)
+        )
+    })?;
+
+    host.enter(Phase::Armed)?;
+    if !consul.is_server {
+        unit.install_watcher(&host.record.agent)?;
+    }
+    // Last, because `swap` takes this key as evidence of the steps above.
+    Board(&step.client).arm(&node, &host.record.servers).await?;
+    Ok(format!("{node} is armed.\n{next}"))
+}
+
+fn check(host: &Host<'_>) -> Result<(), Failure> {
+    let Record {
+        node, directory, ..
+    } = &host.record;
+    ensure(plan::is_rehearsed(directory), || {
+        format!("{node} is not prepared: run 'agent takeover prepare' there first.")
+    })?;
+    ensure(consul_pid(directory) == host.unit.main_pid()?, || {
+        format!(
+            "Consul is not the main process of the unit {} on {node}. Start it without a wrapper, or swap this host by hand (docs/start/migration.md).",
+            host.unit.name
+        )
+    })?;
+
+    let socket = directory.join(SOCKET).display().to_string();
+    let is_valid = socket.len() <= SOCKET_PATH_MAX_BYTES && !socket.contains([' ', '"', '\\', '{']);
+    ensure(is_valid, || {
+        format!(
+            "Consul on {node} cannot listen on {socket}, which the way back needs. Use a short data_dir without spaces, such as a symbolic link."
+        )
+    })
+}
+
+/// Waits until a server of this client's cluster is swapped and serves, and then swaps the client.
+pub(super) async fn watch(unit: &Unit, wait: Duration, io: &mut Io<'_>) -> Result<String, Failure> {
+    let env = Env::real();
+    let mut turn = env.random.next_u64() as usize;
+    let mut reported = String::new();
+    let is_armed = |record: &Record| matches!(record.phase, Phase::Armed | Phase::Swapping);
+
+    while let Some(record) = Record::read(unit)?.filter(is_armed) {
+        let position = turn.checked_rem(record.servers.len());
+        let Some(server) = position.map(|at| &record.servers[at]) else {
+            break;
+        };
+        if progress::is_swapped(&env, server.address)
+            .await
+            .unwrap_or(false)
+        {
+            // The configuration is read again, because certificates and keys may have been replaced since `arm`.
+            match progress::see(&env, &record.consul.load()?.config, server).await {
+                seen if seen.is_serving() => {
+                    let host = Host::open(unit, wait).await?;
+                    match host.filter(|host| is_armed(&host.record)) {
+                        Some(mut host) => return switch(&mut host).await,
+                        None => break,
+                    }
+                }
+                Seen::Unknown(why) if why != reported => {
+                    io.warn(format!("Cannot verify the server {}: {why}", server.name));
+                    reported = why;
+                }
+                Seen::Agent(_) | Seen::Consul | Seen::Unknown(_) => {}
+            }
+            sleep(2 * POLL_INTERVAL).await;
+        } else {
+            sleep(WATCH_INTERVAL).await;
+        }
+        turn = turn.wrapping_add(1);
+    }
+    Ok("This host is not armed any more.".to_owned())
+}
+
+/// `agent takeover swap` on a client.
+pub(super) async fn swap_client(host: &mut Host<'_>, step: &Step) -> Result<String, Failure> {
+    if host.record.phase != Phase::Swapped && !step.is_forced {
+        let seen = host.see_servers().await;
+        ensure(seen.iter().any(Seen::is_serving), || {
+            format!(
+                "{} was not swapped, because no new server has a leader ({}).\nNext: run 'agent takeover swap' on all servers at once.",
+                host.record.node,
+                host.describe(&seen)
+            )
+        })?;
+    }
+    switch(host).await
+}
+
+async fn switch(host: &mut Host<'_>) -> Result<String, Failure> {
+    let (node, unit) = (host.record.node.clone(), host.unit);
+    let mut stays_stopped = host.record.phase == Phase::Armed && unit.is_inactive()?;
+    host.enter(Phase::Swapping)?;
+    if stays_stopped {
+        host.select(Mode::Agent)?;
+        unit.reload()?;
+        // During a boot, Consul may have started meanwhile.
+        stays_stopped = unit.is_inactive()?;
+    }
+
+    if !stays_stopped {
+        host.run(Mode::Agent)?;
+        retry(host.wait, async || {
+            let has_joined = takeover::has_joined(&host.record.directory) && host.mode()?.is_some();
+            ensure(has_joined, || {
+                format!("The new agent on {node} has not joined the cluster: see 'journalctl -u {}', and then repeat 'agent takeover swap'.", unit.name)
+            })
+        })
+        .await?;
+    }
+
+    host.enter(Phase::Swapped)?;
+    unit.remove_watcher()?;
+    Ok(format!("{node} is swapped.\nNext: run 'agent status'."))
+}

@@ -1,0 +1,180 @@
+//! The evidence that hosts share through Consul: keys below [`PREFIX`], and a session for each server that runs `swap`.
+
+use std::collections::BTreeMap;
+
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::decide::Report;
+use crate::Failure;
+use agent_client::{Client, KvPut};
+use agent_data_dir::takeover::plan::{Plan, Server};
+
+const PREFIX: &str = "consulcluster-takeover/";
+
+/// A key for each armed host, with the node IDs of the servers that it knows.
+const ARMED: &str = "armed/";
+/// The keys of the way back.
+const BACK: &str = "back/";
+const REPORTS: &str = "back/reports/";
+/// The name of the server that copies the data.
+const COPIER: &str = "back/copier";
+/// Exists once Consul has all writes.
+const COMPLETE: &str = "back/complete";
+
+const CONSISTENT: &[(&str, Option<&str>)] = &[("consistent", None)];
+
+pub(super) struct Board<'a>(pub(super) &'a Client);
+
+impl Board<'_> {
+    pub(super) async fn arm(&self, node: &str, servers: &[Server]) -> Result<(), Failure> {
+        let ids: Vec<_> = servers.iter().map(|server| server.id).collect();
+        self.put(&format!("{ARMED}{node}"), &json!(ids), None).await
+    }
+
+    pub(super) async fn disarm(&self, node: &str) -> Result<(), Failure> {
+        let key = format!("{PREFIX}{ARMED}{node}");
+        self.0.kv_delete(&key, None).await.map(drop).map_err(failed)
+    }
+
+    pub(super) async fn armed(&self) -> Result<BTreeMap<String, Vec<Uuid>>, Failure> {
+        self.list(ARMED).await
+    }
+
+    /// Announces that `node` runs `swap` with this plan, and returns the servers that do not.
+    pub(super) async fn meet(&self, node: &str, plan: &Plan) -> Result<Vec<String>, Failure> {
+        let mut missing = Vec::new();
+        for server in plan.servers() {
+            if self.sessions(&server.name, plan).await?.is_empty() {
+                missing.push(server.name.clone());
+            }
+        }
+
+        if missing.iter().any(|name| name == node) {
+            // The shortest TTL, so that the announcement of an interrupted command soon ends.
+            let session = json!({"Name": session_name(plan), "TTL": "10s"}).to_string();
+            let created = self
+                .0
+                .put_json::<Value>("/v1/session/create", session.into());
+            created.await.map_err(failed)?;
+            missing.retain(|name| name != node);
+        }
+        Ok(missing)
+    }
+
+    /// Withdraws the announcement of [`Self::meet`].
+    pub(super) async fn leave(&self, node: &str, plan: &Plan) -> Result<(), Failure> {
+        for session in self.sessions(node, plan).await? {
+            let id = session["ID"].as_str().unwrap_or_default();
+            let path = format!("/v1/session/destroy/{id}");
+            self.0.put(&path, "").await.map_err(failed)?;
+        }
+        Ok(())
+    }
+
+    /// Publishes a server's report, and returns all reports by node name.
+    pub(super) async fn exchange(
+        &self,
+        node: &str,
+        own: &Report,
+    ) -> Result<BTreeMap<String, Report>, Failure> {
+        let mut reports = self.list(REPORTS).await?;
+        if reports.insert(node.to_owned(), own.clone()).as_ref() != Some(own) {
+            self.put(&format!("{REPORTS}{node}"), &json!(own), None)
+                .await?;
+        }
+        Ok(reports)
+    }
+
+    /// The server that copies the data, and the index of its claim.
+    pub(super) async fn copier(&self) -> Result<Option<(String, u64)>, Failure> {
+        let key = format!("{PREFIX}{COPIER}");
+        let pair = self.0.kv_get(&key, CONSISTENT).await.map_err(failed)?;
+        Ok(pair.map(|pair| {
+            let name = serde_json::from_slice(&pair.value).unwrap_or_default();
+            (name, pair.modify_index)
+        }))
+    }
+
+    /// Makes `node` the copier, if the present claim has this index; 0 stands for no claim.
+    pub(super) async fn claim(&self, node: &str, index: u64) -> Result<(), Failure> {
+        self.put(COPIER, &json!(node), Some(index)).await
+    }
+
+    pub(super) async fn is_complete(&self) -> Result<bool, Failure> {
+        Ok(!self.list::<bool>(COMPLETE).await?.is_empty())
+    }
+
+    pub(super) async fn complete(&self) -> Result<(), Failure> {
+        self.put(COMPLETE, &json!(true), None).await
+    }
+
+    /// Deletes the keys of an earlier way back, which must not be taken for those of the next one.
+    pub(super) async fn forget_return(&self) -> Result<(), Failure> {
+        let prefix = format!("{PREFIX}{BACK}");
+        self.0
+            .kv_delete_tree(&prefix)
+            .await
+            .map(drop)
+            .map_err(failed)
+    }
+
+    pub(super) async fn clear(&self) -> Result<(), Failure> {
+        self.0
+            .kv_delete_tree(PREFIX)
+            .await
+            .map(drop)
+            .map_err(failed)
+    }
+
+    async fn sessions(&self, node: &str, plan: &Plan) -> Result<Vec<Value>, Failure> {
+        // Stale, because Consul loses its quorum as soon as the first followers have seen all sessions.
+        let path = format!("/v1/session/node/{}?stale", agent_client::escape_path(node));
+        let mut sessions: Vec<Value> = self.0.get_json(&path).await.map_err(failed)?;
+        sessions.retain(|session| session["Name"] == session_name(plan));
+        Ok(sessions)
+    }
+
+    async fn put(&self, name: &str, value: &Value, cas: Option<u64>) -> Result<(), Failure> {
+        let key = format!("{PREFIX}{name}");
+        let options = KvPut {
+            cas,
+            ..KvPut::default()
+        };
+        let put = self.0.kv_put(&key, value.to_string(), &options);
+        if put.await.map_err(failed)? {
+            Ok(())
+        } else {
+            Err(Failure::Message(format!(
+                "Another server has changed the key {key}"
+            )))
+        }
+    }
+
+    async fn list<T: DeserializeOwned>(&self, name: &str) -> Result<BTreeMap<String, T>, Failure> {
+        let prefix = format!("{PREFIX}{name}");
+        let pairs = self.0.kv_list(&prefix, CONSISTENT).await.map_err(failed)?;
+        let entries = pairs.iter().filter_map(|pair| {
+            let value = serde_json::from_slice(&pair.value).ok()?;
+            Some((pair.key.strip_prefix(&prefix)?.to_owned(), value))
+        });
+        Ok(entries.collect())
+    }
+}
+
+fn session_name(plan: &Plan) -> String {
+    format!("agent takeover swap {}", plan.cluster())
+}
+
+fn failed(error: agent_client::Error) -> Failure {
+    let remedy = match &error {
+        agent_client::Error::Status { status, .. } if *status == hyper::StatusCode::FORBIDDEN => {
+            format!(
+                ". Use a token from before the swap: a management token on a server, and on a client one that can write the keys below {PREFIX}"
+            )
+        }
+        _ => String::new(),
+    };
+    Failure::because("Error querying the local agent")(format!("{error}{remedy}"))
+}

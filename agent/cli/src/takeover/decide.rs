@@ -1,0 +1,116 @@
+//! Decides from the servers' reports how Consul gets all acknowledged writes back. Pure.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use agent_data_dir::takeover::plan::blocks_quorum;
+use agent_raft::RaftId;
+
+/// The state in which a server has left the new cluster. It never votes there again with this Raft ID.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Report {
+    pub(super) raft_id: RaftId,
+    /// Whether the server has evidence that the new cluster has elected a leader.
+    pub(super) has_seen_leader: bool,
+    /// Term and index of its last log entry.
+    pub(super) last: (u64, u64),
+    /// The voters in its log: two sets during a change, and none if the log is empty.
+    pub(super) voters: Vec<BTreeSet<RaftId>>,
+    /// Whether this server has verified that no client can write to Consul during a copy.
+    pub(super) may_copy: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The new cluster has committed nothing, and never can.
+    NothingToCopy,
+    /// The new cluster can commit nothing more, and this server has all that it has committed.
+    Copy,
+    /// More reports are needed, or another server must copy.
+    Wait,
+}
+
+/// What the server with the report `own` does. `reports` includes it, and Consul had `servers` servers at the swap.
+pub(super) fn verdict(own: &Report, reports: &[Report], servers: usize) -> Verdict {
+    let without_leader = reports.iter().filter(|report| !report.has_seen_leader);
+    if blocks_quorum(without_leader.count(), servers) {
+        return Verdict::NothingToCopy;
+    }
+
+    // As in an election: each committed entry is on one of these servers, and none of them is ahead of this one.
+    let covers = |voters: &BTreeSet<RaftId>| {
+        let is_covered =
+            |report: &&Report| voters.contains(&report.raft_id) && report.last <= own.last;
+        blocks_quorum(reports.iter().filter(is_covered).count(), voters.len())
+    };
+    // Without a majority of reports, this server could be a late one that joins a Consul cluster which is in use again.
+    let is_complete =
+        reports.len() > servers / 2 && !own.voters.is_empty() && own.voters.iter().all(covers);
+    if own.may_copy && own.has_seen_leader && is_complete {
+        Verdict::Copy
+    } else {
+        Verdict::Wait
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(raft_id: RaftId, index: u64, voters: &[&[RaftId]]) -> Report {
+        Report {
+            raft_id,
+            has_seen_leader: index > 0,
+            last: (2, index),
+            voters: voters
+                .iter()
+                .map(|ids| ids.iter().copied().collect())
+                .collect(),
+            may_copy: true,
+        }
+    }
+
+    #[test]
+    fn no_verdict_loses_a_committed_entry_and_any_majority_reaches_one() {
+        for count in 1..=5_u32 {
+            let ids: Vec<RaftId> = (0..count.into()).collect();
+            let majority = ids.len() / 2 + 1;
+            for lengths in 0..3_u64.pow(count) {
+                let length = |id| lengths / 3_u64.pow(id) % 3;
+                let mut sorted: Vec<_> = (0..count).map(length).collect();
+                sorted.sort_unstable();
+                let committed = sorted[ids.len() - majority];
+
+                for present in 1..1_u32 << count {
+                    let present = (0..count).filter(|id| present >> id & 1 == 1);
+                    let reports: Vec<_> = present
+                        .map(|id| report(id.into(), length(id), &[&ids]))
+                        .collect();
+                    let kept = |own: &Report| match verdict(own, &reports, ids.len()) {
+                        Verdict::NothingToCopy => Some(0),
+                        Verdict::Copy => Some(own.last.1),
+                        Verdict::Wait => None,
+                    };
+                    match reports.iter().filter_map(kept).min() {
+                        Some(kept) => assert!(kept >= committed, "{reports:?}"),
+                        None => assert!(reports.len() < majority, "{reports:?}"),
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_voters_in_the_log_count_and_not_those_of_the_swap() {
+        for (voters, expected) in [
+            (&[&[1, 3][..]][..], Verdict::Copy),
+            (&[&[1, 4, 5]], Verdict::Wait),
+            (&[&[1, 2, 3], &[1, 3, 4]], Verdict::Wait),
+        ] {
+            let reports = [report(1, 9, voters), report(2, 5, &[&[1, 2, 3]])];
+            assert_eq!(verdict(&reports[0], &reports, 3), expected, "{voters:?}");
+            assert_eq!(verdict(&reports[0], &reports[..1], 3), Verdict::Wait);
+        }
+    }
+}

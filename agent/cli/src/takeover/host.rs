@@ -1,0 +1,294 @@
+//! An armed host: the record of its takeover, and the agent that it runs.
+//!
+//! A step writes the record before it acts, so a repeated step continues where the first one stopped.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::decide::Report;
+use super::invocation::Invocation;
+use super::manual::give_to_owner;
+use super::unit::{Start, Unit};
+use crate::Failure;
+use agent_client::Client;
+use agent_config::Config;
+use agent_data_dir::takeover::plan::{Plan, Server};
+use agent_data_dir::takeover::progress::{self, Seen};
+use agent_env::{Env, FileLock, RealDisk, bounded_file, write_atomic};
+
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The HTTP API of an isolated Consul, in its data directory.
+pub(super) const SOCKET: &str = "takeover.sock";
+
+/// The last step that has begun on a host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Phase {
+    /// Consul runs, after `cancel` or `back`.
+    Disarmed,
+    Armed,
+    Swapping,
+    /// The new cluster has served.
+    Swapped,
+    /// The host has left the new cluster, and waits until Consul has all writes.
+    Returning,
+    /// Consul has all writes.
+    Resuming,
+}
+
+/// What a host runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Agent,
+    Consul,
+    /// Consul without DNS, and with its HTTP API only on [`SOCKET`].
+    Isolated,
+    /// An isolated Consul that also drops the connections of other agents.
+    Sealed,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) phase: Phase,
+    pub(super) node: String,
+    pub(super) directory: PathBuf,
+    pub(super) consul: Invocation,
+    /// Path of this binary.
+    pub(super) agent: String,
+    pub(super) servers: Vec<Server>,
+    /// Set on a server when `swap` begins.
+    pub(super) plan: Option<Plan>,
+    /// Gossip addresses of Consul's clients that this server has not seen in the new cluster.
+    pub(super) clients: BTreeMap<String, SocketAddr>,
+    /// The state in which this server has left the new cluster.
+    pub(super) report: Option<Report>,
+}
+
+/// A host on which no other step runs.
+pub(super) struct Host<'a> {
+    pub(super) env: Env,
+    pub(super) unit: &'a Unit,
+    pub(super) record: Record,
+    pub(super) config: Config,
+    /// Longest wait for each piece of evidence.
+    pub(super) wait: Duration,
+    _lock: FileLock,
+}
+
+impl Record {
+    pub(super) fn read(unit: &Unit) -> Result<Option<Self>, Failure> {
+        let path = unit.state_file("json");
+        match bounded_file::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => read.map_err(Failure::because(&format!("Cannot read {}", path.display()))),
+        }
+    }
+
+    pub(super) fn write(&self, unit: &Unit) -> Result<(), Failure> {
+        let path = unit.state_file("json");
+        let write = || write_atomic(&RealDisk, &path, &serde_json::to_vec_pretty(self)?);
+        write().map_err(Failure::because(&format!(
+            "Cannot write {}",
+            path.display()
+        )))
+    }
+}
+
+impl<'a> Host<'a> {
+    /// `None` if the host was never armed.
+    pub(super) async fn open(unit: &'a Unit, wait: Duration) -> Result<Option<Self>, Failure> {
+        let lock = lock(unit, wait).await?;
+        let record = Record::read(unit)?;
+        record
+            .map(|record| Self::new(unit, wait, record, lock))
+            .transpose()
+    }
+
+    /// Describes a host whose unit runs Consul. The record is not stored yet.
+    pub(super) async fn discover(unit: &'a Unit, wait: Duration) -> Result<Self, Failure> {
+        let lock = lock(unit, wait).await?;
+        let consul = unit.running()?.ok_or_else(|| {
+            Failure::Message(format!(
+                "The systemd unit {} is not running. Start it, or name Consul's unit with -unit.",
+                unit.name
+            ))
+        })?;
+        unit.arguments()?;
+
+        let agent = std::env::current_exe().map_err(Failure::because("Cannot find this binary"))?;
+        let config = consul.load()?.config;
+        let record = Record {
+            phase: Phase::Disarmed,
+            node: config.node_name,
+            directory: consul.working_directory.join(config.data_dir),
+            consul,
+            agent: agent.display().to_string(),
+            servers: Vec::new(),
+            plan: None,
+            clients: BTreeMap::new(),
+            report: None,
+        };
+        Self::new(unit, wait, record, lock)
+    }
+
+    fn new(
+        unit: &'a Unit,
+        wait: Duration,
+        record: Record,
+        lock: FileLock,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            env: Env::real(),
+            config: record.consul.load()?.config,
+            unit,
+            record,
+            wait,
+            _lock: lock,
+        })
+    }
+
+    pub(super) fn enter(&mut self, phase: Phase) -> Result<(), Failure> {
+        self.record.phase = phase;
+        self.record.write(self.unit)
+    }
+
+    /// What runs on each server, in the order of the record.
+    pub(super) async fn see_servers(&self) -> Vec<Seen> {
+        let servers = self.record.servers.iter();
+        join_all(servers.map(|server| progress::see(&self.env, &self.config, server))).await
+    }
+
+    /// Describes the result of [`Self::see_servers`] for a message.
+    pub(super) fn describe(&self, seen: &[Seen]) -> String {
+        let describe = |(server, seen): (&Server, &Seen)| match seen {
+            Seen::Consul => format!("{} runs Consul", server.name),
+            Seen::Agent(_) => format!("{} is swapped", server.name),
+            Seen::Unknown(why) => format!("{}: {why}", server.name),
+        };
+        let parts: Vec<_> = self.record.servers.iter().zip(seen).map(describe).collect();
+        parts.join("; ")
+    }
+
+    /// What the unit runs now.
+    pub(super) fn mode(&self) -> Result<Option<Mode>, Failure> {
+        Ok(self.unit.running()?.map(|running| {
+            if running.program == self.record.agent {
+                return Mode::Agent;
+            }
+            let mut modes = [Mode::Sealed, Mode::Isolated].into_iter();
+            let mode = modes.find(|mode| running.arguments.ends_with(&self.flags(*mode)));
+            mode.unwrap_or(Mode::Consul)
+        }))
+    }
+
+    /// Sets what the unit runs from its next start on.
+    pub(super) fn select(&self, mode: Mode) -> Result<(), Failure> {
+        give_to_owner(&self.record.directory)?;
+        let flags = self.flags(mode);
+        self.unit.select(&match mode {
+            Mode::Agent => Start::Program(&self.record.agent, &flags),
+            Mode::Consul => Start::Original,
+            Mode::Isolated | Mode::Sealed => Start::Program(&self.record.consul.program, &flags),
+        })
+    }
+
+    /// Runs the unit in this mode. A process that has the mode already is not restarted.
+    pub(super) fn run(&self, mode: Mode) -> Result<(), Failure> {
+        self.select(mode)?;
+        if self.mode()? != Some(mode) {
+            self.unit.kill()?;
+            self.unit.start()?;
+        }
+        self.unit.reload()
+    }
+
+    /// Kills the agent, and keeps the unit from starting until [`Self::run`].
+    pub(super) fn stop(&self) -> Result<(), Failure> {
+        self.unit.select(&Start::Nothing)?;
+        self.unit.kill()
+    }
+
+    /// A client of the isolated Consul.
+    pub(super) fn isolated_client(&self, token: Option<&str>) -> Result<Client, Failure> {
+        let client = Client::new(&self.socket_address());
+        let client = client.and_then(|client| client.with_token(token.unwrap_or_default()));
+        client.map_err(Failure::because("Error connecting to Consul"))
+    }
+
+    /// Removes the clients that have joined the new cluster from the record.
+    pub(super) async fn note_swapped_clients(&mut self, agent: &Client) {
+        for member in agent.members().await.unwrap_or_default() {
+            self.record.clients.remove(&member.name);
+        }
+    }
+
+    fn socket_address(&self) -> String {
+        format!("unix://{}", self.record.directory.join(SOCKET).display())
+    }
+
+    fn flags(&self, mode: Mode) -> Vec<String> {
+        let socket = self.socket_address();
+        let isolated = [
+            // The port only enables the socket.
+            "-http-port=8500".to_owned(),
+            "-dns-port=-1".to_owned(),
+            format!("-hcl=addresses {{ http = \"{socket}\" https = \"{socket}s\" }}"),
+            // The servers start at different times, and their outage lasts until an election.
+            "-retry-interval=1s".to_owned(),
+            "-hcl=performance { raft_multiplier = 1 }".to_owned(),
+        ];
+        let sealed = "-hcl=disable_coordinates = true limits { rpc_handshake_timeout = \"1ns\" }";
+        match mode {
+            Mode::Agent | Mode::Consul => Vec::new(),
+            Mode::Isolated => isolated.into(),
+            Mode::Sealed => [&isolated[..], &[sealed.to_owned()]].concat(),
+        }
+    }
+}
+
+/// Repeats an attempt until it succeeds. After `wait`, returns the failure of the last one.
+pub(super) async fn retry<T>(
+    wait: Duration,
+    mut attempt: impl AsyncFnMut() -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let start = Instant::now();
+    loop {
+        match attempt().await {
+            Err(_) if start.elapsed() < wait => sleep(POLL_INTERVAL).await,
+            result => return result,
+        }
+    }
+}
+
+async fn lock(unit: &Unit, wait: Duration) -> Result<FileLock, Failure> {
+    let path = unit.state_file("lock");
+    let open = || {
+        let directory = path.parent().unwrap_or(&path);
+        let mut builder = fs::DirBuilder::new();
+        let created = builder.recursive(true).mode(0o700).create(directory);
+        created
+            .and_then(|()| fs::File::create(&path))
+            .map_err(|error| {
+                let path = path.display();
+                Failure::Message(format!(
+                    "Cannot write {path}: {error}. Run this command as root."
+                ))
+            })
+    };
+    open()?;
+
+    let busy = "Another 'agent takeover' command is running on this host: wait until it ends.";
+    retry(wait, async || {
+        FileLock::try_new(open()?).map_err(|_| Failure::Message(busy.to_owned()))
+    })
+    .await
+}

@@ -1,0 +1,61 @@
+//! The command line of a running agent, and the configuration that this agent would get from it.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use crate::Failure;
+use agent_config::{self as config, Loaded, Machine};
+
+/// How a process was started.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Invocation {
+    pub(super) program: String,
+    pub(super) arguments: Vec<String>,
+    pub(super) working_directory: PathBuf,
+}
+
+impl Invocation {
+    pub(super) fn of(pid: u32) -> io::Result<Self> {
+        let line = fs::read_to_string(format!("/proc/{pid}/cmdline"))?;
+        let mut words = line.split_terminator('\0').map(str::to_owned);
+        Ok(Self {
+            program: words.next().ok_or(io::ErrorKind::NotFound)?,
+            arguments: words.collect(),
+            working_directory: fs::read_link(format!("/proc/{pid}/cwd"))?,
+        })
+    }
+
+    /// Loads the configuration. Enters the working directory first, because the configuration may have relative paths.
+    pub(super) fn load(&self) -> Result<Loaded, Failure> {
+        let failed = "This agent refuses Consul's configuration";
+        std::env::set_current_dir(&self.working_directory)
+            .map_err(Failure::because("Cannot enter Consul's working directory"))?;
+
+        // The first argument is `agent`.
+        let flags = self.arguments.get(1..).unwrap_or_default();
+        let options = crate::agent::parse(flags).map_err(|failure| match failure {
+            Failure::Usage(why) => Failure::because(failed)(why),
+            other => other,
+        })?;
+        config::files::read(&options.paths, options.format)
+            .and_then(|files| config::load(&files, &options.settings, &Machine::detect()))
+            .map_err(Failure::because(failed))
+    }
+}
+
+/// The process that has Consul's gossip snapshot in this data directory open. A process in another container is not found.
+pub(super) fn consul_pid(directory: &Path) -> Option<u32> {
+    let snapshot = directory.join("serf/local.snapshot").canonicalize().ok()?;
+    let has_snapshot = |pid: &u32| {
+        let descriptors = fs::read_dir(format!("/proc/{pid}/fd"));
+        let mut descriptors = descriptors.into_iter().flatten().flatten();
+        descriptors.any(|entry| fs::read_link(entry.path()).is_ok_and(|path| path == snapshot))
+    };
+    let entries = fs::read_dir("/proc").ok()?.flatten();
+    entries
+        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+        .find(has_snapshot)
+}

@@ -1,0 +1,233 @@
+//! The steps that work on a data directory and need no service manager: `prepare`, `save` and `undo`.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, lchown};
+use std::path::Path;
+
+use super::consul::Consul;
+use super::{UndoFlags, ensure, rehearsal, with_next};
+use crate::{CommandResult, Failure, Io, flags};
+use agent_data_dir as data_dir;
+use agent_data_dir::takeover::consul_raft::ConsulRaft;
+use agent_data_dir::takeover::plan::{self, Fence, Plan};
+use agent_data_dir::takeover::{self, CANCEL, FORMER, probe};
+use agent_env::Env;
+use agent_local::consul_files::Registrations;
+use agent_types::escape;
+
+/// Most snapshots that are taken until one has everything. Writes may still be on their way at the first.
+const ATTEMPTS_MAX: usize = 5;
+
+pub(super) async fn prepare(
+    env: &Env,
+    consul: &Consul,
+    is_forced: bool,
+    io: &mut Io<'_>,
+) -> CommandResult {
+    let (node, directory) = (&consul.node, &consul.directory);
+    plan::forget_rehearsal(env, directory)?;
+    let registrations =
+        Registrations::read(directory).map_err(Failure::because(&format!("Error on {node}")))?;
+    let plan = if consul.is_server {
+        Some(consul.plan().await?)
+    } else {
+        None
+    };
+
+    let mut findings = rehearsal::run(consul, plan.as_ref().is_some_and(Plan::is_leader)).await?;
+    findings
+        .warnings
+        .extend_from_slice(registrations.left_out());
+    for (kind, findings) in [("Warning", &findings.warnings), ("Error", &findings.errors)] {
+        for finding in findings {
+            io.warn(escape::lines(&format!("{kind} on {node}: {finding}")));
+        }
+    }
+    ensure(findings.errors.is_empty() || is_forced, || {
+        format!(
+            "{node} is not ready.\nNext: correct the errors and repeat this command, or accept them with -force."
+        )
+    })?;
+
+    let role = if let Some(plan) = plan {
+        plan.write(env, directory)?;
+        let role = if plan.is_leader() {
+            "the leader"
+        } else {
+            "a follower"
+        };
+        format!("{role} in term {}", plan.term)
+    } else {
+        let servers: Vec<_> = consul
+            .servers()
+            .await?
+            .iter()
+            .map(|server| server.gossip)
+            .collect();
+        if servers.is_empty() {
+            io.warn(format!("{node} shows no server to this token: it needs retry_join to find them after the swap."));
+        }
+        plan::write_servers(env, directory, &servers)?;
+        "a client".to_owned()
+    };
+    plan::note_rehearsal(env, directory)?;
+    give_to_owner(directory)?;
+    writeln!(
+        io.out,
+        "{node} is {role}, and ready with {registrations}.\nNext: when all hosts are ready, run 'agent takeover arm' on each of them."
+    )?;
+    Ok(0)
+}
+
+pub(super) async fn save(env: &Env, consul: &Consul, io: &mut Io<'_>) -> CommandResult {
+    let node = &consul.node;
+    let Some(plan) = Plan::read(&consul.directory)?.filter(Plan::is_leader) else {
+        return Err(Failure::Message(format!(
+            "{node} was not prepared as the leader: run this command on the server that 'agent takeover prepare' has named."
+        )));
+    };
+    let saved = save_snapshot(env, consul, plan).await;
+    let (index, fence) = saved.map_err(with_next(&format!(
+        "correct that, and repeat this command. {CANCEL}"
+    )))?;
+    let proof = match fence {
+        Fence::NoQuorum => "Consul has no quorum, and accepts no more",
+        Fence::SameLog(_) => "If Consul accepts another, this agent will refuse to start",
+    };
+    writeln!(
+        io.out,
+        "Saved all writes up to index {index}. {proof}.\nNext: replace Consul on {node} and on the clients."
+    )?;
+    Ok(0)
+}
+
+/// Stores a snapshot of Consul's leader. Returns its index, and the proof that it lacks no write.
+pub(super) async fn save_snapshot(
+    env: &Env,
+    consul: &Consul,
+    mut plan: Plan,
+) -> Result<(u64, Fence), Failure> {
+    let (node, directory) = (&consul.node, &consul.directory);
+    plan.fenced_by = probe::waiting_followers(env, &plan)
+        .await?
+        .into_keys()
+        .collect();
+    for _ in 0..ATTEMPTS_MAX {
+        let (archive, snapshot) = consul.snapshot().await?;
+        let peers = consul.peers().await?;
+        if let Some(new) = peers
+            .iter()
+            .find(|peer| plan.servers().all(|known| known.id != peer.id))
+        {
+            return Err(Failure::Message(format!(
+                "Server {} has joined since the takeover began",
+                new.node
+            )));
+        }
+
+        // Before the indexes are read, so that the fingerprint covers no entry that they do not.
+        let fence = if peers.iter().any(|peer| peer.voter && peer.id != plan.own) {
+            Fence::NoQuorum
+        } else {
+            Fence::SameLog(raft_of(directory)?.fingerprint()?)
+        };
+        let (index, raft) = (snapshot.about.index, consul.raft().await?);
+        let needed = match fence {
+            // After a restart, Consul applies its log only once it has a quorum.
+            Fence::NoQuorum if raft.commit_index == 0 => {
+                return Err(Failure::Message(format!(
+                    "Consul has restarted on {node}, so its snapshot may lack writes, and the swap must be cancelled"
+                )));
+            }
+            Fence::NoQuorum => raft.commit_index,
+            Fence::SameLog(_) => raft.last_index,
+        };
+        if index < needed {
+            continue;
+        }
+
+        plan.saved = Some(fence);
+        plan::write_snapshot(env, directory, &archive)?;
+        plan.write(env, directory)?;
+        give_to_owner(directory)?;
+        return Ok((index, fence));
+    }
+    Err(Failure::Message(
+        "Consul still accepts writes: stop what writes to it".to_owned(),
+    ))
+}
+
+pub(super) async fn undo(env: &Env, flags: UndoFlags, io: &mut Io<'_>) -> CommandResult {
+    let Some(directory) = flags.data_dir.filter(|path| path.is_dir()) else {
+        return Err(Failure::Usage(
+            "-data-dir must name the agent's data directory".to_owned(),
+        ));
+    };
+    let _lock = data_dir::lock(&directory, "stop it first").map_err(Failure::from)?;
+    give_to_owner(&directory)?;
+    if takeover::has_former_raft(&directory) && !flags::on(flags.force) {
+        let has_formed = takeover::may_have_writes(env, &directory).await;
+        give_to_owner(&directory)?;
+        if has_formed {
+            let text = "The new cluster has formed, and Consul's data lacks its writes. Use 'agent takeover back', or copy them as docs/start/migration.md describes and add -force.";
+            return Err(Failure::Message(text.to_owned()));
+        }
+    }
+    let aside = takeover::undo(env, &directory)?;
+    give_to_owner(&directory)?;
+    if let Some(aside) = aside {
+        writeln!(
+            io.out,
+            "Moved this agent's Raft data to {}.",
+            aside.display()
+        )?;
+    }
+    writeln!(io.out, "Next: start Consul on {}.", directory.display())?;
+    Ok(0)
+}
+
+pub(super) fn raft_of(directory: &Path) -> Result<ConsulRaft, Failure> {
+    ConsulRaft::find(directory).ok_or_else(|| {
+        let directory = directory.display();
+        Failure::Message(format!(
+            "{directory} has no Raft data of Consul: copy the data with 'agent migrate' instead."
+        ))
+    })
+}
+
+/// Gives the files that root has written to the agent's user, who owns the gossip data.
+pub(super) fn give_to_owner(directory: &Path) -> Result<(), Failure> {
+    fn give(path: &Path, owner: &fs::Metadata) -> io::Result<()> {
+        let found = fs::symlink_metadata(path)?;
+        if found.is_dir() {
+            for entry in fs::read_dir(path)? {
+                match give(&entry?.path(), owner) {
+                    // A running agent removes files.
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    given => given?,
+                }
+            }
+        }
+        // A hard link may lead to a file outside of the directory.
+        if found.uid() != owner.uid() && (found.is_dir() || found.nlink() == 1) {
+            lchown(path, Some(owner.uid()), Some(owner.gid()))?;
+        }
+        Ok(())
+    }
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    let Ok(owner) = fs::metadata(directory.join("serf")).or_else(|_| fs::metadata(directory))
+    else {
+        return Ok(());
+    };
+    let names = [FORMER, data_dir::RAFT, "agent.lock", "services", "checks"];
+    let paths = names.iter().map(|name| directory.join(name));
+    let given = paths
+        .filter(|path| path.exists())
+        .try_for_each(|path| give(&path, &owner));
+    given.map_err(Failure::because(
+        "Error giving the new files to the agent's user",
+    ))
+}

@@ -1,0 +1,258 @@
+//! `agent takeover swap` on a server. The servers meet, the followers swap, and then the leader saves its data and swaps.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::board::Board;
+use super::consul::Consul;
+use super::host::{Host, Mode, POLL_INTERVAL, Phase, retry};
+use super::{Step, arm, back, ensure, manual, names, with_next};
+use crate::Failure;
+use agent_client::Client;
+use agent_data_dir::takeover::plan::{Fence, Plan};
+use agent_data_dir::takeover::progress::Seen;
+use agent_data_dir::takeover::{self, probe};
+
+/// How long the command waits for the armed clients, before it names those that are late.
+const CLIENTS_TIME_MAX: Duration = Duration::from_secs(15);
+
+const REPEAT_OR_CANCEL: &str = "repeat 'agent takeover swap' on all servers at once, or run 'agent takeover cancel' on all of them.";
+
+pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
+    let mut host = match Host::open(&step.unit, step.wait).await? {
+        Some(host) => host,
+        None => Host::discover(&step.unit, step.wait).await?,
+    };
+    let node = host.record.node.clone();
+    if !host.config.server {
+        ensure(step.is_forced || !host.record.servers.is_empty(), || {
+            format!(
+                "{node} is not armed: run 'agent takeover arm' there. If its servers are swapped already, use 'agent takeover swap -force'."
+            )
+        })?;
+        return arm::swap_client(&mut host, step).await;
+    }
+
+    match host.record.phase {
+        Phase::Disarmed => {
+            let text = format!("{node} is not armed: run 'agent takeover arm' on all hosts first.");
+            return Err(Failure::Message(text));
+        }
+        Phase::Armed | Phase::Swapping => {
+            let plan = meet(&mut host, step).await?;
+            let ready = make_ready(&host, step, &plan).await;
+            ready.map_err(with_next(REPEAT_OR_CANCEL))?;
+        }
+        Phase::Swapped => {}
+        Phase::Returning | Phase::Resuming => rejoin(&mut host).await?,
+    }
+    host.run(Mode::Agent)?;
+    finish(&mut host, step).await
+}
+
+/// Waits until all servers run this command with the same plan, or one of them has begun with it.
+async fn meet(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
+    let begun = async |host: &Host<'_>, plan: &Plan| {
+        let has_plan = |seen: &Seen| matches!(seen, Seen::Agent(progress) if progress.cluster == plan.cluster());
+        host.unit.is_switched() || host.see_servers().await.iter().any(has_plan)
+    };
+    if let Some(plan) = &host.record.plan
+        && begun(host, plan).await
+    {
+        return Ok(plan.clone());
+    }
+
+    let plan = begin(host, step).await?;
+    let (board, node) = (Board(&step.client), &host.record.node);
+    let all_present = retry(host.wait, async || {
+        let missing = board.meet(node, &plan).await?;
+        ensure(missing.is_empty(), || {
+            format!(
+                "Consul keeps running on {node}, because this command has not started on {}",
+                names(&missing)
+            )
+        })
+    });
+    // Consul can lose its quorum before this server has seen the last session.
+    let others_begun = async {
+        while !begun(host, &plan).await {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    let met = tokio::select! {
+        met = all_present => met,
+        () = others_begun => Ok(()),
+    };
+    if met.is_err() {
+        // Otherwise the session expires.
+        let _ = board.leave(node, &plan).await;
+    }
+    met.map(|()| plan).map_err(with_next(REPEAT_OR_CANCEL))
+}
+
+/// Checks that all hosts are armed, and records the plan.
+async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
+    let seen = host.see_servers().await;
+    ensure(
+        !seen.iter().any(|seen| matches!(seen, Seen::Agent(_))),
+        || {
+            format!(
+                "An earlier swap is unfinished ({}).\nNext: run 'agent takeover cancel' on all servers.",
+                host.describe(&seen)
+            )
+        },
+    )?;
+
+    let consul = find_consul(host, step.client.clone()).await;
+    let consul = consul.map_err(with_next(REPEAT_OR_CANCEL))?;
+    let plan = consul.plan().await.map_err(with_next(REPEAT_OR_CANCEL))?;
+    ensure(plan.non_voters.is_empty(), || {
+        "A server of Consul is not a voter: try again when 'consul operator raft list-peers' shows only voters.".to_owned()
+    })?;
+
+    let board = Board(&step.client);
+    let armed = board.armed().await?;
+    let clients = consul.clients().await?;
+    // A client that knows only former servers would never swap.
+    let is_armed = |name: &String| {
+        armed
+            .get(name)
+            .is_some_and(|ids| plan.servers().any(|server| ids.contains(&server.id)))
+    };
+    let hosts = plan.servers().map(|server| &server.name);
+    let hosts = hosts.chain(clients.keys().filter(|_| !step.ignores_clients));
+    let unarmed: Vec<_> = hosts.filter(|name| !is_armed(name)).cloned().collect();
+    ensure(unarmed.is_empty(), || {
+        format!(
+            "These hosts are not armed: {}.\nNext: run 'agent takeover arm' there. If they are clients that you swap by hand, add -ignore-clients.",
+            names(&unarmed)
+        )
+    })?;
+
+    board.forget_return().await?;
+    plan.write(&host.env, &host.record.directory)?;
+    host.record.servers = plan.servers().cloned().collect();
+    host.record.plan = Some(plan.clone());
+    host.record.clients = clients;
+    host.enter(Phase::Swapping)?;
+    Ok(plan)
+}
+
+/// Checks that the new agent can start. On the leader, that needs the last snapshot.
+async fn make_ready(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Failure> {
+    let (env, directory) = (&host.env, &host.record.directory);
+    let mode = host.mode()?;
+    if takeover::has_former_raft(directory) || mode == Some(Mode::Agent) {
+        return Ok(());
+    }
+    if plan.followers.is_empty() {
+        return save_only_server(host, step, plan).await;
+    }
+    if !plan.is_leader() {
+        let term = manual::raft_of(directory)?.term()?;
+        takeover::check_term(env, plan, term).await?;
+        return Ok(plan.write(env, directory)?);
+    }
+    if mode.is_none() {
+        let saved = Plan::read(directory)?.and_then(|plan| plan.saved);
+        return Ok(saved.map(drop).ok_or(takeover::Error::NotSaved)?);
+    }
+
+    let consul = find_consul(host, step.client.clone()).await?;
+    retry(host.wait, async || {
+        Ok(probe::waiting_followers(env, plan).await?)
+    })
+    .await?;
+    manual::save_snapshot(env, &consul, plan.clone())
+        .await
+        .map(drop)
+}
+
+/// A single server commits without followers, so its log must not change between the snapshot and its stop.
+async fn save_only_server(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Failure> {
+    let save = async |client: Client| {
+        let consul = find_consul(host, client).await?;
+        let (_, fence) = manual::save_snapshot(&host.env, &consul, plan.clone()).await?;
+        host.stop()?;
+
+        let log = manual::raft_of(&consul.directory)?.fingerprint()?;
+        ensure(fence == Fence::SameLog(log), || {
+            "Consul keeps writing to its log".to_owned()
+        })
+    };
+
+    // First without a restart of Consul, which takes seconds and resets its health checks.
+    if save(step.client.clone()).await.is_ok() {
+        return Ok(());
+    }
+    let client = host.isolated_client(step.token.as_deref())?;
+    retry(host.wait, async || {
+        host.run(Mode::Sealed)?;
+        retry(host.wait, async || Board(&client).armed().await).await?;
+        save(client.clone()).await
+    })
+    .await
+}
+
+/// Lets a server that has begun to go back join the new cluster again, without data.
+async fn rejoin(host: &mut Host<'_>) -> Result<(), Failure> {
+    let seen = host.see_servers().await;
+    let plan = host.record.plan.clone().filter(|plan| {
+        let serves = |seen: &Seen| matches!(seen, Seen::Agent(progress) if progress.is_serving && progress.cluster == plan.cluster());
+        seen.iter().any(serves)
+    });
+    let plan = plan.ok_or_else(|| back::unfinished(&host.record.node))?;
+
+    host.stop()?;
+    back::give_directory_back(host)?;
+    let plan = Plan {
+        has_formed: true,
+        ..plan
+    };
+    plan.write(&host.env, &host.record.directory)?;
+    host.enter(Phase::Swapped)
+}
+
+/// Waits for the new leader and for the clients.
+async fn finish(host: &mut Host<'_>, step: &Step) -> Result<String, Failure> {
+    let node = host.record.node.clone();
+    let serving = retry(host.wait, async || {
+        let seen = host.see_servers().await;
+        let mut servers = host.record.servers.iter().zip(&seen);
+        ensure(
+            servers.any(|(server, seen)| server.name == node && seen.is_serving()),
+            || {
+                format!(
+                    "{node} has no leader yet ({}). See 'journalctl -u {}' on the servers",
+                    host.describe(&seen),
+                    host.unit.name
+                )
+            },
+        )
+    });
+    serving.await.map_err(with_next(REPEAT_OR_CANCEL))?;
+    host.enter(Phase::Swapped)?;
+
+    let joined = retry(CLIENTS_TIME_MAX.min(host.wait), async || {
+        host.note_swapped_clients(&step.client).await;
+        let late: Vec<_> = host.record.clients.keys().cloned().collect();
+        ensure(late.is_empty() || step.ignores_clients, || {
+            format!("{node} is swapped, but these clients have not joined yet: {}.\nNext: run 'agent takeover swap' there.", names(&late))
+        })
+    })
+    .await;
+    host.enter(Phase::Swapped)?;
+
+    let cleared = retry(host.wait, async || Board(&step.client).clear().await).await;
+    let next = format!("{node} is swapped. Run 'agent status' to see why it cannot write.");
+    cleared.map_err(with_next(&next))?;
+    joined?;
+    Ok(format!(
+        "{node} is swapped, and the cluster has a leader.\nNext: run 'agent status'."
+    ))
+}
+
+async fn find_consul(host: &Host<'_>, client: Client) -> Result<Consul, Failure> {
+    Consul::find(client, Some(&host.record.directory)).await
+}

@@ -1,0 +1,268 @@
+//! Switches Consul's systemd unit between the two binaries, with a drop-in file that replaces its `ExecStart`.
+//!
+//! Consul's binary and unit file stay unchanged, so an upgrade of its package does not undo a swap.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::invocation::Invocation;
+use crate::Failure;
+use agent_env::{RealDisk, write_atomic};
+
+/// systemd reads drop-in files in the order of their names, and these must come last.
+const COMMAND_FILE: &str = "zz-takeover.conf";
+const KILL_FILE: &str = "zz-takeover-kill.conf";
+
+const HEADER: &str = "# Written by 'agent takeover'.";
+
+/// A graceful leave would end the node's sessions, and remove a server from the Raft configuration.
+const KILL: &str = "[Service]\nExecStop=\nKillSignal=SIGKILL\n";
+
+/// Without it, systemd would also stop every unit that requires Consul.
+const ONLY_THIS_UNIT: &str = "--job-mode=ignore-requirements";
+
+/// Consul's service.
+pub(super) struct Unit {
+    /// Without `.service`.
+    pub(super) name: String,
+    /// Precedes the paths of systemd's directories.
+    root: PathBuf,
+}
+
+/// What the unit starts.
+pub(super) enum Start<'a> {
+    /// The command of Consul's own unit file.
+    Original,
+    /// The same arguments for this program, followed by these flags.
+    Program(&'a str, &'a [String]),
+    /// Nothing, also after a reboot.
+    Nothing,
+}
+
+impl Unit {
+    pub(super) fn new(name: &str, root: PathBuf) -> Result<Self, Failure> {
+        let name = name.strip_suffix(".service").unwrap_or(name).to_owned();
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.@:".contains(c);
+        if !name.starts_with(char::is_alphanumeric) || !name.chars().all(is_allowed) {
+            return Err(Failure::Usage(format!(
+                "-unit: {name:?} is not the name of a systemd unit"
+            )));
+        }
+        Ok(Self { name, root })
+    }
+
+    /// A file of this unit in the state directory, which only root can change.
+    pub(super) fn state_file(&self, extension: &str) -> PathBuf {
+        let name = format!("var/lib/consulcluster-takeover/{}.{extension}", self.name);
+        self.root.join(name)
+    }
+
+    pub(super) fn main_pid(&self) -> Result<Option<u32>, Failure> {
+        let pid = property(&self.service(), "MainPID")?.parse().ok();
+        Ok(pid.filter(|pid| *pid != 0))
+    }
+
+    pub(super) fn running(&self) -> Result<Option<Invocation>, Failure> {
+        Ok(self.main_pid()?.and_then(|pid| Invocation::of(pid).ok()))
+    }
+
+    /// Whether the unit was stopped on purpose, or has not been started.
+    pub(super) fn is_inactive(&self) -> Result<bool, Failure> {
+        Ok(property(&self.service(), "ActiveState")? == "inactive")
+    }
+
+    pub(super) fn is_switched(&self) -> bool {
+        self.drop_in("etc", COMMAND_FILE).exists()
+    }
+
+    /// The arguments in the original `ExecStart`, as they are written there.
+    pub(super) fn arguments(&self) -> Result<String, Failure> {
+        let files = systemctl(&["cat", &self.service()])?;
+        original_arguments(&files).ok_or_else(|| {
+            Failure::Message(format!(
+                "The ExecStart of {} must have the form 'PATH agent FLAGS', without a shell or a wrapper. Change it, or swap this host by hand (docs/start/migration.md).",
+                self.service()
+            ))
+        })
+    }
+
+    /// Sets what the next start runs. It takes effect with [`Self::kill`] or [`Self::reload`].
+    pub(super) fn select(&self, start: &Start<'_>) -> Result<(), Failure> {
+        let path = self.drop_in("etc", COMMAND_FILE);
+        match start {
+            Start::Original => remove(&path),
+            Start::Nothing => write(&path, "[Unit]\nConditionPathExists=!/\n"),
+            Start::Program(program, flags) => {
+                let mut words = vec![quote(program), self.arguments()?];
+                words.extend(flags.iter().map(|flag| quote(flag)));
+                let command = words.join(" ");
+                write(
+                    &path,
+                    &format!("[Service]\nExecStart=\nExecStart={command}\n"),
+                )
+            }
+        }
+    }
+
+    /// Stops the unit with SIGKILL, as every stop does until [`Self::reload`].
+    pub(super) fn kill(&self) -> Result<(), Failure> {
+        write(&self.drop_in("run", KILL_FILE), KILL)?;
+        systemctl(&["daemon-reload"])?;
+        systemctl(&["stop", ONLY_THIS_UNIT, &self.service()]).map(drop)
+    }
+
+    pub(super) fn start(&self) -> Result<(), Failure> {
+        // This lifts the limit on the rate of starts. It fails for a stopped unit that systemd has unloaded.
+        let _ = systemctl(&["reset-failed", &self.service()]);
+        // With `Type=notify`, Consul is ready only after it has joined other agents.
+        systemctl(&["start", "--no-block", &self.service()]).map(drop)
+    }
+
+    pub(super) fn reload(&self) -> Result<(), Failure> {
+        remove(&self.drop_in("run", KILL_FILE))?;
+        systemctl(&["daemon-reload"]).map(drop)
+    }
+
+    /// Installs and starts the unit that swaps an armed client.
+    pub(super) fn install_watcher(&self, agent: &str) -> Result<(), Failure> {
+        let text = format!(
+            "[Unit]\nDescription=Replace Consul once its servers are replaced\n\n\
+             [Service]\nExecStart={} takeover watch -unit={}\nRestart=on-failure\nRestartSec=3\n\n\
+             [Install]\nWantedBy=multi-user.target\n",
+            quote(agent),
+            self.name
+        );
+        write(&self.watcher_file(), &text)?;
+        systemctl(&["enable", &self.watcher()])?;
+        let _ = systemctl(&["reset-failed", &self.watcher()]);
+        systemctl(&["restart", &self.watcher()]).map(drop)
+    }
+
+    /// Removes that unit. Its process exits by itself.
+    pub(super) fn remove_watcher(&self) -> Result<(), Failure> {
+        if self.watcher_file().exists() {
+            systemctl(&["disable", "--no-reload", &self.watcher()])?;
+            remove(&self.watcher_file())?;
+            systemctl(&["daemon-reload"])?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn watcher(&self) -> String {
+        format!("{}-takeover.service", self.name.replace('@', "-"))
+    }
+
+    fn watcher_file(&self) -> PathBuf {
+        self.root.join("etc/systemd/system").join(self.watcher())
+    }
+
+    fn service(&self) -> String {
+        format!("{}.service", self.name)
+    }
+
+    fn drop_in(&self, top: &str, name: &str) -> PathBuf {
+        let service = self.service();
+        self.root
+            .join(format!("{top}/systemd/system/{service}.d/{name}"))
+    }
+}
+
+/// Finds the last `ExecStart` before our own files in the output of `systemctl cat`, and removes its program.
+fn original_arguments(files: &str) -> Option<String> {
+    let lines = files.lines().map(str::trim);
+    let lines: Vec<_> = lines
+        .take_while(|line| *line != HEADER)
+        .filter(|line| !line.starts_with(['#', ';']))
+        .collect();
+    let joined = lines.join("\n").replace("\\\n", " ");
+
+    let mut settings = joined.lines().filter_map(|line| line.split_once('='));
+    let (_, command) = settings.rfind(|(key, _)| key.trim() == "ExecStart")?;
+    let (program, arguments) = command.trim().split_once(char::is_whitespace)?;
+    // These prefixes change the privileges or the arguments of the process.
+    let is_plain = !program.starts_with(['@', ':', '+', '!'])
+        && arguments.split_whitespace().next() == Some("agent");
+    is_plain.then(|| arguments.trim().to_owned())
+}
+
+/// A word of a command line in a unit file (`man systemd.service`).
+fn quote(word: &str) -> String {
+    let word = word.replace('\\', "\\\\").replace('"', "\\\"");
+    let word = word
+        .replace('\n', "\\n")
+        .replace('%', "%%")
+        .replace('$', "$$");
+    format!("\"{word}\"")
+}
+
+fn property(unit: &str, name: &str) -> Result<String, Failure> {
+    let line = systemctl(&["show", "-p", name, unit])?;
+    let (_, value) = line.trim().split_once('=').unwrap_or_default();
+    Ok(value.to_owned())
+}
+
+fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
+    let failed = format!("'systemctl {}' failed", arguments.join(" "));
+    let output = Command::new("systemctl").args(arguments).output();
+    let output = output.map_err(Failure::because(&failed))?;
+    if !output.status.success() {
+        let why = String::from_utf8_lossy(&output.stderr);
+        return Err(Failure::because(&failed)(why.trim()));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+fn write(path: &Path, text: &str) -> Result<(), Failure> {
+    let write = || {
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        write_atomic(&RealDisk, path, format!("{HEADER}\n{text}").as_bytes())?;
+        fs::set_permissions(path, fs::Permissions::from_mode(0o644))
+    };
+    write().map_err(Failure::because(&format!(
+        "Cannot write {}",
+        path.display()
+    )))
+}
+
+fn remove(path: &Path) -> Result<(), Failure> {
+    let sync = |()| fs::File::open(path.parent().unwrap_or(path))?.sync_all();
+    match fs::remove_file(path).and_then(sync) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(Failure::because(&format!(
+            "Cannot remove {}",
+            path.display()
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arguments_come_from_the_last_command_before_our_own() {
+        let files = format!(
+            "[Service]\nExecStart=/a agent -old\n# override.conf\nExecStart=\r\n\
+             ExecStart = /b agent \\\r\n# comment\n  -node=%H $FLAGS\nExecStartPost=/c\n{HEADER}\nExecStart=/d agent\n"
+        );
+        assert_eq!(
+            original_arguments(&files).unwrap(),
+            "agent  -node=%H $FLAGS"
+        );
+    }
+
+    #[test]
+    fn wrapped_commands_are_refused() {
+        for command in ["/bin/sh -c 'consul agent'", "/start.sh", "+/a agent", ""] {
+            assert_eq!(original_arguments(&format!("ExecStart={command}")), None);
+        }
+    }
+
+    #[test]
+    fn quoted_words_are_not_expanded() {
+        assert_eq!(quote(r#"a "%H" $b\"#), r#""a \"%%H\" $$b\\""#);
+    }
+}
