@@ -3,6 +3,8 @@
 mod guide;
 mod hosts;
 mod migrate;
+mod rehearsal;
+mod seeded;
 mod snapshots;
 mod writer;
 

@@ -3,9 +3,9 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use tests::{Process, Signal, binary, eventually};
+use tests::{Output, Process, Signal, binary, eventually};
 
-use super::hosts::{CLIENTS, GUIDE, Hosts, blocks};
+use super::hosts::{FIRST_CLIENT, GUIDE, Hosts, Product, blocks};
 use super::writer::Writer;
 use super::{Data, assert_has, cli, fill};
 use crate::nomad::Nomad;
@@ -93,40 +93,47 @@ fn identities(secure: &Secure) -> Vec<Value> {
 #[test]
 #[ignore = "make test-all"]
 fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
-    let mut hosts = Hosts::start();
+    let mut hosts = Hosts::start(3, 3);
     let data = fill(&hosts.secure);
     register(&hosts.secure);
-    let [_, prepare, swap, check, cancel, undo, preview, apply, ..] =
-        blocks("Snapshot and swap")[..]
-    else {
+    let [prepare, arm, swap, check, cancel, back, ..] = blocks("Snapshot and swap")[..] else {
         panic!("the guide lacks a step");
     };
+    let [_, rebooted, late] = hosts.clients[..] else {
+        panic!("there are three clients");
+    };
 
-    // An attempt that is given up: the followers serve nothing, and Consul continues afterwards.
-    let writer = Writer::start(&hosts.secure, "cancelled");
-    hosts.set_roles(&hosts.run(prepare).success());
-    hosts
-        .run(r#"on "$FOLLOWERS" "$SWAP" && on "$LEADER" "agent takeover save""#)
-        .success();
-    let waiting =
-        hosts.run(r#"on "$FOLLOWERS" "agent acl bootstrap || agent kv get -stale -keys""#);
-    assert!(
-        waiting.code != Some(0) && waiting.stdout.is_empty(),
-        "{waiting:?}"
+    // Each step refuses to run before the previous one.
+    assert_refused(hosts.run(arm), "host1 is not prepared");
+    hosts.run(prepare).success();
+    assert_refused(hosts.run(swap), "host1 is not armed");
+    hosts.run(arm).success();
+    assert_refused(
+        hosts.on(late, "agent takeover swap"),
+        "no new server has a leader",
     );
+    assert_refused(
+        hosts.on(1, "agent takeover swap -wait=1s"),
+        "has not started on",
+    );
+    hosts.on(late, "agent takeover cancel").success();
+    assert_refused(hosts.run(swap), &format!("not armed: host{late}."));
     hosts.run(cancel).success();
-    let cancelled = writer.stop();
-    hosts.wait_for_agents();
+    hosts.wait_for_product(Product::Consul);
 
     let primary = patroni::start_primary(&hosts.secure);
     let vault = Vault::initialize(&hosts.secure);
     let nomad = Nomad::start(&hosts.secure);
     let before = identities(&hosts.secure);
     let writer = Writer::start(&hosts.secure, "swapped");
-    hosts.set_roles(&hosts.run(prepare).success());
-    let [punctual @ .., late] = CLIENTS;
-    hosts.set("CLIENTS", punctual);
-    hosts.run(swap).success();
+    hosts.run(prepare).success();
+    hosts.run(arm).success();
+    hosts
+        .on(rebooted, "systemctl poweroff; systemctl boot")
+        .success();
+    hosts.wait_for_product(Product::Consul);
+    hosts.on(late, "systemctl kill consul-takeover").success();
+    assert_refused(hosts.run(swap), &format!("host{late}.\n"));
     let swapped = writer.stop();
     println!("writes paused for {:?}", swapped.longest_pause());
     eventually("the status names the late host", || {
@@ -137,10 +144,9 @@ fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
             .then_some(())
             .ok_or(status)
     });
-    hosts.set("CLIENTS", CLIENTS);
-    hosts
-        .run(&format!(r#"on {} "$SWAP""#, hosts.address(late)))
-        .success();
+    assert_refused(hosts.run(back), "still run Consul");
+    hosts.on(late, "agent takeover swap").success();
+    hosts.run(swap).success();
     let secure = &hosts.secure;
     eventually("no node is awaited", || {
         equal(
@@ -159,47 +165,116 @@ fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
     vault.assert_stays_active();
     nomad.assert_undisturbed(secure);
     assert_eq!(identities(secure), before);
-    cancelled.assert_in(secure);
+
     swapped.assert_in(secure);
 
     drop((primary, vault, nomad));
-    let refused = hosts.run(cancel).stderr;
-    assert!(refused.contains("The new cluster has formed"), "{refused}");
-    Writer::start(secure, "restarted").stop();
-    hosts.wait_for_agents();
+    assert_refused(hosts.run(cancel), "a cancel could lose writes");
+    assert_refused(hosts.on(late, "agent takeover back"), "have not returned");
     let token = change(secure, &data);
     maintain(secure, "drained", false);
     maintain(secure, "serving", true);
     secure.wait_for_passing("filed", &["filed"]);
     maintain(secure, "filed", true);
-    hosts.run(undo).success();
-    let preview = hosts.run(preview).success();
-    assert!(
-        preview.contains("keys: no longer in the old cluster: other"),
-        "{preview}"
-    );
-    hosts.run(apply).success();
-    hosts.wait_for_agents();
-    assert!(
-        secure
-            .get("/v1/agent/ready")
-            .is_err_and(|error| error.starts_with("404"))
-    );
+
+    // The way back begins without a server, which follows later.
+    let writer = Writer::through(&hosts, "back");
+    hosts.on(3, "systemctl poweroff").success();
+    hosts.servers.pop();
+    hosts.run(back).success();
+    hosts.on(3, "systemctl boot").success();
+    hosts.servers.push(3);
+    hosts.run(back).success();
+    hosts.wait_for_product(Product::Consul);
+    writer.stop().assert_in(secure);
     assert_changed(secure, &data, &token);
     swapped.assert_in(secure);
     secure.wait_for_passing("web", &["drained"]);
     secure.wait_for_passing("filed", &[]);
 }
 
+#[track_caller]
+fn assert_refused(output: Output, reason: &str) {
+    assert!(
+        output.code != Some(0) && output.stderr.contains(reason),
+        "{output:?}"
+    );
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn cancel_works_when_the_leader_is_lost_after_the_followers_were_swapped() {
+    let mut hosts = Hosts::start(3, 1);
+    let [prepare, arm, _, _, cancel, ..] = blocks("Snapshot and swap")[..] else {
+        panic!("the guide lacks a step");
+    };
+    let writer = Writer::through(&hosts, "cancelled");
+    let leader = leader_in(&hosts.run(prepare).success());
+    hosts.run(arm).success();
+
+    // The leader cannot store its snapshot.
+    fs::create_dir(hosts.path(leader, "opt/consul/before-takeover/consul.snap.tmp")).unwrap();
+    assert_refused(
+        hosts.run("ansible servers -a 'agent takeover swap -wait=15s'"),
+        "consul.snap",
+    );
+    hosts.on(leader, "systemctl poweroff").success();
+    hosts.servers.retain(|host| *host != leader);
+    assert_eq!(hosts.product(hosts.servers[0]), Ok(Product::Agent));
+    assert_eq!(hosts.product(FIRST_CLIENT), Ok(Product::Consul));
+
+    hosts.run(cancel).success();
+    hosts.wait_for_product(Product::Consul);
+    writer.stop().assert_in(&hosts.secure);
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn swap_by_hand_keeps_writes_and_is_undone_only_with_force() {
+    const REPLACE: &str = "systemctl kill consul && sed -i 's/=[^ ]* agent/=agent agent/' $ROOT/lib/systemd/system/consul.service && systemctl boot";
+    let hosts = Hosts::start(3, 1);
+    let writer = Writer::through(&hosts, "by-hand");
+    let leader = leader_in(&hosts.run(blocks("Snapshot and swap")[0]).success());
+    for follower in hosts.servers.iter().filter(|host| **host != leader) {
+        hosts.on(*follower, REPLACE).success();
+    }
+    hosts.on(leader, "agent takeover save").success();
+    for follower in hosts.servers.iter().filter(|host| **host != leader) {
+        let waiting = hosts.on(
+            *follower,
+            "agent acl bootstrap || agent kv get -stale -keys",
+        );
+        assert!(
+            waiting.code != Some(0) && waiting.stdout.is_empty(),
+            "{waiting:?}"
+        );
+    }
+    for host in [leader, FIRST_CLIENT] {
+        hosts.on(host, REPLACE).success();
+    }
+    hosts.wait_for_product(Product::Agent);
+    writer.stop().assert_in(&hosts.secure);
+
+    let undo = "systemctl kill consul && agent takeover undo -data-dir=/opt/consul";
+    assert_refused(hosts.on(leader, undo), "The new cluster has formed");
+    hosts.on(leader, &format!("{undo} -force")).success();
+}
+
+/// The host that the output of `agent takeover prepare` names as the leader.
+fn leader_in(output: &str) -> u8 {
+    let leader = (1..=3).find(|host| output.contains(&format!("host{host} is the leader")));
+    leader.expect("a leader")
+}
+
 #[test]
 #[ignore = "make test-all"]
 fn gradual_way_keeps_writes_and_maintenance_and_has_a_way_back() {
-    let (mut hosts, new) = (Hosts::start(), Secure::start());
+    let (mut hosts, new) = (Hosts::start(3, 2), Secure::start());
     let [sides, copy, host, verify, back] = blocks("The gradual way")[..] else {
         panic!("the guide has other steps");
     };
     hosts.variables += &format!("OLD={} NEW={}\n{sides}", hosts.secure.url(), new.url());
-    hosts.set("HOST", [CLIENTS[0]]);
+
     let old = &hosts.secure;
     for (name, side) in [("old", old), ("new", &new)] {
         old.write_file(&format!("{name}-token"), &side.management);
@@ -213,8 +288,8 @@ fn gradual_way_keeps_writes_and_maintenance_and_has_a_way_back() {
     following.wait_for_line("Copying changes until Ctrl-C");
     new.wait_for_passing("web", &["serving"]);
 
-    hosts.run(host).success();
-    let _agent = start_beside_consul(&hosts, &new, CLIENTS[0]);
+    hosts.on(FIRST_CLIENT, host).success();
+    let _agent = start_beside_consul(&hosts, &new, FIRST_CLIENT);
     eventually("the new agent has replaced the copies", || {
         let checks = new.get("/v1/health/service/web")?.to_string();
         equal(

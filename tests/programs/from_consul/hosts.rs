@@ -1,23 +1,26 @@
-//! Three servers and five clients of Consul, with TLS and ACLs, on which the commands of the guide run as they are printed.
+//! Servers and clients of Consul, with TLS and ACLs, on which the commands of the guide run as they are printed.
 
 use std::fs;
-use std::os::unix::fs::symlink;
+
 use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use tests::{Cluster, Output, binary, eventually};
+use tests::{Cluster, Http, Output, binary, eventually};
 
 use crate::secure::{CONSUL_MANAGEMENT_TOKEN, Secure, text};
 use crate::{consul, equal, run, source};
 
 pub(super) const GUIDE: &str = include_str!("../../../docs/start/migration.md");
 
-const SERVERS: [u8; 3] = [1, 2, 3];
-/// The first is the one that [`Secure`] talks to.
-pub(super) const CLIENTS: [u8; 5] = [4, 5, 6, 7, 8];
-/// The machine on which the commands are typed.
-const WORKSTATION: u8 = 9;
+/// The client that [`Secure`] talks to.
+pub(super) const FIRST_CLIENT: u8 = 4;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Product {
+    Consul,
+    Agent,
+}
 
 /// The blocks `sh hosts` from a heading of the guide on.
 pub(super) fn blocks(heading: &str) -> Vec<&'static str> {
@@ -33,51 +36,68 @@ pub(super) fn blocks(heading: &str) -> Vec<&'static str> {
 /// The hosts, by the last number of their address. Their agents are killed when this is dropped.
 pub(super) struct Hosts {
     pub(super) secure: Secure,
+    pub(super) servers: Vec<u8>,
+    pub(super) clients: Vec<u8>,
     /// Assignments that precede each script.
     pub(super) variables: String,
 }
 
 impl Hosts {
-    pub(super) fn start() -> Self {
+    pub(super) fn start(servers: usize, clients: usize) -> Self {
         let secure = Secure {
             cluster: Cluster::new(),
             management: CONSUL_MANAGEMENT_TOKEN.to_owned(),
         };
         secure.tls(&["ca", "create"]);
-        let mut hosts = Self {
+        let hosts = Self {
             secure,
+            servers: [1, 2, 3, 5, 6][..servers].to_vec(),
+            clients: std::iter::once(FIRST_CLIENT)
+                .chain(7..)
+                .take(clients)
+                .collect(),
             variables: String::new(),
         };
-        hosts.set("SERVERS", SERVERS);
-        hosts.set("CLIENTS", CLIENTS);
-        let program = consul();
-        for host in SERVERS.into_iter().chain(CLIENTS) {
-            for directory in ["usr/bin", "etc/consul.d", "var/lib/consulcluster-agent"] {
+        let unit = format!(
+            "[Service]\nExecStart={} agent -config-dir=etc/consul.d\n",
+            consul().display()
+        );
+        for host in hosts.all() {
+            for directory in [
+                "lib/systemd/system",
+                "etc/consul.d",
+                "var/lib/consulcluster-agent",
+            ] {
                 fs::create_dir_all(hosts.path(host, directory)).expect("room");
             }
-            // With the backup in place, the guide makes no copy of the large binary.
-            for name in ["usr/bin/consul", "usr/bin/consul.old"] {
-                symlink(&program, hosts.path(host, name)).expect("a link");
-            }
+            fs::write(hosts.path(host, "lib/systemd/system/consul.service"), &unit).expect("room");
             let config = hosts.config(host).to_string();
             fs::write(hosts.path(host, "etc/consul.d/consul.json"), config).expect("room");
         }
-        hosts
-            .run(r#"on "$SERVERS" "systemctl start consul""#)
-            .success();
+        hosts.run("ansible servers -a 'systemctl boot'").success();
         eventually("the servers have ACLs", || {
             equal(hosts.run("agent acl policy list").stderr, "")
         });
-        hosts
-            .run(r#"on "$CLIENTS" "systemctl start consul""#)
-            .success();
+        hosts.run("ansible clients -a 'systemctl boot'").success();
         hosts.wait_for_agents();
         hosts
     }
 
+    pub(super) fn all(&self) -> Vec<u8> {
+        [&self.servers[..], &self.clients].concat()
+    }
+
     fn config(&self, host: u8) -> Value {
-        let (address, is_server) = (self.address(host), SERVERS.contains(&host));
-        let number = usize::from(host - if is_server { SERVERS[0] } else { CLIENTS[0] });
+        let (address, is_server) = (self.address(host), self.servers.contains(&host));
+        let group = if is_server {
+            &self.servers
+        } else {
+            &self.clients
+        };
+        let number = group
+            .iter()
+            .position(|other| *other == host)
+            .expect("a host");
         let mut config =
             self.secure
                 .config(&address, is_server, number, Some(&self.secure.management));
@@ -86,11 +106,12 @@ impl Hosts {
             json!({
                 "node_name": format!("host{host}"), "bind_addr": address, "client_addr": address,
                 "data_dir": self.path(host, "opt/consul"),
-                "server": is_server, "bootstrap_expect": if is_server { SERVERS.len() } else { 0 },
-                "retry_join": SERVERS.map(|server| self.address(server)),
+                "server": is_server, "bootstrap_expect": if is_server { self.servers.len() } else { 0 },
+                "retry_join": self.addresses(&self.servers), "retry_interval": "1s",
+                "performance": {"raft_multiplier": 2},
             }),
         );
-        if host == CLIENTS[0] {
+        if host == FIRST_CLIENT {
             config["services"] = json!([{"name": "filed", "token": self.secure.management}]);
         }
         config
@@ -104,16 +125,38 @@ impl Hosts {
         self.secure.cluster.path(&self.address(host)).join(name)
     }
 
-    pub(super) fn set(&mut self, name: &str, hosts: impl IntoIterator<Item = u8>) {
-        let addresses: Vec<_> = hosts.into_iter().map(|host| self.address(host)).collect();
-        self.variables += &format!("{name}='{}'\n", addresses.join(" "));
+    fn addresses(&self, hosts: &[u8]) -> Vec<String> {
+        hosts.iter().map(|host| self.address(*host)).collect()
     }
 
-    /// Sets `LEADER` and `FOLLOWERS` from the output of `agent takeover prepare`.
-    pub(super) fn set_roles(&mut self, output: &str) {
-        for (name, role) in [("LEADER", "the leader"), ("FOLLOWERS", "a follower")] {
-            let has_role = |host: &u8| output.contains(&format!("host{host} is {role}"));
-            self.set(name, SERVERS.into_iter().filter(has_role));
+    pub(super) fn http(&self, host: u8) -> Http {
+        let address = (self.secure.cluster.block.ip(host), 8500).into();
+        Http { address }
+    }
+
+    pub(super) fn product(&self, host: u8) -> Result<Product, String> {
+        let reply = self.http(host).get("/v1/agent/ready");
+        let is_consul = reply.map_err(|error| error.to_string())?.status == 404;
+        Ok(if is_consul {
+            Product::Consul
+        } else {
+            Product::Agent
+        })
+    }
+
+    /// Waits until each host runs this product, and can write.
+    #[track_caller]
+    pub(super) fn wait_for_product(&self, product: Product) {
+        let path = format!("/v1/kv/probe?token={}", self.secure.management);
+        for host in self.all() {
+            eventually(&format!("host{host} runs {product:?}"), || {
+                equal(self.product(host)?, product)?;
+                let reply = self.http(host).put(&path, "");
+                equal(
+                    reply.map_err(|error| error.to_string())?.text().trim(),
+                    "true",
+                )
+            });
         }
     }
 
@@ -124,14 +167,14 @@ impl Hosts {
                 .secure
                 .get("/v1/operator/raft/configuration")?
                 .to_string();
-            equal(raft.matches("\"Voter\":true").count(), SERVERS.len())?;
+            equal(raft.matches("\"Voter\":true").count(), self.servers.len())?;
             let checks = self.secure.get("/v1/health/state/passing")?;
             let checks = checks.as_array().expect("a list").iter();
             equal(
                 checks
                     .filter(|check| text(&check["CheckID"]) == "serfHealth")
                     .count(),
-                SERVERS.len() + CLIENTS.len(),
+                self.all().len(),
             )
         });
     }
@@ -148,31 +191,31 @@ impl Hosts {
         command.env("HOSTS", self.secure.cluster.folder());
         command.env(
             "CONSUL_HTTP_ADDR",
-            format!("https://{}:8501", self.address(SERVERS[0])),
+            format!("https://{}:8501", self.address(self.servers[0])),
         );
-        let script = script.replace("127.0.0.1", &self.address(WORKSTATION));
-        command.args([
-            "-ec",
-            &[
-                &self.variables,
-                blocks("Snapshot and swap")[0],
-                script.trim_end(),
-            ]
-            .concat(),
-        ]);
+        command.env("SERVERS", self.addresses(&self.servers).join(" "));
+        command.env("CLIENTS", self.addresses(&self.clients).join(" "));
+        command.args(["-ec", &[&self.variables, script.trim_end()].concat()]);
         command
     }
 
     pub(super) fn run(&self, script: &str) -> Output {
         run(&mut self.shell(script))
     }
+
+    /// Runs a script on a host.
+    pub(super) fn on(&self, host: u8, script: &str) -> Output {
+        run(self
+            .shell(r#"ssh "$0" "$1""#)
+            .args([&self.address(host), script]))
+    }
 }
 
 impl Drop for Hosts {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("{}", self.run("tail -n 25 127.*/log").stdout);
+            eprintln!("{}", self.run("tail -n 25 127.*/*.log").stdout);
         }
-        self.run(r#"set +e; on "$SERVERS $CLIENTS" "systemctl kill consul"; test ! -e back.pid || kill "$(cat back.pid)""#);
+        self.run(r#"ansible "$(echo 127.*)" -a "systemctl poweroff""#);
     }
 }

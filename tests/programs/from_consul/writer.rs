@@ -5,18 +5,20 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use tests::eventually;
+use tests::{Http, eventually};
+
+use super::hosts::Hosts;
 
 use crate::equal;
 use crate::secure::{CLIENT, Secure};
 
 /// Keeps the load low.
-const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE: Duration = Duration::from_millis(50);
 
 /// A writer that stops when it is dropped.
 pub(super) struct Writer {
     acknowledged: Arc<Mutex<Vec<(String, Instant)>>>,
-    thread: JoinHandle<()>,
+    threads: Vec<JoinHandle<()>>,
 }
 
 /// The keys that a stopped writer has written, with the times.
@@ -25,26 +27,42 @@ pub(super) struct Written(Vec<(String, Instant)>);
 impl Writer {
     /// Starts to write through the client agent, below `written/NAME/`.
     pub(super) fn start(secure: &Secure, name: &'static str) -> Self {
-        let (http, token) = (secure.cluster[CLIENT].http(), secure.management.clone());
+        Self::new(
+            vec![secure.cluster[CLIENT].http()],
+            &secure.management,
+            name,
+        )
+    }
+
+    /// Starts to write through the agent of each host.
+    pub(super) fn through(hosts: &Hosts, name: &'static str) -> Self {
+        let agents = hosts.all().into_iter().map(|host| hosts.http(host));
+        Self::new(agents.collect(), &hosts.secure.management, name)
+    }
+
+    fn new(agents: Vec<Http>, token: &str, name: &'static str) -> Self {
         let acknowledged = Arc::new(Mutex::new(Vec::new()));
-        let list = Arc::downgrade(&acknowledged);
-        let thread = thread::spawn(move || {
-            for number in 0_u64.. {
-                let key = format!("written/{name}/{number}");
-                let reply = http.put(&format!("/v1/kv/{key}?token={token}"), "");
-                match list.upgrade() {
-                    None => return,
-                    Some(list) if reply.is_ok_and(|reply| reply.status == 200) => {
-                        list.lock().expect("no panic").push((key, Instant::now()))
+        let pause = PAUSE * agents.len() as u32;
+        let start = |http: Http| {
+            let (list, token) = (Arc::downgrade(&acknowledged), token.to_owned());
+            thread::spawn(move || {
+                for number in 0_u64.. {
+                    let key = format!("written/{name}/{}/{number}", http.address.ip());
+                    let reply = http.put(&format!("/v1/kv/{key}?token={token}"), "");
+                    match list.upgrade() {
+                        None => return,
+                        Some(list) if reply.is_ok_and(|reply| reply.status == 200) => {
+                            list.lock().expect("no panic").push((key, Instant::now()))
+                        }
+                        Some(_) => {}
                     }
-                    Some(_) => {}
+                    thread::sleep(pause);
                 }
-                thread::sleep(PAUSE);
-            }
-        });
+            })
+        };
         let writer = Self {
+            threads: agents.into_iter().map(start).collect(),
             acknowledged,
-            thread,
         };
         writer.wait_for_writes();
         writer
@@ -61,7 +79,9 @@ impl Writer {
         self.wait_for_writes();
         let written = Written(self.acknowledged.lock().expect("no panic").clone());
         drop(self.acknowledged);
-        self.thread.join().expect("no panic");
+        for thread in self.threads {
+            thread.join().expect("no panic");
+        }
         written
     }
 }
