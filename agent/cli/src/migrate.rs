@@ -211,17 +211,36 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
 }
 
 /// Does what `-prune` does, without asking. Returns the number of objects that could not be copied.
-pub(super) async fn mirror(from: Client, to: Client, io: &mut Io<'_>) -> Result<usize, Failure> {
-    let options = flags::parse::<Flags>("migrate", &["-prune".to_owned()])?.options()?;
+pub(super) async fn mirror(
+    from: Client,
+    to: Client,
+    is_secondary: bool,
+    io: &mut Io<'_>,
+) -> Result<usize, Failure> {
+    let mut options = flags::parse::<Flags>("migrate", &["-prune".to_owned()])?.options()?;
+    if is_secondary {
+        // Writes of replicated objects would go to the primary datacenter, which may have newer ones.
+        let replicated = [
+            Kind::Policies,
+            Kind::Roles,
+            Kind::ConfigEntries,
+            Kind::Intentions,
+        ];
+        options.kinds.retain(|kind| !replicated.contains(kind));
+        options.only_local_tokens = true;
+    }
+
     let random: Arc<dyn Random> = Arc::new(OsRandom);
     let from = ReadOnly::new(from, Side::Old, Arc::clone(&random));
-    let screen = Screen::new(&mut *io.err);
+    let mut progress = std::io::sink();
+    let screen = Screen::new(&mut progress);
+
     let mut migration = Migration::new(from, Target::new(to, random), options, &screen);
     migration.plan().await.map_err(message)?;
 
-    screen.begin("Copied");
     let result = migration.copy().await.map_err(message)?;
-    screen.print(&summary::result(&result));
+    // Without a reader, the copy must still be completed.
+    let _ = io.err.write_all(summary::brief(&result).as_bytes());
     Ok(failed(&result))
 }
 
@@ -327,6 +346,7 @@ impl Flags {
             scope,
             follows: flags::on(self.follow),
             prunes: flags::on(self.prune),
+            only_local_tokens: false,
             is_preview: flags::on(self.dry_run) || flags::on(self.verify),
             validate: validate::refusal,
         })

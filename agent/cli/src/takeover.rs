@@ -22,6 +22,7 @@ mod back;
 mod board;
 mod consul;
 mod decide;
+mod fallback;
 mod host;
 mod invocation;
 mod manual;
@@ -114,7 +115,7 @@ struct BackFlags {
     /// On a server: proceed although some clients seem to run Consul
     #[arg(long)]
     ignore_clients: Option<bool>,
-    /// On a server: proceed without the objects that Consul refuses
+    /// Skip the checks of Consul's configuration and of the token, and proceed without the objects that Consul refuses
     #[arg(long)]
     force: Option<bool>,
 }
@@ -180,7 +181,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         Command::Undo => return manual::undo(&env, flags::parse("takeover undo", args)?, io).await,
         Command::Arm => {
             let flags: ArmFlags = flags::parse("takeover arm", args)?;
-            arm::arm(&flags.step.load(io)?).await
+            arm::arm(&flags.step.load(io)?, io).await
         }
         Command::Watch => {
             let step = flags::parse::<ArmFlags>("takeover watch", args)?

@@ -170,9 +170,12 @@ pub fn has_former_raft(directory: &Path) -> bool {
     directory.join(FORMER).join(RAFT).exists()
 }
 
-/// Whether this agent has been a member of a cluster since it took the directory over.
-pub fn has_joined(directory: &Path) -> bool {
-    !own_gossip_snapshot(directory)["cluster"].is_null()
+/// The cluster that this agent has joined since it took the directory over.
+pub fn joined_cluster(directory: &Path) -> Option<uuid::Uuid> {
+    own_gossip_snapshot(directory)["cluster"]
+        .as_str()?
+        .parse()
+        .ok()
 }
 
 fn own_gossip_snapshot(directory: &Path) -> serde_json::Value {

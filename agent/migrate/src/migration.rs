@@ -40,6 +40,9 @@ pub struct Options {
     pub follows: bool,
     /// Whether what only the new side has is deleted.
     pub prunes: bool,
+    /// Whether global tokens are ignored on both sides.
+    pub only_local_tokens: bool,
+
     /// Whether nothing comes after [`Migration::plan`], which then has to read all keys itself.
     pub is_preview: bool,
     /// For [`Migration::plan`].
@@ -275,6 +278,7 @@ impl<'a> Migration<'a> {
             kind,
             scope: self.options.scope,
             prunes: self.options.prunes,
+            only_local_tokens: self.options.only_local_tokens,
             follows_agents_only: self.options.follows
                 && self.options.scope == CatalogScope::All
                 && self.options.kinds == [Kind::Nodes],

@@ -28,6 +28,8 @@ pub(crate) struct Objects<'a> {
     pub(crate) kind: Kind,
     pub(crate) scope: CatalogScope,
     pub(crate) prunes: bool,
+    pub(crate) only_local_tokens: bool,
+
     /// Whether the writers have moved, so that the external services of the new side are the newer ones.
     pub(crate) follows_agents_only: bool,
     pub(crate) observer: &'a dyn Observer,
@@ -78,8 +80,8 @@ impl LastCopy {
 impl Objects<'_> {
     /// Compares both sides.
     pub(crate) async fn plan(&self) -> Result<Tally, Error> {
-        let old = list(self.old, self.kind, self.scope).await?;
-        let new = list(self.new.reader(), self.kind, self.scope).await?;
+        let old = self.list(self.old).await?;
+        let new = self.list(self.new.reader()).await?;
         let (old, new) = self.inventories(&old, &new).await?;
         if self.kind == Kind::Intentions {
             let entries: Vec<_> = old.objects.values().map(|object| &object.value).collect();
@@ -108,14 +110,14 @@ impl Objects<'_> {
     /// Refused objects are tried again as long as others succeed, because they may depend on these, and during an outage.
     /// Each time, the new side is read anew: a write without an answer may have been made.
     pub(crate) async fn copy(&self, last: Option<&LastCopy>) -> Result<(Tally, LastCopy), Error> {
-        let listing = list(self.old, self.kind, self.scope).await?;
+        let listing = self.list(self.old).await?;
         let began = Instant::now();
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         let mut written = Tally::default();
         let mut refused_before = usize::MAX;
         let mut earlier = None;
         loop {
-            let new = list(self.new.reader(), self.kind, self.scope).await?;
+            let new = self.list(self.new.reader()).await?;
             let (mut old, mut new) = self.inventories(&listing, &new).await?;
             if let (Some(last), Kind::Policies | Kind::Roles | Kind::Queries) = (last, self.kind) {
                 inventory::follow_renames(&last.inventory, &old, &mut new);
@@ -164,7 +166,7 @@ impl Objects<'_> {
     /// Copies what the old side has changed since the last copy.
     pub(crate) async fn update(&self, last: &mut LastCopy) -> Result<Tally, Error> {
         if !last.attempted.get_mut().is_empty() {
-            let listing = list(self.new.reader(), self.kind, self.scope).await?;
+            let listing = self.list(self.new.reader()).await?;
             let (_, new) = self.inventories(&listing, &listing).await?;
             last.recover(&new);
         }
@@ -177,6 +179,14 @@ impl Objects<'_> {
     fn earlier_copy<'i>(&self, old: &'i Inventory, new: &Inventory) -> Option<&'i Inventory> {
         let is_copied = |name| new.objects.contains_key(name);
         (self.follows_agents_only && old.objects.keys().any(is_copied)).then_some(old)
+    }
+
+    async fn list(&self, side: &ReadOnly) -> Result<Listing, Error> {
+        let mut listing = list(side, self.kind, self.scope).await?;
+        if self.only_local_tokens && self.kind == Kind::Tokens {
+            listing.rows.retain(|token| token["Local"] == true);
+        }
+        Ok(listing)
     }
 
     async fn inventories(

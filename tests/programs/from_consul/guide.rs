@@ -116,6 +116,14 @@ fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
         hosts.on(1, "agent takeover swap -wait=1s"),
         "has not started on",
     );
+    assert_refused(
+        hosts.on(late, "agent takeover swap -force -wait=1s"),
+        "has not joined",
+    );
+    hosts.on(1, "agent takeover cancel").success();
+    hosts
+        .on(1, "agent takeover prepare && agent takeover arm")
+        .success();
     hosts.on(late, "agent takeover cancel").success();
     assert_refused(hosts.run(swap), &format!("not armed: host{late}."));
     hosts.run(cancel).success();
@@ -176,6 +184,17 @@ fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
     maintain(secure, "serving", true);
     secure.wait_for_passing("filed", &["filed"]);
     maintain(secure, "filed", true);
+
+    // Nothing is stopped if Consul could not take over.
+    let own_key = hosts.path(1, "etc/consul.d/own.hcl");
+    fs::write(&own_key, r#"limits { state_quota = "warn" }"#).unwrap();
+    assert_refused(hosts.on(1, "agent takeover back"), "Consul would not start");
+    fs::remove_file(own_key).unwrap();
+    let later_token = format!("agent takeover back -token={token}");
+    assert_refused(hosts.on(1, &later_token), "may not know this token");
+    let without_data = "cd /opt/consul; mv before-takeover moved; trap 'mv moved before-takeover' EXIT; agent takeover back";
+    assert_refused(hosts.on(1, without_data), "was deleted");
+    hosts.wait_for_product(Product::Agent);
 
     // The way back begins without a server, which follows later.
     let writer = Writer::through(&hosts, "back");

@@ -38,40 +38,41 @@ fn run(random: &mut Random) {
     disturb(&hosts, random, "prepare");
     disturb(&hosts, random, "arm");
     hosts.wait_for_agents();
-    repeat(|| {
-        ["prepare", "arm"]
-            .iter()
-            .all(|verb| step(&hosts, "servers,clients", verb))
-    });
-    for verb in [
-        "swap",
-        *random.pick(&["swap", "cancel"]),
-        *random.pick(&["swap", "cancel", "back"]),
+    arm(&hosts);
+    for verbs in [
+        &["swap"][..],
+        &["swap", "cancel"],
+        &["swap", "cancel", "back", "back"],
     ] {
+        let verb = random.pick(verbs);
         disturb(&hosts, random, verb);
     }
 
-    let lost =
-        (hosts.servers.len() > 1 && random.below(3) == 0).then(|| *random.pick(&hosts.servers));
-    let product = if lost.is_none()
-        && random.below(2) == 0
-        && step(&hosts, "servers", "swap -ignore-clients -wait=30s")
-    {
-        repeat(|| step(&hosts, "clients", "swap"));
-        Product::Agent
-    } else {
-        if let Some(lost) = lost {
+    let product = *random.pick(&[Product::Agent, Product::Consul]);
+    if product == Product::Consul {
+        if hosts.servers.len() > 1 && random.below(3) > 0 {
+            let lost = *random.pick(&hosts.servers);
             println!("host{lost} is lost");
             hosts.on(lost, "systemctl poweroff").success();
             hosts.servers.retain(|host| *host != lost);
         }
         return_to_consul(&hosts);
-        Product::Consul
-    };
+    } else if step(&hosts, "servers", "swap -ignore-clients -wait=15s") {
+        repeat(|| step(&hosts, "clients", "swap"));
+    } else {
+        return_to_consul(&hosts);
+        hosts.wait_for_agents();
+        arm(&hosts);
+        repeat(|| step(&hosts, "servers", "swap -wait=30s"));
+    }
 
     println!("the run ends with {product:?}");
     hosts.wait_for_product(product);
     writer.stop().assert_in(&hosts.secure);
+}
+
+fn arm(hosts: &Hosts) {
+    repeat(|| step(hosts, "servers,clients", "prepare") && step(hosts, "servers,clients", "arm"));
 }
 
 /// Runs a step on most hosts. Some run another step instead, start late, are interrupted, or reboot.
@@ -85,17 +86,21 @@ fn disturb(hosts: &Hosts, random: &mut Random, verb: &str) {
     thread::scope(|scope| {
         for host in hosts.all() {
             let own = command(verb);
+            let interrupted = match random.below(3) {
+                0 => format!("timeout -s KILL {} {own}", seconds(random)),
+                _ => format!(
+                    "KILL_AT={} {own}",
+                    1 + random.below(if verb == "swap" { 4 } else { 10 })
+                ),
+            };
             let script = match random.below(16) {
                 0 => continue,
                 1 => command(random.pick::<&str>(&VERBS)),
                 2 => format!("{own} & {own}; wait"),
                 3 => format!("sleep {}; {own}", seconds(random)),
-                4 | 5 => format!("timeout -s KILL {} {own}", seconds(random)),
-                6 => format!("timeout -s KILL {} {own}; {own}", seconds(random)),
-                7 => format!(
-                    "timeout -s KILL {} {own}; systemctl poweroff; systemctl boot",
-                    seconds(random)
-                ),
+                4 | 5 => interrupted,
+                6 => format!("{interrupted}; {own}"),
+                7 => format!("{interrupted}; systemctl poweroff; systemctl boot"),
                 _ => own,
             };
             scope.spawn(move || {

@@ -70,6 +70,23 @@ pub(super) fn result(result: &Tallies) -> String {
     text
 }
 
+/// The number of writes, and the objects that have failed.
+pub(super) fn brief(result: &Tallies) -> String {
+    let writes = |(_, tally): &(Kind, Tally)| {
+        tally.created.count + tally.changed.count + tally.deleted.count
+    };
+    let mut text = format!(
+        "Copied {} changes.\n",
+        result.iter().map(writes).sum::<usize>()
+    );
+    let mut failures = result.clone();
+    for (_, tally) in &mut failures {
+        tally.left_out.clear();
+    }
+    add_omissions(&mut text, &failures);
+    text
+}
+
 /// A table with a row for each kind: its writes, what is the same, and two `further` numbers.
 fn counts(tallies: &Tallies, header: [&str; 7], further: fn(&Tally) -> [usize; 2]) -> String {
     let mut rows = vec![table::row(header)];

@@ -1,28 +1,28 @@
 //! `agent takeover arm`, and how an armed client swaps itself.
 
+use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::sleep;
+use uuid::Uuid;
 
 use super::board::Board;
 use super::consul::Consul;
-use super::host::{Host, Mode, POLL_INTERVAL, Phase, Record, SOCKET, retry};
+use super::fallback::{self, Baseline};
+use super::host::{Host, Mode, POLL_INTERVAL, Phase, Record, retry};
 use super::invocation::consul_pid;
 use super::unit::Unit;
 use super::{Step, ensure};
 use crate::{Failure, Io};
-use agent_data_dir::takeover::progress::{self, Seen};
+use agent_data_dir::takeover::progress::{self, Greeting, Seen};
 use agent_data_dir::takeover::{self, plan};
 use agent_env::Env;
 
-/// Time between two connections of an armed client to servers that run Consul.
+/// Time between two connections of an armed client , until the swap begins.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Linux allows 107 bytes in the path of a socket, and that of HTTPS is one byte longer.
-const SOCKET_PATH_MAX_BYTES: usize = 106;
-
 /// Records how Consul runs on this host. On a client, also starts the unit that runs [`watch`].
-pub(super) async fn arm(step: &Step) -> Result<String, Failure> {
+pub(super) async fn arm(step: &Step, io: &mut Io<'_>) -> Result<String, Failure> {
     let unit = &step.unit;
     let mut host = Host::discover(unit, step.wait).await?;
     let node = host.record.node.clone();
@@ -47,6 +47,11 @@ pub(super) async fn arm(step: &Step) -> Result<String, Failure> {
         )
     })?;
 
+    for bound in unit.bound()? {
+        io.warn(format!("Warning on {node}: the swap restarts {bound}, because systemd stops it together with Consul."));
+    }
+
+    host.record.baseline = Some(Baseline::take(&host, step));
     host.enter(Phase::Armed)?;
     if !consul.is_server {
         unit.install_watcher(&host.record.agent)?;
@@ -63,20 +68,24 @@ fn check(host: &Host<'_>) -> Result<(), Failure> {
     ensure(plan::is_rehearsed(directory), || {
         format!("{node} is not prepared: run 'agent takeover prepare' there first.")
     })?;
-    ensure(consul_pid(directory) == host.unit.main_pid()?, || {
+    let pid = host.unit.main_pid()?.unwrap_or_default();
+    ensure(consul_pid(directory) == Some(pid), || {
         format!(
             "Consul is not the main process of the unit {} on {node}. Start it without a wrapper, or swap this host by hand (docs/start/migration.md).",
             host.unit.name
         )
     })?;
 
-    let socket = directory.join(SOCKET).display().to_string();
-    let is_valid = socket.len() <= SOCKET_PATH_MAX_BYTES && !socket.contains([' ', '"', '\\', '{']);
-    ensure(is_valid, || {
-        format!(
-            "Consul on {node} cannot listen on {socket}, which the way back needs. Use a short data_dir without spaces, such as a symbolic link."
-        )
-    })
+    let agent = &host.record.agent;
+    ensure(
+        Path::new(&format!("/proc/{pid}/root{agent}")).exists(),
+        || {
+            format!(
+                "The sandbox of Consul's unit on {node} hides {agent}. Install this binary in /usr/local/bin."
+            )
+        },
+    )?;
+    fallback::check_socket(host)
 }
 
 /// Waits until a server of this client's cluster is swapped and serves, and then swaps the client.
@@ -86,21 +95,20 @@ pub(super) async fn watch(unit: &Unit, wait: Duration, io: &mut Io<'_>) -> Resul
     let mut reported = String::new();
     let is_armed = |record: &Record| matches!(record.phase, Phase::Armed | Phase::Swapping);
 
-    while let Some(record) = Record::read(unit)?.filter(is_armed) {
+    while let Some(mut record) = Record::read(unit)?.filter(is_armed) {
         let position = turn.checked_rem(record.servers.len());
-        let Some(server) = position.map(|at| &record.servers[at]) else {
+        let Some(server) = position.map(|at| record.servers[at].clone()) else {
             break;
         };
-        if progress::is_swapped(&env, server.address)
-            .await
-            .unwrap_or(false)
-        {
+        let greeting = progress::greeting(&env, server.address).await.ok();
+        if greeting == Some(Greeting::Serving) {
             // The configuration is read again, because certificates and keys may have been replaced since `arm`.
-            match progress::see(&env, &record.consul.load()?.config, server).await {
+            record.refresh(unit)?;
+            match progress::see(&env, &record.consul.load()?.config, &server).await {
                 seen if seen.is_serving() => {
                     let host = Host::open(unit, wait).await?;
                     match host.filter(|host| is_armed(&host.record)) {
-                        Some(mut host) => return switch(&mut host).await,
+                        Some(mut host) => return switch(&mut host, seen.serving_cluster()).await,
                         None => break,
                     }
                 }
@@ -110,10 +118,14 @@ pub(super) async fn watch(unit: &Unit, wait: Duration, io: &mut Io<'_>) -> Resul
                 }
                 Seen::Agent(_) | Seen::Consul | Seen::Unknown(_) => {}
             }
-            sleep(2 * POLL_INTERVAL).await;
-        } else {
-            sleep(WATCH_INTERVAL).await;
         }
+        let is_imminent = greeting == Some(Greeting::Waiting);
+        sleep(if is_imminent {
+            POLL_INTERVAL
+        } else {
+            WATCH_INTERVAL
+        })
+        .await;
         turn = turn.wrapping_add(1);
     }
     Ok("This host is not armed any more.".to_owned())
@@ -121,9 +133,10 @@ pub(super) async fn watch(unit: &Unit, wait: Duration, io: &mut Io<'_>) -> Resul
 
 /// `agent takeover swap` on a client.
 pub(super) async fn swap_client(host: &mut Host<'_>, step: &Step) -> Result<String, Failure> {
+    let seen = host.see_servers().await;
+    let cluster = seen.iter().find_map(Seen::serving_cluster);
     if host.record.phase != Phase::Swapped && !step.is_forced {
-        let seen = host.see_servers().await;
-        ensure(seen.iter().any(Seen::is_serving), || {
+        ensure(cluster.is_some(), || {
             format!(
                 "{} was not swapped, because no new server has a leader ({}).\nNext: run 'agent takeover swap' on all servers at once.",
                 host.record.node,
@@ -131,10 +144,11 @@ pub(super) async fn swap_client(host: &mut Host<'_>, step: &Step) -> Result<Stri
             )
         })?;
     }
-    switch(host).await
+    switch(host, cluster).await
 }
 
-async fn switch(host: &mut Host<'_>) -> Result<String, Failure> {
+/// Starts this agent, and waits until it has joined `cluster`, or any cluster if that is unknown.
+async fn switch(host: &mut Host<'_>, cluster: Option<Uuid>) -> Result<String, Failure> {
     let (node, unit) = (host.record.node.clone(), host.unit);
     let mut stays_stopped = host.record.phase == Phase::Armed && unit.is_inactive()?;
     host.enter(Phase::Swapping)?;
@@ -148,7 +162,8 @@ async fn switch(host: &mut Host<'_>) -> Result<String, Failure> {
     if !stays_stopped {
         host.run(Mode::Agent)?;
         retry(host.wait, async || {
-            let has_joined = takeover::has_joined(&host.record.directory) && host.mode()?.is_some();
+                        let joined = takeover::joined_cluster(&host.record.directory);
+            let has_joined = joined.is_some() && joined == cluster.or(joined) && host.mode()?.is_some();
             ensure(has_joined, || {
                 format!("The new agent on {node} has not joined the cluster: see 'journalctl -u {}', and then repeat 'agent takeover swap'.", unit.name)
             })

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use tokio::time::{sleep, timeout};
+use uuid::Uuid;
 
 use super::board::Board;
 use super::decide::{self, Report, Verdict};
 use super::host::{Host, Mode, POLL_INTERVAL, Phase, retry};
 use super::scratch::Scratch;
-use super::{Step, ensure, names, with_next};
+use super::{Step, ensure, fallback, names, with_next};
 use crate::{Failure, Io, migrate};
 use agent_client::archive::{self, ARCHIVE_BYTES_MAX, About};
 use agent_client::{Client, MemberStatus};
@@ -57,6 +58,9 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
         "run 'agent takeover {name}' on all servers that are up, at once, and then repeat it here."
     );
 
+    if host.record.phase == Phase::Swapped {
+        fallback::check(&host, step).await?;
+    }
     if host.config.server {
         leave_as_server(&mut host, verb, step).await?;
     } else {
@@ -295,13 +299,23 @@ async fn complete(
             // First, so that no swap can begin while this server is returning.
             board.disarm(node).await?;
         }
-        if was_never_swapped {
-            board.complete().await?;
-        }
-        if board.is_complete().await? {
+        let Some(unfinished) = board.unfinished("consistent").await? else {
             return Ok(None);
+        };
+
+        // A host that was lost during an earlier swap knows nothing about this one.
+        let is_own = host.record.plan.as_ref().map(Plan::cluster) == Some(unfinished);
+        match &host.record.report {
+            Some(own) if is_own => {
+                let is_copier = take_turn(host, &client, own).await?;
+                Ok(is_copier.then_some((own, unfinished)))
+            }
+            None if is_own => board.complete().await.map(|()| None),
+            None if was_never_swapped => Ok(None),
+            Some(_) | None => Err(Failure::Message(
+                "The servers have not finished their return to Consul".to_owned(),
+            )),
         }
-        take_turn(host, &client).await
     })
     .await;
 
@@ -311,21 +325,26 @@ async fn complete(
     } else {
         repeat
     };
-    if let Some(report) = claimed.map_err(with_next(next))? {
-        copy(host, step, &client, report, io).await?;
+    if let Some((report, cluster)) = claimed.map_err(with_next(next))? {
+        copy(host, step, &client, report, cluster, io).await?;
         retry(host.wait, async || board.complete().await).await?;
     }
+
+    if host.record.report.is_some() {
+        // The WAL store of Consul 1.16 cannot read a segment from which it has removed uncommitted entries, as the former
+        // leader does now. Consul then panics at its next start, unless a snapshot covers that segment.
+        let _ = client
+            .with_timeout(host.wait)
+            .stream("/v1/snapshot?stale")
+            .await;
+    }
+
     Ok(())
 }
 
-/// Acts on the servers' reports. Returns this server's report if it is to copy, and fails while it has to wait.
-async fn take_turn<'a>(host: &'a Host<'_>, consul: &Client) -> Result<Option<&'a Report>, Failure> {
+/// Acts on the servers' reports. Returns whether this server is to copy, and fails while it has to wait.
+async fn take_turn(host: &Host<'_>, consul: &Client, own: &Report) -> Result<bool, Failure> {
     let (board, node) = (Board(consul), &host.record.node);
-    let Some(own) = &host.record.report else {
-        return Err(Failure::Message(
-            "The servers have not finished copying the data".to_owned(),
-        ));
-    };
     let (returned, reports): (Vec<_>, Vec<_>) =
         board.exchange(node, own).await?.into_iter().unzip();
 
@@ -348,11 +367,12 @@ async fn take_turn<'a>(host: &'a Host<'_>, consul: &Client) -> Result<Option<&'a
         Verdict::NothingToCopy => {
             // With the claim, because a server that has seen fewer reports may want to copy.
             board.claim(node, index).await?;
-            board.complete().await.map(|()| None)
+            board.complete().await.map(|()| false)
         }
         Verdict::Copy => {
             board.claim(node, index).await?;
-            Ok((!board.is_complete().await?).then_some(own))
+            // Again, because another server may have finished, and deleted its claim.
+            Ok(board.unfinished("consistent").await?.is_some())
         }
         Verdict::Wait => Err(Failure::Message(format!(
             "The new cluster may have writes, and none of these servers can copy all of them: {}. Only 'agent takeover back' copies, and only while no client runs Consul",
@@ -367,6 +387,7 @@ async fn copy(
     step: &Step,
     consul: &Client,
     report: &Report,
+    cluster: Uuid,
     io: &mut Io<'_>,
 ) -> Result<(), Failure> {
     let node = &host.record.node;
@@ -376,9 +397,10 @@ async fn copy(
     let token = step.token.as_deref().filter(|_| host.config.acl.enabled);
     let scratch = Scratch::start(archive.into(), &host.config.datacenter, token).await?;
 
-    // The copy deletes every key that the source lacks, so the source gets the claim and the reports.
+    // The copy deletes every key that the source lacks, so the source gets those of the way back.
     let source = scratch.client();
     Board(&source).clear().await?;
+    Board(&source).begin(cluster).await?;
     Board(&source).claim(node, 0).await?;
     for (name, report) in Board(consul).exchange(node, report).await? {
         Board(&source).exchange(&name, &report).await?;
@@ -396,12 +418,14 @@ async fn copy(
     }
 
     let replaced = async {
-        while !matches!(Board(consul).copier().await, Ok(Some((copier, _))) if copier != *node) {
+        let is_lost =
+            |claim: Option<(String, u64)>| claim.is_none_or(|(copier, _)| copier != *node);
+        while !Board(consul).copier().await.is_ok_and(is_lost) {
             sleep(POLL_INTERVAL).await;
         }
     };
     let failed = tokio::select! {
-        failed = migrate::mirror(source, consul.clone(), io) => failed,
+        failed = migrate::mirror(source, consul.clone(), host.config.is_secondary(), io) => failed,
         () = replaced => Err(Failure::Message("Another server has taken over the copy".to_owned())),
     };
     let failed = failed.map_err(with_next("repeat 'agent takeover back' on all servers."))?;

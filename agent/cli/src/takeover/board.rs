@@ -20,8 +20,8 @@ const BACK: &str = "back/";
 const REPORTS: &str = "back/reports/";
 /// The name of the server that copies the data.
 const COPIER: &str = "back/copier";
-/// Exists once Consul has all writes.
-const COMPLETE: &str = "back/complete";
+/// The ID of the new cluster, from the start of a swap until Consul has all writes again.
+const SWAP: &str = "swap";
 
 const CONSISTENT: &[(&str, Option<&str>)] = &[("consistent", None)];
 
@@ -102,27 +102,38 @@ impl Board<'_> {
         self.put(COPIER, &json!(node), Some(index)).await
     }
 
-    pub(super) async fn is_complete(&self) -> Result<bool, Failure> {
-        Ok(!self.list::<bool>(COMPLETE).await?.is_empty())
+    /// Records that Consul may lack the writes of this cluster, and forgets an earlier way back.
+    pub(super) async fn begin(&self, cluster: Uuid) -> Result<(), Failure> {
+        self.delete(BACK).await?;
+        self.put(SWAP, &json!(cluster), None).await
     }
 
-    pub(super) async fn complete(&self) -> Result<(), Failure> {
-        self.put(COMPLETE, &json!(true), None).await
-    }
-
-    /// Deletes the keys of an earlier way back, which must not be taken for those of the next one.
-    pub(super) async fn forget_return(&self) -> Result<(), Failure> {
-        let prefix = format!("{PREFIX}{BACK}");
-        self.0
-            .kv_delete_tree(&prefix)
+    /// The cluster whose writes Consul may lack. `consistency` is `consistent` or `stale`.
+    pub(super) async fn unfinished(&self, consistency: &str) -> Result<Option<Uuid>, Failure> {
+        // A single key, because a list hides the keys that the token cannot read.
+        let key = format!("{PREFIX}{SWAP}");
+        let pair = self
+            .0
+            .kv_get(&key, &[(consistency, None)])
             .await
-            .map(drop)
-            .map_err(failed)
+            .map_err(failed)?;
+        Ok(pair.map(|pair| serde_json::from_slice(&pair.value).unwrap_or_default()))
+    }
+
+    /// Records that Consul has all writes.
+    pub(super) async fn complete(&self) -> Result<(), Failure> {
+        self.delete(SWAP).await?;
+        self.delete(BACK).await
     }
 
     pub(super) async fn clear(&self) -> Result<(), Failure> {
+        self.delete("").await
+    }
+
+    async fn delete(&self, prefix: &str) -> Result<(), Failure> {
+        let prefix = format!("{PREFIX}{prefix}");
         self.0
-            .kv_delete_tree(PREFIX)
+            .kv_delete_tree(&prefix)
             .await
             .map(drop)
             .map_err(failed)
@@ -173,6 +184,9 @@ fn failed(error: agent_client::Error) -> Failure {
             format!(
                 ". Use a token from before the swap: a management token on a server, and on a client one that can write the keys below {PREFIX}"
             )
+        }
+        agent_client::Error::Connect { .. } => {
+            ". If it is not running, see the log of its unit with journalctl".to_owned()
         }
         _ => String::new(),
     };

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::decide::Report;
+use super::fallback::Baseline;
 use super::invocation::Invocation;
 use super::manual::give_to_owner;
 use super::unit::{Start, Unit};
@@ -26,6 +27,9 @@ use agent_data_dir::takeover::progress::{self, Seen};
 use agent_env::{Env, FileLock, RealDisk, bounded_file, write_atomic};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a step waits for another one on the same host, such as a client that is swapping itself.
+const LOCK_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The HTTP API of an isolated Consul, in its data directory.
 pub(super) const SOCKET: &str = "takeover.sock";
@@ -65,6 +69,7 @@ pub(super) struct Record {
     /// Path of this binary.
     pub(super) agent: String,
     pub(super) servers: Vec<Server>,
+    pub(super) baseline: Option<Baseline>,
     /// Set on a server when `swap` begins.
     pub(super) plan: Option<Plan>,
     /// Gossip addresses of Consul's clients that this server has not seen in the new cluster.
@@ -93,6 +98,19 @@ impl Record {
         }
     }
 
+    /// Reads Consul's command line again, because its unit may have changed since `arm`.
+    pub(super) fn refresh(&mut self, unit: &Unit) -> Result<(), Failure> {
+        let is_before_swap =
+            matches!(self.phase, Phase::Armed | Phase::Disarmed) && !unit.is_switched();
+        if is_before_swap
+            && let Some(running) = unit.running()?
+            && !running.arguments.is_empty()
+        {
+            self.consul = running;
+        }
+        Ok(())
+    }
+
     pub(super) fn write(&self, unit: &Unit) -> Result<(), Failure> {
         let path = unit.state_file("json");
         let write = || write_atomic(&RealDisk, &path, &serde_json::to_vec_pretty(self)?);
@@ -107,10 +125,11 @@ impl<'a> Host<'a> {
     /// `None` if the host was never armed.
     pub(super) async fn open(unit: &'a Unit, wait: Duration) -> Result<Option<Self>, Failure> {
         let lock = lock(unit, wait).await?;
-        let record = Record::read(unit)?;
-        record
-            .map(|record| Self::new(unit, wait, record, lock))
-            .transpose()
+        let Some(mut record) = Record::read(unit)? else {
+            return Ok(None);
+        };
+        record.refresh(unit)?;
+        Self::new(unit, wait, record, lock).map(Some)
     }
 
     /// Describes a host whose unit runs Consul. The record is not stored yet.
@@ -124,15 +143,15 @@ impl<'a> Host<'a> {
         })?;
         unit.arguments()?;
 
-        let agent = std::env::current_exe().map_err(Failure::because("Cannot find this binary"))?;
         let config = consul.load()?.config;
         let record = Record {
             phase: Phase::Disarmed,
             node: config.node_name,
             directory: consul.working_directory.join(config.data_dir),
             consul,
-            agent: agent.display().to_string(),
+            agent: own_binary()?,
             servers: Vec::new(),
+            baseline: None,
             plan: None,
             clients: BTreeMap::new(),
             report: None,
@@ -208,6 +227,9 @@ impl<'a> Host<'a> {
             self.unit.kill()?;
             self.unit.start()?;
         }
+        if matches!(mode, Mode::Agent | Mode::Consul) {
+            self.unit.start_bound()?;
+        }
         self.unit.reload()
     }
 
@@ -255,6 +277,11 @@ impl<'a> Host<'a> {
     }
 }
 
+pub(super) fn own_binary() -> Result<String, Failure> {
+    let path = std::env::current_exe().map_err(Failure::because("Cannot find this binary"))?;
+    Ok(path.display().to_string())
+}
+
 /// Repeats an attempt until it succeeds. After `wait`, returns the failure of the last one.
 pub(super) async fn retry<T>(
     wait: Duration,
@@ -286,9 +313,18 @@ async fn lock(unit: &Unit, wait: Duration) -> Result<FileLock, Failure> {
     };
     open()?;
 
-    let busy = "Another 'agent takeover' command is running on this host: wait until it ends.";
-    retry(wait, async || {
-        FileLock::try_new(open()?).map_err(|_| Failure::Message(busy.to_owned()))
+    let holder = unit.state_file("pid");
+    let busy = |_| {
+        let pid = fs::read_to_string(&holder).unwrap_or_default();
+        Failure::Message(format!(
+            "Another 'agent takeover' command is running on this host. Wait until it ends, or end it with 'kill {pid}', which loses nothing."
+        ))
+    };
+    let lock = retry(wait.min(LOCK_TIME_MAX), async || {
+        FileLock::try_new(open()?).map_err(busy)
     })
-    .await
+    .await?;
+    // The file only serves that message.
+    let _ = fs::write(&holder, std::process::id().to_string());
+    Ok(lock)
 }

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::Failure;
-use agent_config::{self as config, Loaded, Machine};
+use agent_config::{self as config, Loaded, Machine, Options};
+
+const REFUSED: &str = "This agent refuses Consul's configuration";
 
 /// How a process was started.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -30,19 +32,22 @@ impl Invocation {
 
     /// Loads the configuration. Enters the working directory first, because the configuration may have relative paths.
     pub(super) fn load(&self) -> Result<Loaded, Failure> {
-        let failed = "This agent refuses Consul's configuration";
         std::env::set_current_dir(&self.working_directory)
             .map_err(Failure::because("Cannot enter Consul's working directory"))?;
 
-        // The first argument is `agent`.
-        let flags = self.arguments.get(1..).unwrap_or_default();
-        let options = crate::agent::parse(flags).map_err(|failure| match failure {
-            Failure::Usage(why) => Failure::because(failed)(why),
-            other => other,
-        })?;
+        let options = self.options()?;
         config::files::read(&options.paths, options.format)
             .and_then(|files| config::load(&files, &options.settings, &Machine::detect()))
-            .map_err(Failure::because(failed))
+            .map_err(Failure::because(REFUSED))
+    }
+
+    pub(super) fn options(&self) -> Result<Options, Failure> {
+        // The first argument is `agent`.
+        let flags = self.arguments.get(1..).unwrap_or_default();
+        crate::agent::parse(flags).map_err(|failure| match failure {
+            Failure::Usage(why) => Failure::because(REFUSED)(why),
+            other => other,
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::consul::Consul;
 use super::invocation::{Invocation, consul_pid};
 use crate::{Failure, validate};
+use agent_acl::DefaultPolicy;
 use process::Process;
 
 mod certificates;
@@ -70,6 +71,13 @@ async fn check_host(consul: &Consul, findings: &mut Findings) -> Result<(), Fail
     let config = &loaded.config;
     findings.warnings.extend(loaded.warnings);
 
+    let is_lax = !config.acl.enabled || config.acl.default_policy == DefaultPolicy::Allow;
+    if is_lax && !config.server && servers_have_acls(consul).await {
+        findings.warnings.push(
+            "This client does not deny by default. If the servers do, their policy applies here after the swap: its applications then need tokens, and its proxies need intentions.".to_owned(),
+        );
+    }
+
     let ours = listeners::of(config);
     listeners::compare(&consul.about, &ours, &process.connected_ports, findings);
     let lowest_port = listeners::lowest_port(&ours);
@@ -83,6 +91,12 @@ async fn check_host(consul: &Consul, findings: &mut Findings) -> Result<(), Fail
         .extend(tls.defect().map(|defect| defect.to_string()));
     certificates::check_rpc(consul, config, &tls, findings).await?;
     certificates::check_apis(config, &tls, &process.connected_ports, findings).await
+}
+
+async fn servers_have_acls(consul: &Consul) -> bool {
+    let members = consul.client.members().await.unwrap_or_default();
+    let mut modes = members.iter().filter_map(|member| member.tags.get("acls"));
+    modes.any(|mode| mode != "0")
 }
 
 /// The error if the swap cannot rename `raft/`.

@@ -6,12 +6,13 @@ use tokio::time::sleep;
 
 use super::board::Board;
 use super::consul::Consul;
-use super::host::{Host, Mode, POLL_INTERVAL, Phase, retry};
+use super::fallback::Baseline;
+use super::host::{Host, Mode, POLL_INTERVAL, Phase, own_binary, retry};
 use super::{Step, arm, back, ensure, manual, names, with_next};
 use crate::Failure;
 use agent_client::Client;
 use agent_data_dir::takeover::plan::{Fence, Plan};
-use agent_data_dir::takeover::progress::Seen;
+use agent_data_dir::takeover::progress::{self, Greeting, Seen};
 use agent_data_dir::takeover::{self, probe};
 
 /// How long the command waits for the armed clients, before it names those that are late.
@@ -24,6 +25,11 @@ pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
         Some(host) => host,
         None => Host::discover(&step.unit, step.wait).await?,
     };
+    if host.mode()?.is_none() {
+        // The recorded binary may be the reason why the unit does not start.
+        host.record.agent = own_binary()?;
+    }
+
     let node = host.record.node.clone();
     if !host.config.server {
         ensure(step.is_forced || !host.record.servers.is_empty(), || {
@@ -66,7 +72,14 @@ async fn meet(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
     let plan = begin(host, step).await?;
     let (board, node) = (Board(&step.client), &host.record.node);
     let all_present = retry(host.wait, async || {
-        let missing = board.meet(node, &plan).await?;
+        let mut missing = board.meet(node, &plan).await?;
+        if missing.is_empty() {
+            // A session outlasts its host by some seconds.
+            let seen = host.record.servers.iter().zip(host.see_servers().await);
+            let silent = seen.filter(|(_, seen)| *seen != Seen::Consul);
+            missing.extend(silent.map(|(server, _)| server.name.clone()));
+        }
+
         ensure(missing.is_empty(), || {
             format!(
                 "Consul keeps running on {node}, because this command has not started on {}",
@@ -112,7 +125,7 @@ async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
     })?;
 
     let board = Board(&step.client);
-    let armed = board.armed().await?;
+    let armed = board.armed().await.map_err(with_next(REPEAT_OR_CANCEL))?;
     let clients = consul.clients().await?;
     // A client that knows only former servers would never swap.
     let is_armed = |name: &String| {
@@ -130,11 +143,15 @@ async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
         )
     })?;
 
-    board.forget_return().await?;
+    board
+        .begin(plan.cluster())
+        .await
+        .map_err(with_next(REPEAT_OR_CANCEL))?;
     plan.write(&host.env, &host.record.directory)?;
     host.record.servers = plan.servers().cloned().collect();
     host.record.plan = Some(plan.clone());
     host.record.clients = clients;
+    host.record.baseline = Some(Baseline::take(host, step));
     host.enter(Phase::Swapping)?;
     Ok(plan)
 }
@@ -164,6 +181,11 @@ async fn make_ready(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Fai
         Ok(probe::waiting_followers(env, plan).await?)
     })
     .await?;
+    // Without this key, the way back would copy nothing.
+    let marked = Board(&step.client).unfinished("stale").await?;
+    ensure(marked == Some(plan.cluster()), || {
+        "The key consulcluster-takeover/swap was changed, so the swap must be cancelled".to_owned()
+    })?;
     manual::save_snapshot(env, &consul, plan.clone())
         .await
         .map(drop)
@@ -198,10 +220,12 @@ async fn save_only_server(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(
 /// Lets a server that has begun to go back join the new cluster again, without data.
 async fn rejoin(host: &mut Host<'_>) -> Result<(), Failure> {
     let seen = host.see_servers().await;
-    let plan = host.record.plan.clone().filter(|plan| {
-        let serves = |seen: &Seen| matches!(seen, Seen::Agent(progress) if progress.is_serving && progress.cluster == plan.cluster());
-        seen.iter().any(serves)
-    });
+    let serving = seen.iter().find_map(Seen::serving_cluster);
+    let plan = host
+        .record
+        .plan
+        .clone()
+        .filter(|plan| serving == Some(plan.cluster()));
     let plan = plan.ok_or_else(|| back::unfinished(&host.record.node))?;
 
     host.stop()?;
@@ -218,20 +242,24 @@ async fn rejoin(host: &mut Host<'_>) -> Result<(), Failure> {
 async fn finish(host: &mut Host<'_>, step: &Step) -> Result<String, Failure> {
     let node = host.record.node.clone();
     let serving = retry(host.wait, async || {
-        let seen = host.see_servers().await;
-        let mut servers = host.record.servers.iter().zip(&seen);
-        ensure(
-            servers.any(|(server, seen)| server.name == node && seen.is_serving()),
-            || {
-                format!(
-                    "{node} has no leader yet ({}). See 'journalctl -u {}' on the servers",
-                    host.describe(&seen),
-                    host.unit.name
-                )
-            },
-        )
+        for own in host
+            .record
+            .servers
+            .iter()
+            .filter(|server| server.name == node)
+        {
+            let greeting = progress::greeting(&host.env, own.address).await.ok();
+            ensure(greeting == Some(Greeting::Serving), String::new)?;
+        }
+        Ok(())
     });
-    serving.await.map_err(with_next(REPEAT_OR_CANCEL))?;
+    if serving.await.is_err() {
+        return Err(Failure::Message(format!(
+            "{node} has no leader yet ({}). See 'journalctl -u {}' on the servers.\nNext: {REPEAT_OR_CANCEL}",
+            host.describe(&host.see_servers().await),
+            host.unit.name
+        )));
+    }
     host.enter(Phase::Swapped)?;
 
     let joined = retry(CLIENTS_TIME_MAX.min(host.wait), async || {

@@ -16,6 +16,9 @@ use agent_env::{RealDisk, write_atomic};
 const COMMAND_FILE: &str = "zz-takeover.conf";
 const KILL_FILE: &str = "zz-takeover-kill.conf";
 
+/// Extension of the file that lists the units which systemd has stopped together with Consul.
+const BOUND: &str = "bound";
+
 const HEADER: &str = "# Written by 'agent takeover'.";
 
 /// A graceful leave would end the node's sessions, and remove a server from the Raft configuration.
@@ -109,6 +112,11 @@ impl Unit {
 
     /// Stops the unit with SIGKILL, as every stop does until [`Self::reload`].
     pub(super) fn kill(&self) -> Result<(), Failure> {
+        let bound = self.bound()?;
+        if !bound.is_empty() {
+            let all = [self.stopped_bound(), bound].concat();
+            write(&self.state_file(BOUND), &all.join("\n"))?;
+        }
         write(&self.drop_in("run", KILL_FILE), KILL)?;
         systemctl(&["daemon-reload"])?;
         systemctl(&["stop", ONLY_THIS_UNIT, &self.service()]).map(drop)
@@ -119,6 +127,39 @@ impl Unit {
         let _ = systemctl(&["reset-failed", &self.service()]);
         // With `Type=notify`, Consul is ready only after it has joined other agents.
         systemctl(&["start", "--no-block", &self.service()]).map(drop)
+    }
+
+    /// The active units that systemd stops whenever Consul stops: those with `BindsTo`, and the units that need them.
+    pub(super) fn bound(&self) -> Result<Vec<String>, Failure> {
+        let mut found = Vec::new();
+        let mut lists = vec![property(&self.service(), "BoundBy")?];
+        while let Some(list) = lists.pop() {
+            for unit in list.split_whitespace().map(str::to_owned) {
+                if found.contains(&unit) || property(&unit, "ActiveState")? != "active" {
+                    continue;
+                }
+                for relation in ["BoundBy", "RequiredBy", "ConsistsOf"] {
+                    lists.push(property(&unit, relation)?);
+                }
+                found.push(unit);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Starts the units that [`Self::kill`] has stopped besides Consul.
+    pub(super) fn start_bound(&self) -> Result<(), Failure> {
+        for unit in self.stopped_bound() {
+            // A unit that was removed or masked meanwhile must not stop the takeover.
+            let _ = systemctl(&["start", "--no-block", "--", &unit]);
+        }
+        remove(&self.state_file(BOUND))
+    }
+
+    fn stopped_bound(&self) -> Vec<String> {
+        let text = fs::read_to_string(self.state_file(BOUND)).unwrap_or_default();
+        let units = text.lines().filter(|line| *line != HEADER);
+        units.map(str::to_owned).collect()
     }
 
     pub(super) fn reload(&self) -> Result<(), Failure> {
@@ -199,7 +240,7 @@ fn quote(word: &str) -> String {
 }
 
 fn property(unit: &str, name: &str) -> Result<String, Failure> {
-    let line = systemctl(&["show", "-p", name, unit])?;
+    let line = systemctl(&["show", "-p", name, "--", unit])?;
     let (_, value) = line.trim().split_once('=').unwrap_or_default();
     Ok(value.to_owned())
 }

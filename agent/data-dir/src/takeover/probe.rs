@@ -107,7 +107,10 @@ pub async fn intercept(
     // Larger reads bypass the buffer.
     let mut stream = BufReader::with_capacity(1, stream);
     match stream.fill_buf().await?.first() {
-        None => return stream.write_all(progress::MAGIC).await.map(|()| None),
+        None => {
+            let greeting = [&progress::MAGIC[..], &[own().progress.is_serving.into()]].concat();
+            return stream.write_all(&greeting).await.map(|()| None);
+        }
         Some(first) if *first != MAGIC[0] => return Ok(Some(Box::new(stream))),
         Some(_) => {}
     }

@@ -1,7 +1,7 @@
 //! Asks the server port of a host which product listens there, and how far the takeover has come.
 //!
 //! Consul logs an error for each request that it does not understand, and armed clients ask for days. So they first close a
-//! connection without sending anything. Consul ignores that, and a swapped server responds with [`MAGIC`].
+//! connection without sending anything. Consul ignores that, and a swapped server responds with a [`Greeting`].
 //!
 //! The request has [`MAGIC`], a byte that says whether TLS follows, the server's node ID and a nonce. The response has the
 //! [`Progress`] as JSON, with an HMAC for each gossip key of the server.
@@ -36,6 +36,17 @@ pub struct Progress {
     pub is_serving: bool,
 }
 
+/// What a server responds to an empty connection. It is cheap, and not verified.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Greeting {
+    /// Nothing.
+    Consul,
+    /// [`MAGIC`] and 0: this agent, without a leader.
+    Waiting,
+    /// [`MAGIC`] and 1: this agent, with a leader and the data.
+    Serving,
+}
+
 /// What runs on the host of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Seen {
@@ -56,20 +67,32 @@ struct Response {
 impl Seen {
     /// Whether the new cluster has a leader and the data.
     pub fn is_serving(&self) -> bool {
-        matches!(self, Self::Agent(progress) if progress.is_serving)
+        self.serving_cluster().is_some()
+    }
+
+    /// The ID of the new cluster, if it has a leader and the data.
+    pub fn serving_cluster(&self) -> Option<Uuid> {
+        match self {
+            Self::Agent(progress) => progress.is_serving.then_some(progress.cluster),
+            Self::Consul | Self::Unknown(_) => None,
+        }
     }
 }
 
-/// Whether a swapped server listens at this address. The result is not verified.
-pub async fn is_swapped(env: &Env, address: SocketAddr) -> io::Result<bool> {
+/// Connects to a server port without sending anything.
+pub async fn greeting(env: &Env, address: SocketAddr) -> io::Result<Greeting> {
     let exchange = async {
         let mut stream = env.net.connect(address).await?;
         stream.shutdown().await?;
 
         let mut greeting = Vec::new();
-        let mut stream = stream.take(MAGIC.len() as u64);
+        let mut stream = stream.take(MAGIC.len() as u64 + 1);
         stream.read_to_end(&mut greeting).await?;
-        Ok(greeting == MAGIC)
+        Ok(match greeting.strip_prefix(MAGIC) {
+            None => Greeting::Consul,
+            Some([1]) => Greeting::Serving,
+            Some(_) => Greeting::Waiting,
+        })
     };
     timeout(RESPONSE_TIME_MAX, exchange).await?
 }
@@ -77,7 +100,7 @@ pub async fn is_swapped(env: &Env, address: SocketAddr) -> io::Result<bool> {
 /// Asks a server, and verifies it with the TLS settings and the gossip keys of `config`.
 pub async fn see(env: &Env, config: &Config, server: &Server) -> Seen {
     let seen = async {
-        if !is_swapped(env, server.address).await? {
+        if greeting(env, server.address).await? == Greeting::Consul {
             return Ok::<_, io::Error>(Seen::Consul);
         }
         let progress = timeout(RESPONSE_TIME_MAX, ask(env, config, server)).await??;

@@ -1,0 +1,149 @@
+//! Checks that Consul could run on this host again, before `back` stops an agent that works.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+use super::host::{Host, Record, SOCKET};
+use super::{Step, ensure};
+use crate::Failure;
+use agent_data_dir::takeover::consul_raft::ConsulRaft;
+use agent_data_dir::takeover::{self, FORMER};
+
+/// Linux allows 107 bytes in the path of a socket, and that of HTTPS is one byte longer.
+const SOCKET_PATH_MAX_BYTES: usize = 106;
+
+/// ID of the policy `global-management`.
+const MANAGEMENT_POLICY: &str = "00000000-0000-0000-0000-000000000001";
+
+/// What worked while Consul was running.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Baseline {
+    unix_ms: u64,
+    token_digest: Vec<u8>,
+    /// `consul validate` does not see the agent's flags, so it can refuse the files of a working agent.
+    validation_error: Option<String>,
+}
+
+impl Baseline {
+    pub(super) fn take(host: &Host<'_>, step: &Step) -> Self {
+        Self {
+            unix_ms: host.env.clock.unix_ms(),
+            token_digest: token_digest(step),
+            validation_error: validation_error(&host.record),
+        }
+    }
+}
+
+/// Checks that Consul can serve its API on a socket.
+pub(super) fn check_socket(host: &Host<'_>) -> Result<(), Failure> {
+    let Record {
+        node, directory, ..
+    } = &host.record;
+    let socket = directory.join(SOCKET).display().to_string();
+    let is_valid = socket.len() <= SOCKET_PATH_MAX_BYTES && !socket.contains([' ', '"', '\\', '{']);
+    ensure(is_valid, || {
+        format!(
+            "Consul on {node} cannot listen on {socket}, which the way back needs. Use a short data_dir without spaces, such as a symbolic link."
+        )
+    })?;
+    ensure(
+        !host.config.server || host.config.http_config.allow_write_http_from.is_empty(),
+        || {
+            format!(
+                "With allow_write_http_from, Consul on {node} refuses writes on a Unix socket, which the way back needs. Remove that setting until this move is complete."
+            )
+        },
+    )
+}
+
+/// Checks Consul's data, binary and configuration, and the token.
+pub(super) async fn check(host: &Host<'_>, step: &Step) -> Result<(), Failure> {
+    let Record {
+        node,
+        directory,
+        baseline,
+        ..
+    } = &host.record;
+    let has_data = takeover::has_former_raft(directory) || ConsulRaft::find(directory).is_some();
+    ensure(has_data || !host.config.server, || {
+        format!(
+            "{node} cannot go back, because Consul's data in {} was deleted.\nNext: if that is so on most servers, copy the data to a new Consul cluster with 'agent migrate'.",
+            directory.join(FORMER).display()
+        )
+    })?;
+    check_socket(host)?;
+
+    let Some(baseline) = baseline.as_ref().filter(|_| !step.is_forced) else {
+        return Ok(());
+    };
+    let error = validation_error(&host.record);
+    if let Some(why) = error.filter(|why| Some(why) != baseline.validation_error.as_ref()) {
+        return Err(Failure::Message(format!(
+            "Consul would not start on {node}: {why}\nNext: correct that, and repeat this command. -force skips this check."
+        )));
+    }
+
+    ensure(
+        !host.config.server || host.config.watches.is_empty(),
+        || {
+            format!(
+                "The watches on {node} would run with Consul's outdated data during the copy.\nNext: remove them from the configuration until Consul is back. -force skips this check."
+            )
+        },
+    )?;
+
+    let needs_token = host.config.server && host.config.acl.enabled;
+    ensure(
+        !needs_token || is_known_to_consul(baseline, step).await,
+        || {
+            format!(
+                "Consul on {node} may not know this token.\nNext: use a management token from before the swap, even if you have revoked it since. -force skips this check."
+            )
+        },
+    )
+}
+
+async fn is_known_to_consul(baseline: &Baseline, step: &Step) -> bool {
+    if token_digest(step) == baseline.token_digest {
+        return true;
+    }
+    let token = step.client.get_json("/v1/acl/token/self?stale").await;
+    let token: Value = token.unwrap_or_default();
+    let created = token["CreateTime"]
+        .as_str()
+        .unwrap_or_default()
+        .parse::<Timestamp>();
+    let mut policies = token["Policies"].as_array().into_iter().flatten();
+    created.is_ok_and(|created| created.as_millisecond() < baseline.unix_ms.cast_signed())
+        && policies.any(|policy| policy["ID"] == MANAGEMENT_POLICY)
+}
+
+fn token_digest(step: &Step) -> Vec<u8> {
+    Sha256::digest(step.token.as_deref().unwrap_or_default()).to_vec()
+}
+
+/// Why `consul validate` fails.
+fn validation_error(record: &Record) -> Option<String> {
+    let program = &record.consul.program;
+    let mut command = Command::new(program);
+    command
+        .arg("validate")
+        .args(record.consul.options().ok()?.paths);
+    // Not as root, because Consul's user may own the binary.
+    if let Ok(owner) = fs::symlink_metadata(record.directory.join("serf")) {
+        command.uid(owner.uid()).gid(owner.gid());
+    }
+
+    match command.output() {
+        Ok(output) if output.status.success() => None,
+        Ok(output) => Some(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
+        Err(error) => Some(format!("cannot run {program}: {error}")),
+    }
+}
