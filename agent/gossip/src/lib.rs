@@ -44,6 +44,7 @@ use agent_types::coordinate::Coordinate;
 pub mod affiliation;
 mod codec;
 mod conflicts;
+mod consul_agents;
 mod driver;
 mod encryption;
 mod events;
@@ -558,6 +559,7 @@ impl Gossip {
         let sealer = self.shared.sealer.as_deref();
         let unopened = sealer.map_or(0, |sealer| read(&sealer.unopened));
         let replayed = sealer.map_or(0, |sealer| read(&sealer.replayed));
+        let consul_agents = self.shared.consul_agents.describe(&members);
         [
             ("members", members.len() as u64),
             ("failed", with(Status::Failed)),
@@ -582,6 +584,7 @@ impl Gossip {
             "encrypted".to_owned(),
             self.shared.sealer.is_some().to_string(),
         )])
+        .chain(consul_agents.map(|addresses| ("consul_agents".to_owned(), addresses)))
         .collect()
     }
 

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::affiliation::Summary;
 use super::conflicts::Conflicts;
+use super::consul_agents::ConsulAgents;
 use super::encryption::{self, Sealer};
 use super::keyring::KeyringOp;
 use super::metadata::{MemberMetadata, SharedMetadata};
@@ -38,6 +39,7 @@ pub(crate) struct Shared {
     pub(super) streams_dropped: AtomicU64,
     /// Errors that were logged for an address already.
     pub(super) reported: ReportedErrors,
+    pub(super) consul_agents: ConsulAgents,
     pub(super) conflicts: Conflicts,
     /// Describes this node's cluster; unset on clients.
     pub(super) summarize: OnceLock<Box<dyn Fn() -> Summary + Send + Sync>>,
@@ -65,6 +67,7 @@ impl Shared {
             datagrams_dropped: AtomicU64::new(0),
             streams_dropped: AtomicU64::new(0),
             reported: ReportedErrors::default(),
+            consul_agents: ConsulAgents::default(),
             conflicts: Conflicts::default(),
             summarize: OnceLock::new(),
             sealer,
@@ -103,6 +106,9 @@ impl Shared {
 
     /// Logs once per address that a message was not accepted.
     pub(super) fn report_rejected(&self, from: SocketAddr, error: encryption::OpenError) {
+        if error == encryption::OpenError::Consul {
+            self.consul_agents.note(from.ip());
+        }
         if error != encryption::OpenError::Replayed
             && self.reported.is_new(from.ip(), &error.to_string())
         {

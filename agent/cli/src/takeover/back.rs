@@ -182,6 +182,8 @@ async fn obstacle_to_copy(
 ) -> Result<Option<String>, Failure> {
     if host.mode()? == Some(Mode::Agent) {
         host.note_swapped_clients(&step.client).await;
+        host.note_consul_clients(&step.client).await;
+
         // Without a response, the reports decide later: the way back must also work if the new cluster is broken.
         if let Ok(raft) = step.client.raft_configuration(true).await {
             let voters: Vec<_> = raft.servers.iter().filter(|peer| peer.voter).collect();

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -250,6 +250,32 @@ impl<'a> Host<'a> {
     pub(super) async fn note_swapped_clients(&mut self, agent: &Client) {
         for member in agent.members().await.unwrap_or_default() {
             self.record.clients.remove(&member.name);
+            self.record.clients.remove(&member.addr);
+        }
+    }
+
+    /// Adds the Consul agents that have tried to join the new cluster to the record, named by their addresses.
+    pub(super) async fn note_consul_clients(&mut self, agent: &Client) {
+        let stats = agent.stats().await.unwrap_or_default();
+        let addresses = stats
+            .get("serf_lan")
+            .and_then(|lan| lan.get("consul_agents"));
+        let addresses = addresses.into_iter().flat_map(|list| list.split(' '));
+
+        let Record {
+            servers, clients, ..
+        } = &mut self.record;
+        for ip in addresses.filter_map(|address| address.parse::<IpAddr>().ok()) {
+            let mut known = servers
+                .iter()
+                .map(|server| &server.gossip)
+                .chain(clients.values());
+            if known.all(|address| address.ip() != ip) {
+                clients.insert(
+                    ip.to_string(),
+                    SocketAddr::new(ip, self.config.ports.serf_lan),
+                );
+            }
         }
     }
 

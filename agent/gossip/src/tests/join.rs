@@ -184,6 +184,21 @@ async fn join_to_an_agent_of_consul_says_so() {
 }
 
 #[tokio::test]
+async fn statistics_name_agents_of_consul_unless_their_host_is_a_member() {
+    let a = Peer::new("A").await;
+    let other = "127.0.0.9:8301".parse().unwrap();
+    for (from, expected) in [(a.settings.advertise, None), (other, Some("127.0.0.9"))] {
+        a.gossip
+            .shared
+            .report_rejected(from, crate::encryption::OpenError::Consul);
+        assert_eq!(
+            a.gossip.stats().get("consul_agents").map(String::as_str),
+            expected
+        );
+    }
+}
+
+#[tokio::test]
 async fn join_to_an_invalid_address_is_a_resolve_error() {
     let a = Peer::new("A").await;
     for address in ["name.invalid", "", "127.0.0.1:port"] {

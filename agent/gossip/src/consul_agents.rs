@@ -1,0 +1,38 @@
+//! The addresses from which agents of Consul have contacted this pool. Such agents would join Consul's servers as soon as
+//! `agent takeover back` starts them.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
+
+use super::{MemberList, Status};
+
+/// Only the latest addresses are kept. An agent that still runs tries again every 30 seconds.
+const ADDRESSES_MAX: usize = 64;
+
+#[derive(Default)]
+pub(super) struct ConsulAgents(Mutex<VecDeque<IpAddr>>);
+
+impl ConsulAgents {
+    pub(super) fn note(&self, address: IpAddr) {
+        let address = address.to_canonical();
+        let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        addresses.retain(|known| *known != address);
+        addresses.push_front(address);
+        addresses.truncate(ADDRESSES_MAX);
+    }
+
+    /// The addresses that no living member has, separated by spaces; `None` if there are none.
+    pub(super) fn describe(&self, members: &MemberList) -> Option<String> {
+        let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if !addresses.is_empty() {
+            let living = members
+                .iter()
+                .filter(|member| member.status == Status::Alive);
+            let living: BTreeSet<_> = living.map(|member| member.addr.ip()).collect();
+            addresses.retain(|address| !living.contains(address));
+        }
+        let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+        (!addresses.is_empty()).then(|| addresses.join(" "))
+    }
+}
