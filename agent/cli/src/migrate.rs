@@ -11,6 +11,7 @@ use super::api::ApiFlags;
 use super::child_process::StopSignals;
 use super::{CommandResult, Failure, Io, flags};
 use agent_client::Client;
+use agent_config::Config;
 use agent_env::{OsRandom, Random};
 use agent_migrate::{
     CatalogScope, Kind, Migration, Options, Phase, ReadOnly, Side, Tallies, Target,
@@ -210,15 +211,15 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     Ok(u8::from(failed > 0))
 }
 
-/// Does what `-prune` does, without asking. Returns the number of objects that could not be copied.
+/// Does what `-prune` does, without asking, in the datacenter of `config`. Returns the number of objects that could not be copied.
 pub(super) async fn mirror(
     from: Client,
     to: Client,
-    is_secondary: bool,
+    config: &Config,
     io: &mut Io<'_>,
 ) -> Result<usize, Failure> {
     let mut options = flags::parse::<Flags>("migrate", &["-prune".to_owned()])?.options()?;
-    if is_secondary {
+    if config.is_secondary() {
         // Writes of replicated objects would go to the primary datacenter, which may have newer ones.
         let replicated = [
             Kind::Policies,
@@ -228,6 +229,9 @@ pub(super) async fn mirror(
         ];
         options.kinds.retain(|kind| !replicated.contains(kind));
         options.only_local_tokens = true;
+        if !config.acl.enable_token_replication {
+            options.kinds = vec![Kind::Queries, Kind::Nodes, Kind::Keys];
+        }
     }
 
     let random: Arc<dyn Random> = Arc::new(OsRandom);

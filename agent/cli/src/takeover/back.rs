@@ -427,7 +427,7 @@ async fn copy(
         }
     };
     let failed = tokio::select! {
-        failed = migrate::mirror(source, consul.clone(), host.config.is_secondary(), io) => failed,
+        failed = migrate::mirror(source, consul.clone(), &host.config, io) => failed,
         () = replaced => Err(Failure::Message("Another server has taken over the copy".to_owned())),
     };
     let failed = failed.map_err(with_next("repeat 'agent takeover back' on all servers."))?;

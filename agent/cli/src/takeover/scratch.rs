@@ -56,7 +56,7 @@ impl Scratch {
                 started = Self::start_empty(datacenter, management_token).await;
             }
         }
-        let scratch = started.map_err(Failure::because(
+        let mut scratch = started.map_err(Failure::because(
             "Cannot start a temporary server (TMPDIR selects its directory)",
         ))?;
 
@@ -67,6 +67,10 @@ impl Scratch {
             .map_err(Failure::because(
                 "Cannot restore the snapshot into a temporary server",
             ))?;
+
+        // Again, because the leader has to add a token that the snapshot lacks.
+        let ready = scratch.wait_until_ready().await;
+        ready.map_err(Failure::because("The temporary server does not respond"))?;
         Ok(scratch)
     }
 
