@@ -55,7 +55,7 @@ pub enum Error {
         source: io::Error,
     },
     #[error(
-        "{0} has the Raft data of a Consul server, and starting without that data could form an empty cluster. 
+        "{0} has the Raft data of a Consul server, and starting without that data could form an empty cluster.
 To keep the data, start Consul again, run 'agent takeover prepare', and follow docs/start/migration.md.
 To start without Consul's data, run 'agent operator raft set-aside -data-dir={0}'."
     )]

@@ -42,7 +42,6 @@ pub struct Options {
     pub prunes: bool,
     /// Whether global tokens are ignored on both sides.
     pub only_local_tokens: bool,
-
     /// Whether nothing comes after [`Migration::plan`], which then has to read all keys itself.
     pub is_preview: bool,
     /// For [`Migration::plan`].

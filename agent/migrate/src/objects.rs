@@ -29,7 +29,6 @@ pub(crate) struct Objects<'a> {
     pub(crate) scope: CatalogScope,
     pub(crate) prunes: bool,
     pub(crate) only_local_tokens: bool,
-
     /// Whether the writers have moved, so that the external services of the new side are the newer ones.
     pub(crate) follows_agents_only: bool,
     pub(crate) observer: &'a dyn Observer,

@@ -87,7 +87,6 @@ impl Server {
             shared,
             has_replaced_consul: probe::is_expected(env, &config.data_dir),
             env: env.clone(),
-
             config: config.clone(),
             membership: membership.clone(),
             rpc_pool: rpc_pool.clone(),

@@ -120,10 +120,8 @@ fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
         hosts.on(late, "agent takeover swap -force -wait=1s"),
         "has not joined",
     );
-    hosts.on(1, "agent takeover cancel").success();
-    hosts
-        .on(1, "agent takeover prepare && agent takeover arm")
-        .success();
+    let again = "agent takeover cancel && agent takeover prepare && agent takeover arm";
+    hosts.on(1, again).success();
     hosts.on(late, "agent takeover cancel").success();
     assert_refused(hosts.run(swap), &format!("not armed: host{late}."));
     hosts.run(cancel).success();

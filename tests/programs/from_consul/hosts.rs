@@ -1,7 +1,6 @@
 //! Servers and clients of Consul, with TLS and ACLs, on which the commands of the guide run as they are printed.
 
 use std::fs;
-
 use std::path::PathBuf;
 use std::process::Command;
 

@@ -29,7 +29,6 @@ const ALIVE: u8 = 1;
 /// A running agent of Consul whose data directory is on this machine.
 pub(super) struct Consul {
     pub(super) client: Client,
-
     /// The response of `/v1/agent/self`.
     pub(super) about: Value,
     id: Uuid,
@@ -104,7 +103,6 @@ impl Consul {
             is_server: own["Config"]["Server"] == true,
             primary: is_secondary.then(|| primary.to_owned()),
             directory: std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned()),
-
             about: own,
         })
     }

@@ -259,6 +259,31 @@ async fn client_believes_only_a_known_server_with_its_gossip_key() {
     assert!(believes(known).await);
 }
 
+#[tokio::test]
+async fn client_with_tls_believes_only_a_server_of_its_ca() {
+    let (mut host, mut client) = (Host::new(true), Host::new(false));
+    for name in ["own", "other"] {
+        let issued = rcgen::generate_simple_self_signed(["server.dc1.consul".to_owned()]).unwrap();
+        host.write(name, issued.cert.pem());
+        host.write(&format!("{name}.key"), issued.signing_key.serialize_pem());
+    }
+    client.config.tls.rpc.verify_outgoing = true;
+    client.config.tls.rpc.ca_file = Some(host.path().join("own"));
+
+    for name in [None, Some("other"), Some("own")] {
+        host.config.tls.rpc.cert_file = name.map(|name| host.path().join(name));
+        host.config.tls.rpc.key_file = name.map(|name| host.path().join(format!("{name}.key")));
+        let mut plan = host.prepare(2, 3, None);
+        serve(&mut plan, 1, &host.config).await;
+        let seen = progress::see(&Env::real(), &client.config, &plan.followers[0]).await;
+        assert_eq!(
+            matches!(seen, Seen::Agent(_)),
+            name == Some("own"),
+            "{seen:?}"
+        );
+    }
+}
+
 #[test]
 fn snapshot_of_an_earlier_attempt_is_kept() {
     let host = Host::new(true);
