@@ -21,6 +21,7 @@ mod arm;
 mod back;
 mod board;
 mod consul;
+mod copy;
 mod decide;
 mod fallback;
 mod host;
@@ -115,7 +116,10 @@ struct BackFlags {
     /// On a server: proceed although some clients seem to run Consul
     #[arg(long)]
     ignore_clients: Option<bool>,
-    /// Skip the checks of Consul's configuration and of the token, and proceed without the objects that Consul refuses
+    /// Do not check Consul's configuration, the token, or that Consul has a record of the swap
+    #[arg(long)]
+    skip_checks: Option<bool>,
+    /// On a server: proceed without the objects that Consul refuses
     #[arg(long)]
     force: Option<bool>,
 }
@@ -161,6 +165,7 @@ struct Step {
     unit: Unit,
     wait: Duration,
     ignores_clients: bool,
+    skips_checks: bool,
     is_forced: bool,
 }
 
@@ -205,6 +210,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         Command::Back => {
             let flags: BackFlags = flags::parse("takeover back", args)?;
             let step = Step {
+                skips_checks: flags::on(flags.skip_checks),
                 ignores_clients: flags::on(flags.ignore_clients),
                 is_forced: flags::on(flags.force),
                 ..flags.step.load(io)?
@@ -233,6 +239,7 @@ impl StepFlags {
             unit: Unit::new(&self.unit, root.into())?,
             wait: self.wait.0,
             ignores_clients: false,
+            skips_checks: false,
             is_forced: false,
         })
     }

@@ -1,26 +1,21 @@
 //! `agent takeover cancel` and `back`: return a host to Consul. They differ in one point: only `back` copies data.
-//!
-//! Consul first starts isolated, because its data may be outdated. Applications reach it only once it has all writes.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
-use tokio::time::{sleep, timeout};
-use uuid::Uuid;
+use tokio::time::timeout;
 
 use super::board::Board;
-use super::decide::{self, Report, Verdict};
-use super::host::{Host, Mode, POLL_INTERVAL, Phase, retry};
-use super::scratch::Scratch;
-use super::{Step, ensure, fallback, names, with_next};
-use crate::{Failure, Io, migrate};
-use agent_client::archive::{self, ARCHIVE_BYTES_MAX, About};
-use agent_client::{Client, MemberStatus};
-use agent_data_dir::takeover::plan::{self, Plan, blocks_quorum};
+use super::decide::Report;
+use super::host::{Host, Mode, Phase, retry};
+use super::{Step, copy, ensure, fallback, names, with_next};
+use crate::{Failure, Io};
+use agent_client::archive::{self, About};
+use agent_data_dir::takeover::plan::{self, blocks_quorum};
 use agent_data_dir::takeover::progress::Seen;
 use agent_data_dir::{self as data_dir, takeover};
-use agent_env::{bounded_file, write_atomic};
+use agent_env::write_atomic;
 
 /// How long a server that may have writes waits for a majority of the others to cancel.
 const MAJORITY_TIME_MAX: Duration = Duration::from_secs(10);
@@ -58,7 +53,9 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
         "run 'agent takeover {name}' on all servers that are up, at once, and then repeat it here."
     );
 
-    if host.record.phase == Phase::Swapped {
+    // An interrupted `swap` has not recorded that the new cluster serves.
+    let phase = host.record.phase;
+    if phase == Phase::Swapped || (phase == Phase::Swapping && verb == Verb::Back) {
         fallback::check(&host, step).await?;
     }
     if host.config.server {
@@ -67,7 +64,7 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
         leave_as_client(&mut host, verb).await?;
     }
     if host.record.phase == Phase::Returning {
-        complete(&host, step, &repeat, io).await?;
+        copy::complete(&host, step, &repeat, io).await?;
         host.enter(Phase::Resuming)?;
     }
     if host.record.phase == Phase::Resuming {
@@ -260,7 +257,7 @@ async fn save_state(host: &Host<'_>) -> Result<Option<Report>, Failure> {
     Ok(Some(report))
 }
 
-fn snapshot_path(host: &Host<'_>, report: &Report) -> PathBuf {
+pub(super) fn snapshot_path(host: &Host<'_>, report: &Report) -> PathBuf {
     let (term, index) = report.last;
     let name = format!("back-{:x}-{term}-{index}.snap", report.raft_id);
     host.record.directory.join(takeover::FORMER).join(name)
@@ -271,170 +268,4 @@ pub(super) fn give_directory_back(host: &Host<'_>) -> Result<(), Failure> {
     let _lock = data_dir::lock(&host.record.directory, "stop it first")?;
     takeover::undo(&host.env, &host.record.directory)?;
     Ok(())
-}
-
-/// Starts Consul, and waits until it has all writes. One of the servers copies them.
-async fn complete(
-    host: &Host<'_>,
-    step: &Step,
-    repeat: &str,
-    io: &mut Io<'_>,
-) -> Result<(), Failure> {
-    let node = &host.record.node;
-    // The new cluster cannot form without every server.
-    let was_never_swapped = host.config.server && host.record.report.is_none();
-    let (mode, client) = if was_never_swapped {
-        (Mode::Consul, step.client.clone())
-    } else {
-        (Mode::Isolated, host.isolated_client(step.token.as_deref())?)
-    };
-    Plan::remove(&host.env, &host.record.directory)?;
-    if host.mode()? != Some(mode) {
-        host.stop()?;
-        give_directory_back(host)?;
-    }
-    host.run(mode)?;
-
-    let board = Board(&client);
-    let claimed = retry(host.wait, async || {
-        if host.config.server {
-            // First, so that no swap can begin while this server is returning.
-            board.disarm(node).await?;
-        }
-        let Some(unfinished) = board.unfinished("consistent").await? else {
-            return Ok(None);
-        };
-
-        // A host that was lost during an earlier swap knows nothing about this one.
-        let is_own = host.record.plan.as_ref().map(Plan::cluster) == Some(unfinished);
-        match &host.record.report {
-            Some(own) if is_own => {
-                let is_copier = take_turn(host, &client, own).await?;
-                Ok(is_copier.then_some((own, unfinished)))
-            }
-            None if is_own => board.complete().await.map(|()| None),
-            None if was_never_swapped => Ok(None),
-            Some(_) | None => Err(Failure::Message(
-                "The servers have not finished their return to Consul".to_owned(),
-            )),
-        }
-    })
-    .await;
-
-    let is_serving = claimed.is_err() && host.see_servers().await.iter().any(Seen::is_serving);
-    let next = if is_serving {
-        "the new cluster still serves. Run 'agent takeover back' on all servers, or 'agent takeover swap' here."
-    } else {
-        repeat
-    };
-    if let Some((report, cluster)) = claimed.map_err(with_next(next))? {
-        copy(host, step, &client, report, cluster, io).await?;
-        retry(host.wait, async || board.complete().await).await?;
-    }
-
-    if host.record.report.is_some() {
-        // The WAL store of Consul 1.16 cannot read a segment from which it has removed uncommitted entries, as the former
-        // leader does now. Consul then panics at its next start, unless a snapshot covers that segment.
-        let _ = client
-            .with_timeout(host.wait)
-            .stream("/v1/snapshot?stale")
-            .await;
-    }
-
-    Ok(())
-}
-
-/// Acts on the servers' reports. Returns whether this server is to copy, and fails while it has to wait.
-async fn take_turn(host: &Host<'_>, consul: &Client, own: &Report) -> Result<bool, Failure> {
-    let (board, node) = (Board(consul), &host.record.node);
-    let (returned, reports): (Vec<_>, Vec<_>) =
-        board.exchange(node, own).await?.into_iter().unzip();
-
-    let claim = board.copier().await?;
-    if let Some((copier, _)) = claim.as_ref().filter(|(copier, _)| copier != node) {
-        let members = consul
-            .members()
-            .await
-            .map_err(Failure::because("Error querying Consul"))?;
-        let is_alive = members
-            .iter()
-            .any(|member| member.name == *copier && member.status == MemberStatus::Alive);
-        ensure(!is_alive, || {
-            format!("'agent takeover back' has not finished copying the data on {copier}")
-        })?;
-    }
-
-    let index = claim.map_or(0, |(_, index)| index);
-    match decide::verdict(own, &reports, host.record.servers.len()) {
-        Verdict::NothingToCopy => {
-            // With the claim, because a server that has seen fewer reports may want to copy.
-            board.claim(node, index).await?;
-            board.complete().await.map(|()| false)
-        }
-        Verdict::Copy => {
-            board.claim(node, index).await?;
-            // Again, because another server may have finished, and deleted its claim.
-            Ok(board.unfinished("consistent").await?.is_some())
-        }
-        Verdict::Wait => Err(Failure::Message(format!(
-            "The new cluster may have writes, and none of these servers can copy all of them: {}. Only 'agent takeover back' copies, and only while no client runs Consul",
-            names(&returned)
-        ))),
-    }
-}
-
-/// Makes Consul's data equal to this server's last state in the new cluster.
-async fn copy(
-    host: &Host<'_>,
-    step: &Step,
-    consul: &Client,
-    report: &Report,
-    cluster: Uuid,
-    io: &mut Io<'_>,
-) -> Result<(), Failure> {
-    let node = &host.record.node;
-    let path = snapshot_path(host, report);
-    let archive = bounded_file::read_up_to(&path, ARCHIVE_BYTES_MAX as u64);
-    let archive = archive.map_err(Failure::because(&format!("Cannot read {}", path.display())))?;
-    let token = step.token.as_deref().filter(|_| host.config.acl.enabled);
-    let scratch = Scratch::start(archive.into(), &host.config.datacenter, token).await?;
-
-    // The copy deletes every key that the source lacks, so the source gets those of the way back.
-    let source = scratch.client();
-    Board(&source).clear().await?;
-    Board(&source).begin(cluster).await?;
-    Board(&source).claim(node, 0).await?;
-    for (name, report) in Board(consul).exchange(node, report).await? {
-        Board(&source).exchange(&name, &report).await?;
-    }
-
-    if token.is_some() {
-        // Consul before 1.11 starts with its legacy ACL system, which has no policies.
-        retry(host.wait, async || {
-            let policies = consul
-                .get_json::<serde_json::Value>("/v1/acl/policies")
-                .await;
-            policies.map_err(Failure::because("Error querying Consul"))
-        })
-        .await?;
-    }
-
-    let replaced = async {
-        let is_lost =
-            |claim: Option<(String, u64)>| claim.is_none_or(|(copier, _)| copier != *node);
-        while !Board(consul).copier().await.is_ok_and(is_lost) {
-            sleep(POLL_INTERVAL).await;
-        }
-    };
-    let failed = tokio::select! {
-        failed = migrate::mirror(source, consul.clone(), &host.config, io) => failed,
-        () = replaced => Err(Failure::Message("Another server has taken over the copy".to_owned())),
-    };
-    let failed = failed.map_err(with_next("repeat 'agent takeover back' on all servers."))?;
-    ensure(failed == 0 || step.is_forced, || {
-        format!(
-            "Consul has refused {failed} objects, which remain in {}.\nNext: to continue without them, run 'agent takeover back -force' on all servers.",
-            path.display()
-        )
-    })
 }

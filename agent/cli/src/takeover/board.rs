@@ -18,10 +18,14 @@ const ARMED: &str = "armed/";
 /// The keys of the way back.
 const BACK: &str = "back/";
 const REPORTS: &str = "back/reports/";
+/// A key for each client whose Consul is isolated.
+const ISOLATED: &str = "back/isolated/";
 /// The name of the server that copies the data.
 const COPIER: &str = "back/copier";
 /// The ID of the new cluster, from the start of a swap until Consul has all writes again.
 const SWAP: &str = "swap";
+/// A key for each new cluster whose writes Consul has. Without it, a Consul that has lost its data would seem complete.
+const RETURNED: &str = "returned/";
 
 const CONSISTENT: &[(&str, Option<&str>)] = &[("consistent", None)];
 
@@ -121,9 +125,30 @@ impl Board<'_> {
     }
 
     /// Records that Consul has all writes.
-    pub(super) async fn complete(&self) -> Result<(), Failure> {
+    pub(super) async fn complete(&self, cluster: Uuid) -> Result<(), Failure> {
+        self.put(&format!("{RETURNED}{cluster}"), &json!(true), None)
+            .await?;
         self.delete(SWAP).await?;
         self.delete(BACK).await
+    }
+
+    pub(super) async fn is_complete(&self, cluster: Uuid) -> Result<bool, Failure> {
+        Ok(!self
+            .list::<bool>(&format!("{RETURNED}{cluster}"))
+            .await?
+            .is_empty())
+    }
+
+    pub(super) async fn note_isolated(&self, node: &str) -> Result<(), Failure> {
+        let name = format!("{ISOLATED}{node}");
+        if self.list::<bool>(&name).await?.contains_key("") {
+            return Ok(());
+        }
+        self.put(&name, &json!(true), None).await
+    }
+
+    pub(super) async fn isolated(&self) -> Result<BTreeMap<String, bool>, Failure> {
+        self.list(ISOLATED).await
     }
 
     pub(super) async fn clear(&self) -> Result<(), Failure> {

@@ -222,17 +222,24 @@ impl Consul {
 
     /// A snapshot of what this server has applied: the archive, and its conversion.
     pub(super) async fn snapshot(&self) -> Result<(Bytes, ConsulSnapshot), Failure> {
-        let failed = "Error taking a snapshot of Consul";
-        let client = self.client.with_timeout(SNAPSHOT_TIME_MAX);
-        let client = client.with_answer_bytes_max(ARCHIVE_BYTES_MAX);
-        let response = client
-            .get("/v1/snapshot?stale")
-            .await
-            .and_then(Response::success);
-        let archive = response.map_err(Failure::because(failed))?.body;
-        let snapshot = consul_snapshot::read(&archive).map_err(Failure::because(failed))?;
+        let archive = download_snapshot(&self.client).await?;
+        let snapshot = consul_snapshot::read(&archive)
+            .map_err(Failure::because("Error converting Consul's snapshot"))?;
         Ok((archive, snapshot))
     }
+}
+
+pub(super) async fn download_snapshot(client: &Client) -> Result<Bytes, Failure> {
+    let client = client
+        .with_timeout(SNAPSHOT_TIME_MAX)
+        .with_answer_bytes_max(ARCHIVE_BYTES_MAX);
+    let response = client
+        .get("/v1/snapshot?stale")
+        .await
+        .and_then(Response::success);
+    Ok(response
+        .map_err(Failure::because("Error taking a snapshot of Consul"))?
+        .body)
 }
 
 fn electing() -> Failure {

@@ -80,13 +80,13 @@ pub(super) async fn check(host: &Host<'_>, step: &Step) -> Result<(), Failure> {
     })?;
     check_socket(host)?;
 
-    let Some(baseline) = baseline.as_ref().filter(|_| !step.is_forced) else {
+    let Some(baseline) = baseline.as_ref().filter(|_| !step.skips_checks) else {
         return Ok(());
     };
     let error = validation_error(&host.record);
     if let Some(why) = error.filter(|why| Some(why) != baseline.validation_error.as_ref()) {
         return Err(Failure::Message(format!(
-            "Consul would not start on {node}: {why}\nNext: correct that, and repeat this command. -force skips this check."
+            "Consul would not start on {node}: {why}\nNext: correct that, and repeat this command. 'agent takeover back -skip-checks' proceeds anyway."
         )));
     }
 
@@ -94,7 +94,7 @@ pub(super) async fn check(host: &Host<'_>, step: &Step) -> Result<(), Failure> {
         !host.config.server || host.config.watches.is_empty(),
         || {
             format!(
-                "The watches on {node} would run with Consul's outdated data during the copy.\nNext: remove them from the configuration until Consul is back. -force skips this check."
+                "The watches on {node} would run with Consul's outdated data during the copy.\nNext: remove them from the configuration until Consul is back. 'agent takeover back -skip-checks' proceeds anyway."
             )
         },
     )?;
@@ -104,7 +104,7 @@ pub(super) async fn check(host: &Host<'_>, step: &Step) -> Result<(), Failure> {
         !needs_token || is_known_to_consul(baseline, step).await,
         || {
             format!(
-                "Consul on {node} may not know this token.\nNext: use a management token from before the swap, even if you have revoked it since. -force skips this check."
+                "Consul on {node} may not know this token.\nNext: use a management token from before the swap, even if you have revoked it since. 'agent takeover back -skip-checks' proceeds anyway."
             )
         },
     )
@@ -136,7 +136,10 @@ fn validation_error(record: &Record) -> Option<String> {
     command
         .arg("validate")
         .args(record.consul.options().ok()?.paths);
-    // Not as root, because Consul's user may own the binary.
+    // Neither as root nor with root's token, because Consul's user may own the binary.
+    command
+        .env_clear()
+        .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
     if let Ok(owner) = fs::symlink_metadata(record.directory.join("serf")) {
         command.uid(owner.uid()).gid(owner.gid());
     }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -59,8 +60,10 @@ pub(super) fn consul_pid(directory: &Path) -> Option<u32> {
         let mut descriptors = descriptors.into_iter().flatten().flatten();
         descriptors.any(|entry| fs::read_link(entry.path()).is_ok_and(|path| path == snapshot))
     };
+    let identity = |path: &str| fs::metadata(path).ok().map(|root| (root.dev(), root.ino()));
     let entries = fs::read_dir("/proc").ok()?.flatten();
     entries
         .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
         .find(has_snapshot)
+        .filter(|pid| identity(&format!("/proc/{pid}/root")) == identity("/"))
 }

@@ -135,7 +135,7 @@ impl Unit {
         let mut lists = vec![property(&self.service(), "BoundBy")?];
         while let Some(list) = lists.pop() {
             for unit in list.split_whitespace().map(str::to_owned) {
-                if found.contains(&unit) || property(&unit, "ActiveState")? != "active" {
+                if found.contains(&unit) || !is_wanted(&unit)? {
                     continue;
                 }
                 for relation in ["BoundBy", "RequiredBy", "ConsistsOf"] {
@@ -237,6 +237,16 @@ fn quote(word: &str) -> String {
         .replace('%', "%%")
         .replace('$', "$$");
     format!("\"{word}\"")
+}
+
+/// Whether a unit runs, or is about to start, as during a boot.
+fn is_wanted(unit: &str) -> Result<bool, Failure> {
+    let has_job = !matches!(property(unit, "Job")?.as_str(), "" | "0");
+    Ok(has_job
+        || !matches!(
+            property(unit, "ActiveState")?.as_str(),
+            "inactive" | "failed"
+        ))
 }
 
 fn property(unit: &str, name: &str) -> Result<String, Failure> {

@@ -1,0 +1,228 @@
+//! The second half of the way back: gives Consul the writes of the new cluster.
+//!
+//! Consul first starts isolated, because its data may be outdated. Applications reach it only once it has all writes.
+
+use tokio::time::sleep;
+use uuid::Uuid;
+
+use super::back::{give_directory_back, snapshot_path};
+use super::board::Board;
+use super::consul::download_snapshot;
+use super::decide::{self, Report, Verdict};
+use super::host::{Host, Mode, POLL_INTERVAL, retry};
+use super::scratch::Scratch;
+use super::{Step, ensure, names, with_next};
+use crate::{Failure, Io, migrate};
+use agent_client::archive::ARCHIVE_BYTES_MAX;
+use agent_client::{Client, MemberStatus};
+use agent_data_dir::takeover::plan::{self, Plan};
+use agent_data_dir::takeover::progress::Seen;
+use agent_env::bounded_file;
+
+/// Starts Consul, and waits until it has all writes. One of the servers copies them.
+pub(super) async fn complete(
+    host: &Host<'_>,
+    step: &Step,
+    repeat: &str,
+    io: &mut Io<'_>,
+) -> Result<(), Failure> {
+    let node = &host.record.node;
+    // The new cluster cannot form without every server.
+    let was_never_swapped = host.config.server && host.record.report.is_none();
+    let (mode, client) = if was_never_swapped {
+        (Mode::Consul, step.client.clone())
+    } else {
+        (Mode::Isolated, host.isolated_client(step.token.as_deref())?)
+    };
+    Plan::remove(&host.env, &host.record.directory)?;
+    if host.mode()? != Some(mode) {
+        host.stop()?;
+        give_directory_back(host)?;
+    }
+    host.run(mode)?;
+
+    let board = Board(&client);
+    let claimed = retry(host.wait, async || {
+        if host.config.server {
+            // First, so that no swap can begin while this server is returning.
+            board.disarm(node).await?;
+        }
+        let Some(unfinished) = unfinished_swap(host, step, &board).await? else {
+            return Ok(None);
+        };
+
+        // A host that was lost during an earlier swap knows nothing about this one.
+        let is_own = host.record.plan.as_ref().map(Plan::cluster) == Some(unfinished);
+        match &host.record.report {
+            Some(own) if is_own => {
+                let is_copier = take_turn(host, step, &client, own, unfinished).await?;
+                Ok(is_copier.then_some((own, unfinished)))
+            }
+            None if is_own => board.complete(unfinished).await.map(|()| None),
+            None if was_never_swapped => Ok(None),
+            Some(_) | None => {
+                board.note_isolated(node).await?;
+                Err(Failure::Message(
+                    "The servers have not finished their return to Consul".to_owned(),
+                ))
+            }
+        }
+    })
+    .await;
+
+    let is_serving = claimed.is_err() && host.see_servers().await.iter().any(Seen::is_serving);
+    let next = if is_serving {
+        "the new cluster still serves. Run 'agent takeover back' on all servers, or 'agent takeover swap' here."
+    } else {
+        repeat
+    };
+    if let Some((report, cluster)) = claimed.map_err(with_next(next))? {
+        copy(host, step, &client, report, cluster, io).await?;
+        retry(host.wait, async || board.complete(cluster).await).await?;
+    }
+
+    if host.record.report.is_some() {
+        // The WAL store of Consul 1.16 cannot read a segment from which it has removed uncommitted entries, as the former
+        // leader does now. Consul then panics at its next start, unless a snapshot covers that segment.
+        let _ = client
+            .with_timeout(host.wait)
+            .stream("/v1/snapshot?stale")
+            .await;
+    }
+
+    Ok(())
+}
+
+/// The new cluster whose writes Consul may still lack.
+async fn unfinished_swap(
+    host: &Host<'_>,
+    step: &Step,
+    board: &Board<'_>,
+) -> Result<Option<Uuid>, Failure> {
+    let marked = board.unfinished("consistent").await?;
+    let may_have_writes = host
+        .record
+        .report
+        .as_ref()
+        .is_some_and(|report| report.has_seen_leader);
+    match host.record.plan.as_ref().map(Plan::cluster) {
+        Some(own) if marked.is_none() && may_have_writes && !step.skips_checks => {
+            Ok((!board.is_complete(own).await?).then_some(own))
+        }
+        _ => Ok(marked),
+    }
+}
+
+/// Acts on the servers' reports. Returns whether this server is to copy, and fails while it has to wait.
+async fn take_turn(
+    host: &Host<'_>,
+    step: &Step,
+    consul: &Client,
+    own: &Report,
+    cluster: Uuid,
+) -> Result<bool, Failure> {
+    let (board, node) = (Board(consul), &host.record.node);
+    let (returned, reports): (Vec<_>, Vec<_>) =
+        board.exchange(node, own).await?.into_iter().unzip();
+    let mut members = consul
+        .members()
+        .await
+        .map_err(Failure::because("Error querying Consul"))?;
+    members.retain(|member| member.status == MemberStatus::Alive && member.name != *node);
+
+    let (copier, index) = board.copier().await?.unwrap_or_default();
+    ensure(members.iter().all(|member| member.name != copier), || {
+        format!("'agent takeover back' has not finished copying the data on {copier}")
+    })?;
+
+    match decide::verdict(own, &reports, host.record.servers.len()) {
+        Verdict::NothingToCopy => {
+            // With the claim, because a server that has seen fewer reports may want to copy.
+            board.claim(node, index).await?;
+            board.complete(cluster).await.map(|()| false)
+        }
+        Verdict::Copy => {
+            let isolated = board.isolated().await?;
+            members.retain(|member| member.tags.get("role").is_some_and(|role| role == "node"));
+            let clients = members.into_iter().map(|member| member.name);
+            let open: Vec<_> = clients
+                .filter(|name| !isolated.contains_key(name))
+                .collect();
+            ensure(open.is_empty() || step.ignores_clients, || {
+                format!(
+                    "The copy will overwrite what these Consul clients are writing: {}. Stop them, or add -ignore-clients",
+                    names(&open)
+                )
+            })?;
+
+            board.claim(node, index).await?;
+            // Again, because another server may have finished, and deleted its claim.
+            Ok(unfinished_swap(host, step, &board).await?.is_some())
+        }
+        Verdict::Wait => Err(Failure::Message(format!(
+            "The new cluster may have writes, and none of these servers can copy all of them: {}. Only 'agent takeover back' copies, and only while no client runs Consul. If the other servers have returned earlier, add -skip-checks",
+            names(&returned)
+        ))),
+    }
+}
+
+/// Makes Consul's data equal to this server's last state in the new cluster.
+async fn copy(
+    host: &Host<'_>,
+    step: &Step,
+    consul: &Client,
+    report: &Report,
+    cluster: Uuid,
+    io: &mut Io<'_>,
+) -> Result<(), Failure> {
+    let node = &host.record.node;
+    let path = snapshot_path(host, report);
+    let archive = bounded_file::read_up_to(&path, ARCHIVE_BYTES_MAX as u64);
+    let archive = archive.map_err(Failure::because(&format!("Cannot read {}", path.display())))?;
+    let token = step.token.as_deref().filter(|_| host.config.acl.enabled);
+    let scratch = Scratch::start(archive.into(), &host.config.datacenter, token).await?;
+
+    // The copy deletes every key that the source lacks, so the source gets those of the way back.
+    let source = scratch.client();
+    Board(&source).clear().await?;
+    Board(&source).begin(cluster).await?;
+    Board(&source).claim(node, 0).await?;
+    for (name, report) in Board(consul).exchange(node, report).await? {
+        Board(&source).exchange(&name, &report).await?;
+    }
+
+    if token.is_some() {
+        // Consul before 1.11 starts with its legacy ACL system, which has no policies.
+        retry(host.wait, async || {
+            let policies = consul
+                .get_json::<serde_json::Value>("/v1/acl/policies")
+                .await;
+            policies.map_err(Failure::because("Error querying Consul"))
+        })
+        .await?;
+    }
+
+    // The copy overwrites Consul's data, which may include writes of other datacenters.
+    let archive = retry(host.wait, async || download_snapshot(consul).await).await?;
+    plan::write_snapshot(&host.env, &host.record.directory, &archive)?;
+    drop(archive);
+
+    let replaced = async {
+        let is_lost =
+            |claim: Option<(String, u64)>| claim.is_none_or(|(copier, _)| copier != *node);
+        while !Board(consul).copier().await.is_ok_and(is_lost) {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    let failed = tokio::select! {
+        failed = migrate::mirror(source, consul.clone(), &host.config, io) => failed,
+        () = replaced => Err(Failure::Message("Another server has taken over the copy".to_owned())),
+    };
+    let failed = failed.map_err(with_next("repeat 'agent takeover back' on all servers."))?;
+    ensure(failed == 0 || step.is_forced, || {
+        format!(
+            "Consul has refused {failed} objects, which remain in {}.\nNext: to continue without them, run 'agent takeover back -force' on all servers.",
+            path.display()
+        )
+    })
+}
