@@ -41,6 +41,9 @@ fn prepare_reports_only_what_the_swap_would_change() {
     let check = json!({"CheckID": "odd", "Name": "odd", "Status": "unknown"});
     let node = json!({"Node": "external", "Address": "127.0.0.1", "Check": check});
     secure.write("PUT", "/v1/catalog/register", &node);
+    let own = json!({"Name": "own", "TTL": "1h", "Status": "passing"});
+    secure.write("PUT", "/v1/agent/check/register", &own);
+    secure.write("PUT", "/v1/session/create", &json!({"Checks": ["own"]}));
 
     let mut warnings = String::new();
     for name in SERVERS.into_iter().chain([CLIENT]) {

@@ -107,6 +107,13 @@ fn difference(path: &str, consul: &Value, ours: Option<&Value>) -> Option<Differ
         (Value::Array(links), Value::Array(ours)) if matches!(path, "Policies" | "Roles") => links
             .iter()
             .all(|link| ours.iter().any(|own| own["ID"] == link["ID"])),
+        // The conversion appends the `Checks` of older clients.
+        (Value::Array(checks), Value::Array(ours)) if path == "NodeChecks" => {
+            checks.iter().all(|check| {
+                ours.iter()
+                    .any(|own| difference(path, check, Some(own)).is_none())
+            })
+        }
         (Value::Array(items), Value::Array(ours)) if items.len() == ours.len() => {
             let pairs = items.iter().zip(ours);
             return pairs

@@ -40,7 +40,10 @@ const BUILT_IN: &str = "00000000-0000-0000-0000-";
 const SESSION_LIST: &str = "/v1/session/list";
 
 const KEYS: Kind = kind("keys", &["KVS"], &["Key"]);
-const SESSIONS: Kind = kind("sessions", &["Session"], &["ID"]);
+const SESSIONS: Kind = Kind {
+    ignored: &["Checks"],
+    ..kind("sessions", &["Session"], &["ID"])
+};
 const QUERIES: Kind = kind("prepared queries", &["PreparedQuery"], &["ID"]);
 const NODES: Kind = kind("nodes", &["Register"], &["Node"]);
 const SERVICES: Kind = kind("services", &["Register"], &["Node", "ID"]);
