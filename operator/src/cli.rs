@@ -24,14 +24,17 @@ pub struct Cli {
 }
 
 impl Cli {
-    /// Default log filter, when OPERATOR_LOG is not set. `run` logs what it does; the other
+    /// The log filter, given the value of OPERATOR_LOG. `run` logs what it does; the other
     /// sub-commands print their results. kube-client logs every agent that does not respond yet as
-    /// an error, so that module is off.
-    pub fn log_filter(&self) -> &'static str {
+    /// an error, so that module is off unless the variable names it.
+    pub fn log_filter(&self, configured: Option<&str>) -> String {
         match self.command {
-            Command::Run(_) => "info,kube_client::client::builder=off,kube_runtime::watcher=off",
+            Command::Run(_) => format!(
+                "kube_client::client::builder=off,kube_runtime::watcher=off,{}",
+                configured.unwrap_or("info")
+            ),
             // The client library logs the errors that it also returns.
-            _ => "warn,kube_client=off",
+            _ => configured.unwrap_or("warn,kube_client=off").to_owned(),
         }
     }
 }
@@ -124,5 +127,14 @@ mod tests {
         let text = super::message(&error);
         assert_eq!(text.matches("No such file").count(), 1, "{text}");
         assert!(text.starts_with("outside: failed to read "), "{text}");
+    }
+
+    #[test]
+    fn log_level_of_the_chart_keeps_the_library_quiet() {
+        let filter = Cli::parse_from(["operator", "run"]).log_filter(Some("debug"));
+        assert!(
+            filter.ends_with("kube_runtime::watcher=off,debug"),
+            "{filter}"
+        );
     }
 }

@@ -14,8 +14,10 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let cli = Cli::parse_from(arguments(given));
-    let filter = tracing_subscriber::EnvFilter::try_from_env("OPERATOR_LOG");
-    let filter = filter.unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(cli.log_filter()));
+    let configured = std::env::var("OPERATOR_LOG").ok();
+    let filter = tracing_subscriber::EnvFilter::try_new(cli.log_filter(configured.as_deref()));
+    let filter =
+        filter.unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(cli.log_filter(None)));
     tracing_subscriber::fmt()
         .with_ansi(std::io::stderr().is_terminal())
         .with_env_filter(filter)
