@@ -131,7 +131,8 @@ mod tests {
 
     #[test]
     fn log_level_of_the_chart_keeps_the_library_quiet() {
-        let filter = Cli::parse_from(["operator", "run"]).log_filter(Some("debug"));
+        let filter =
+            <super::Cli as clap::Parser>::parse_from(["operator", "run"]).log_filter(Some("debug"));
         assert!(
             filter.ends_with("kube_runtime::watcher=off,debug"),
             "{filter}"
