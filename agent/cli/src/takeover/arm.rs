@@ -7,7 +7,6 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::board::Board;
-use super::consul::Consul;
 use super::fallback::{self, Baseline};
 use super::host::{Host, Mode, POLL_INTERVAL, Phase, Record, retry};
 use super::invocation::consul_pid;
@@ -18,7 +17,7 @@ use agent_data_dir::takeover::progress::{self, Greeting, Seen};
 use agent_data_dir::takeover::{self, plan};
 use agent_env::Env;
 
-/// Time between two connections of an armed client , until the swap begins.
+/// Time between two connections of an armed client, until the swap begins.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Records how Consul runs on this host. On a client, also starts the unit that runs [`watch`].
@@ -36,7 +35,7 @@ pub(super) async fn arm(step: &Step, io: &mut Io<'_>) -> Result<String, Failure>
         Some(Phase::Returning | Phase::Resuming) => return Err(super::back::unfinished(&node)),
     }
 
-    let consul = Consul::find(step.client.clone(), Some(&host.record.directory)).await?;
+    let consul = host.find_consul(step.client.clone()).await?;
     check(&host)?;
     host.record.servers = consul.servers().await?;
     let seen = host.see_servers().await;

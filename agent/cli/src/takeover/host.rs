@@ -14,6 +14,7 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
+use super::consul::Consul;
 use super::decide::Report;
 use super::fallback::Baseline;
 use super::invocation::Invocation;
@@ -129,7 +130,8 @@ impl<'a> Host<'a> {
             return Ok(None);
         };
         record.refresh(unit)?;
-        Self::new(unit, wait, record, lock).map(Some)
+        let config = record.consul.load()?.config;
+        Ok(Some(Self::new(unit, wait, record, config, lock)))
     }
 
     /// Describes a host whose unit runs Consul. The record is not stored yet.
@@ -146,8 +148,8 @@ impl<'a> Host<'a> {
         let config = consul.load()?.config;
         let record = Record {
             phase: Phase::Disarmed,
-            node: config.node_name,
-            directory: consul.working_directory.join(config.data_dir),
+            node: config.node_name.clone(),
+            directory: consul.working_directory.join(&config.data_dir),
             consul,
             agent: own_binary()?,
             servers: Vec::new(),
@@ -156,23 +158,18 @@ impl<'a> Host<'a> {
             clients: BTreeMap::new(),
             report: None,
         };
-        Self::new(unit, wait, record, lock)
+        Ok(Self::new(unit, wait, record, config, lock))
     }
 
-    fn new(
-        unit: &'a Unit,
-        wait: Duration,
-        record: Record,
-        lock: FileLock,
-    ) -> Result<Self, Failure> {
-        Ok(Self {
+    fn new(unit: &'a Unit, wait: Duration, record: Record, config: Config, lock: FileLock) -> Self {
+        Self {
             env: Env::real(),
-            config: record.consul.load()?.config,
             unit,
             record,
+            config,
             wait,
             _lock: lock,
-        })
+        }
     }
 
     pub(super) fn enter(&mut self, phase: Phase) -> Result<(), Failure> {
@@ -237,6 +234,10 @@ impl<'a> Host<'a> {
     pub(super) fn stop(&self) -> Result<(), Failure> {
         self.unit.select(&Start::Nothing)?;
         self.unit.kill()
+    }
+
+    pub(super) async fn find_consul(&self, client: Client) -> Result<Consul, Failure> {
+        Consul::find(client, Some(&self.record.directory)).await
     }
 
     /// A client of the isolated Consul.

@@ -5,7 +5,6 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::board::Board;
-use super::consul::Consul;
 use super::fallback::Baseline;
 use super::host::{Host, Mode, POLL_INTERVAL, Phase, own_binary, retry};
 use super::{Step, arm, back, ensure, manual, names, with_next};
@@ -117,7 +116,7 @@ async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
         },
     )?;
 
-    let consul = find_consul(host, step.client.clone()).await;
+    let consul = host.find_consul(step.client.clone()).await;
     let consul = consul.map_err(with_next(REPEAT_OR_CANCEL))?;
     let plan = consul.plan().await.map_err(with_next(REPEAT_OR_CANCEL))?;
     ensure(plan.non_voters.is_empty(), || {
@@ -176,12 +175,12 @@ async fn make_ready(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Fai
         return Ok(saved.map(drop).ok_or(takeover::Error::NotSaved)?);
     }
 
-    let consul = find_consul(host, step.client.clone()).await?;
+    let consul = host.find_consul(step.client.clone()).await?;
     retry(host.wait, async || {
         Ok(probe::waiting_followers(env, plan).await?)
     })
     .await?;
-    // Without this key, the way back would copy nothing.
+    // Without this key, clients would not wait for the copy on the way back.
     let marked = Board(&step.client).unfinished("stale").await?;
     ensure(marked == Some(plan.cluster()), || {
         "The key consulcluster-takeover/swap was changed, so the swap must be cancelled".to_owned()
@@ -194,7 +193,7 @@ async fn make_ready(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Fai
 /// A single server commits without followers, so its log must not change between the snapshot and its stop.
 async fn save_only_server(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Failure> {
     let save = async |client: Client| {
-        let consul = find_consul(host, client).await?;
+        let consul = host.find_consul(client).await?;
         let (_, fence) = manual::save_snapshot(&host.env, &consul, plan.clone()).await?;
         host.stop()?;
 
@@ -279,8 +278,4 @@ async fn finish(host: &mut Host<'_>, step: &Step) -> Result<String, Failure> {
     Ok(format!(
         "{node} is swapped, and the cluster has a leader.\nNext: run 'agent status'."
     ))
-}
-
-async fn find_consul(host: &Host<'_>, client: Client) -> Result<Consul, Failure> {
-    Consul::find(client, Some(&host.record.directory)).await
 }
