@@ -13,7 +13,7 @@ use crate::secure::{CLIENT, Management, Secure};
 /// Runs `prepare` while keys change, and checks that it leaves no temporary files.
 fn prepare(secure: &Secure, name: &str) -> Output {
     let temporary = secure.cluster.path("tmp");
-    fs::create_dir(&temporary).unwrap();
+    fs::create_dir(&temporary).expect("create the temporary directory");
     let address = format!("-http-addr=https://{}:8501", secure.cluster.address(name));
     let mut command = secure.command(binary("agent"), &secure.management);
     command.env("TMPDIR", &temporary);
@@ -28,7 +28,7 @@ fn prepare(secure: &Secure, name: &str) -> Output {
             &json!(number),
         );
     }
-    let output = preparing.join().unwrap();
+    let output = preparing.join().expect("run prepare");
     fs::remove_dir(temporary).expect("the temporary directory is empty");
     output
 }
