@@ -152,7 +152,7 @@ profile:
 ## BENCH=health, large, production, mesh, hollow, agents, kube or instructions: writes a table of its own
 bench: prepare
 	$(RELEASE) $(RELEASE_PROGRAMS) $(if $(filter instructions,$(BENCH)),--features rustix/use-libc-auxv)
-	$(RELEASE) -p tests $(TOOLS) --bin bench
+	$(RELEASE) --config tests/bench/unused.toml -p tests $(TOOLS) --bin bench
 	@if [ "$(BENCH)" != kube ]; then CONSUL="$(CONSUL)" target/release/bench; exit; fi; \
 	tests/scripts/setup kube && tests/kube/testbed up && tests/kube/testbed images target/release && \
 	    tests/kube/testbed run target/release/bench; \
