@@ -94,22 +94,21 @@ pub(super) async fn watch(unit: &Unit, wait: Duration, io: &mut Io<'_>) -> Resul
     let mut reported = String::new();
     let is_armed = |record: &Record| matches!(record.phase, Phase::Armed | Phase::Swapping);
 
-    while let Some(mut record) = Record::read(unit)?.filter(is_armed) {
+    while let Some(record) = Record::read(unit)?.filter(is_armed) {
         let position = turn.checked_rem(record.servers.len());
         let Some(server) = position.map(|at| record.servers[at].clone()) else {
             break;
         };
         let greeting = progress::greeting(&env, server.address).await.ok();
         if greeting == Some(Greeting::Serving) {
-            // The configuration is read again, because certificates and keys may have been replaced since `arm`.
-            record.refresh(unit)?;
-            match progress::see(&env, &record.consul.load()?.config, &server).await {
+            // This reads the configuration again: certificates and keys may have been replaced since `arm`.
+            let host = Host::open(unit, wait).await?;
+            let Some(mut host) = host.filter(|host| is_armed(&host.record)) else {
+                break;
+            };
+            match progress::see(&env, &host.config, &server).await {
                 seen if seen.is_serving() => {
-                    let host = Host::open(unit, wait).await?;
-                    match host.filter(|host| is_armed(&host.record)) {
-                        Some(mut host) => return switch(&mut host, seen.serving_cluster()).await,
-                        None => break,
-                    }
+                    return switch(&mut host, seen.serving_cluster()).await;
                 }
                 Seen::Unknown(why) if why != reported => {
                     io.warn(format!("Cannot verify the server {}: {why}", server.name));
@@ -161,7 +160,7 @@ async fn switch(host: &mut Host<'_>, cluster: Option<Uuid>) -> Result<String, Fa
     if !stays_stopped {
         host.run(Mode::Agent)?;
         retry(host.wait, async || {
-                        let joined = takeover::joined_cluster(&host.record.directory);
+            let joined = takeover::joined_cluster(&host.record.directory);
             let has_joined = joined.is_some() && joined == cluster.or(joined) && host.mode()?.is_some();
             ensure(has_joined, || {
                 format!("The new agent on {node} has not joined the cluster: see 'journalctl -u {}', and then repeat 'agent takeover swap'.", unit.name)
