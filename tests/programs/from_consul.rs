@@ -1,5 +1,6 @@
 //! The data of a real Consul cluster moves to this agent: what is written there, and the check that it has arrived.
 
+mod back;
 mod guide;
 mod hosts;
 mod migrate;

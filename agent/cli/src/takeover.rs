@@ -116,6 +116,9 @@ struct BackFlags {
     /// On a server: proceed although some clients seem to run Consul
     #[arg(long)]
     ignore_clients: Option<bool>,
+    /// On a server: confirm that other datacenters do not write to this one
+    #[arg(long)]
+    ignore_datacenters: Option<bool>,
     /// Do not check Consul's configuration, the token, or that Consul has a record of the swap
     #[arg(long)]
     skip_checks: Option<bool>,
@@ -165,6 +168,7 @@ struct Step {
     unit: Unit,
     wait: Duration,
     ignores_clients: bool,
+    ignores_datacenters: bool,
     skips_checks: bool,
     is_forced: bool,
 }
@@ -211,6 +215,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             let flags: BackFlags = flags::parse("takeover back", args)?;
             let step = Step {
                 skips_checks: flags::on(flags.skip_checks),
+                ignores_datacenters: flags::on(flags.ignore_datacenters),
                 ignores_clients: flags::on(flags.ignore_clients),
                 is_forced: flags::on(flags.force),
                 ..flags.step.load(io)?
@@ -239,6 +244,7 @@ impl StepFlags {
             unit: Unit::new(&self.unit, root.into())?,
             wait: self.wait.0,
             ignores_clients: false,
+            ignores_datacenters: false,
             skips_checks: false,
             is_forced: false,
         })

@@ -211,7 +211,7 @@ fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
 }
 
 #[track_caller]
-fn assert_refused(output: Output, reason: &str) {
+pub(super) fn assert_refused(output: Output, reason: &str) {
     assert!(
         output.code != Some(0) && output.stderr.contains(reason),
         "{output:?}"

@@ -12,6 +12,8 @@ use crate::{consul, equal, run, source};
 
 pub(super) const GUIDE: &str = include_str!("../../../docs/start/migration.md");
 
+const CONFIG: &str = "etc/consul.d/consul.json";
+
 /// The client that [`Secure`] talks to.
 pub(super) const FIRST_CLIENT: u8 = 4;
 
@@ -57,21 +59,8 @@ impl Hosts {
                 .collect(),
             variables: String::new(),
         };
-        let unit = format!(
-            "[Service]\nExecStart={} agent -config-dir=etc/consul.d\n",
-            consul().display()
-        );
         for host in hosts.all() {
-            for directory in [
-                "lib/systemd/system",
-                "etc/consul.d",
-                "var/lib/consulcluster-agent",
-            ] {
-                fs::create_dir_all(hosts.path(host, directory)).expect("room");
-            }
-            fs::write(hosts.path(host, "lib/systemd/system/consul.service"), &unit).expect("room");
-            let config = hosts.config(host).to_string();
-            fs::write(hosts.path(host, "etc/consul.d/consul.json"), config).expect("room");
+            hosts.install(host, &hosts.config(host));
         }
         hosts.run("ansible servers -a 'systemctl boot'").success();
         eventually("the servers have ACLs", || {
@@ -80,6 +69,46 @@ impl Hosts {
         hosts.run("ansible clients -a 'systemctl boot'").success();
         hosts.wait_for_agents();
         hosts
+    }
+
+    /// Boots a host with the only server of the secondary datacenter `dc2`. It belongs to neither group.
+    pub(super) fn start_secondary(&self, host: u8) {
+        let address = self.address(host);
+        let alias = format!("-additional-ipaddress={address}");
+        self.secure
+            .tls(&["cert", "create", "-server", "-dc=dc2", &alias]);
+
+        let first = fs::read(self.path(self.servers[0], CONFIG)).expect("a configuration");
+        let mut config = serde_json::from_slice(&first).expect("JSON");
+        let cluster = &self.secure.cluster;
+        let own = json!({
+            "node_name": format!("host{host}"), "bind_addr": address, "client_addr": address,
+            "data_dir": self.path(host, "opt/consul"), "datacenter": "dc2", "bootstrap_expect": 1,
+            "cert_file": cluster.path("dc2-server-consul-0.pem"),
+            "key_file": cluster.path("dc2-server-consul-0-key.pem"),
+            "retry_join": [], "retry_join_wan": self.addresses(&self.servers), "retry_interval_wan": "1s",
+            "acl": {"enable_token_replication": true, "tokens": {"replication": self.secure.management}},
+        });
+        tests::merge(&mut config, own);
+        self.install(host, &config);
+        self.on(host, "systemctl boot").success();
+    }
+
+    /// Writes Consul's unit and configuration.
+    fn install(&self, host: u8, config: &Value) {
+        for directory in [
+            "lib/systemd/system",
+            "etc/consul.d",
+            "var/lib/consulcluster-agent",
+        ] {
+            fs::create_dir_all(self.path(host, directory)).expect("room");
+        }
+        let unit = format!(
+            "[Service]\nExecStart={} agent -config-dir=etc/consul.d\n",
+            consul().display()
+        );
+        fs::write(self.path(host, "lib/systemd/system/consul.service"), unit).expect("room");
+        fs::write(self.path(host, CONFIG), config.to_string()).expect("room");
     }
 
     pub(super) fn all(&self) -> Vec<u8> {

@@ -196,6 +196,16 @@ async fn obstacle_to_copy(
         }
     }
 
+    // Blocking their servers is not enough: systemd may lack the filter, and a gateway or NAT hides their addresses.
+    let datacenters: Vec<_> = host.record.outsiders.datacenters.keys().cloned().collect();
+    if !datacenters.is_empty() && !step.ignores_datacenters {
+        return Ok(Some(format!(
+            "The copy could overwrite what these datacenters write to {} meanwhile: {}.\nNext: in those that run Consul, stop writes with ?dc=, global logins, and changes to ACLs, intentions and config entries. Then repeat this command with -ignore-datacenters.",
+            host.config.datacenter,
+            names(&datacenters)
+        )));
+    }
+
     let net = &host.env.net;
     let clients = host.record.clients.iter().filter(|_| !step.ignores_clients);
     let tries = stream::iter(clients).map(async |(name, address)| {

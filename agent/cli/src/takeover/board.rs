@@ -112,15 +112,20 @@ impl Board<'_> {
         self.put(SWAP, &json!(cluster), None).await
     }
 
-    /// The cluster whose writes Consul may lack. `consistency` is `consistent` or `stale`.
-    pub(super) async fn unfinished(&self, consistency: &str) -> Result<Option<Uuid>, Failure> {
+    /// The cluster whose writes Consul may lack.
+    pub(super) async fn unfinished(&self) -> Result<Option<Uuid>, Failure> {
+        self.read_swap(CONSISTENT).await
+    }
+
+    /// Like [`Self::unfinished`], but needs no quorum.
+    pub(super) async fn unfinished_stale(&self) -> Result<Option<Uuid>, Failure> {
+        self.read_swap(&[("stale", None)]).await
+    }
+
+    async fn read_swap(&self, query: &[(&str, Option<&str>)]) -> Result<Option<Uuid>, Failure> {
         // A single key, because a list hides the keys that the token cannot read.
         let key = format!("{PREFIX}{SWAP}");
-        let pair = self
-            .0
-            .kv_get(&key, &[(consistency, None)])
-            .await
-            .map_err(failed)?;
+        let pair = self.0.kv_get(&key, query).await.map_err(failed)?;
         Ok(pair.map(|pair| serde_json::from_slice(&pair.value).unwrap_or_default()))
     }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -67,6 +67,15 @@ struct Member {
     port: u16,
     status: u8,
     tags: Value,
+}
+
+/// The Consul agents besides this datacenter's servers.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Outsiders {
+    /// The servers of each other datacenter.
+    pub(super) datacenters: BTreeMap<String, Vec<IpAddr>>,
+    /// The clients of this datacenter, including failed ones, by node name.
+    pub(super) clients: BTreeMap<String, IpAddr>,
 }
 
 impl Consul {
@@ -184,6 +193,33 @@ impl Consul {
         Ok(clients
             .map(|member| (member.name, SocketAddr::new(member.addr, member.port)))
             .collect())
+    }
+
+    pub(super) async fn outsiders(&self, datacenter: &str) -> Result<Outsiders, Failure> {
+        let lan: Vec<Member> = get(&self.client, "/v1/agent/members").await?;
+        let clients = lan
+            .into_iter()
+            .filter(|member| member.tags["role"] == "node");
+        let clients = clients.map(|member| (member.name, member.addr)).collect();
+
+        // The response is null if the WAN port is disabled.
+        let wan: Option<Vec<Member>> = get(&self.client, "/v1/agent/members?wan=1").await?;
+        let mut datacenters: BTreeMap<String, Vec<IpAddr>> = BTreeMap::new();
+        for server in wan.unwrap_or_default() {
+            if let Some(name) = server.tags["dc"]
+                .as_str()
+                .filter(|name| *name != datacenter)
+            {
+                datacenters
+                    .entry(name.to_owned())
+                    .or_default()
+                    .push(server.addr);
+            }
+        }
+        Ok(Outsiders {
+            datacenters,
+            clients,
+        })
     }
 
     async fn living_members(&self) -> Result<Vec<Member>, Failure> {

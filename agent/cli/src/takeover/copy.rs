@@ -99,7 +99,7 @@ async fn unfinished_swap(
     step: &Step,
     board: &Board<'_>,
 ) -> Result<Option<Uuid>, Failure> {
-    let marked = board.unfinished("consistent").await?;
+    let marked = board.unfinished().await?;
     let may_have_writes = host
         .record
         .report
@@ -160,7 +160,7 @@ async fn take_turn(
             Ok(unfinished_swap(host, step, &board).await?.is_some())
         }
         Verdict::Wait => Err(Failure::Message(format!(
-            "The new cluster may have writes, and none of these servers can copy all of them: {}. Only 'agent takeover back' copies, and only while no client runs Consul. If the other servers have returned earlier, add -skip-checks",
+            "The new cluster may have writes, and none of these servers can copy all of them: {}. Only 'agent takeover back' copies, and only while no client runs Consul. A federated datacenter needs -ignore-datacenters. If the other servers have returned earlier, add -skip-checks",
             names(&returned)
         ))),
     }
@@ -202,7 +202,7 @@ async fn copy(
         .await?;
     }
 
-    // The copy overwrites Consul's data, which may include writes of other datacenters.
+    // The copy overwrites Consul's data, and no step may destroy a copy of data.
     let archive = retry(host.wait, async || download_snapshot(consul).await).await?;
     plan::write_snapshot(&host.env, &host.record.directory, &archive)?;
     drop(archive);

@@ -2,7 +2,7 @@
 //!
 //! A step writes the record before it acts, so a repeated step continues where the first one stopped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -14,7 +14,7 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::consul::Consul;
+use super::consul::{Consul, Outsiders};
 use super::decide::Report;
 use super::fallback::Baseline;
 use super::invocation::Invocation;
@@ -55,7 +55,7 @@ pub(super) enum Phase {
 pub(super) enum Mode {
     Agent,
     Consul,
-    /// Consul without DNS, and with its HTTP API only on [`SOCKET`].
+    /// Consul without DNS, and with its HTTP API only on [`SOCKET`]. systemd blocks the agents that could write through it.
     Isolated,
     /// An isolated Consul that also drops the connections of other agents.
     Sealed,
@@ -75,6 +75,9 @@ pub(super) struct Record {
     pub(super) plan: Option<Plan>,
     /// Gossip addresses of Consul's clients that this server has not seen in the new cluster.
     pub(super) clients: BTreeMap<String, SocketAddr>,
+    /// Consul's members at the swap, without the swapped clients. Unlike `clients`, this never has the source address of a
+    /// packet, which could be another interface of a server.
+    pub(super) outsiders: Outsiders,
     /// The state in which this server has left the new cluster.
     pub(super) report: Option<Report>,
 }
@@ -100,7 +103,7 @@ impl Record {
     }
 
     /// Reads Consul's command line again, because its unit may have changed since `arm`.
-    pub(super) fn refresh(&mut self, unit: &Unit) -> Result<(), Failure> {
+    fn refresh(&mut self, unit: &Unit) -> Result<(), Failure> {
         let is_before_swap =
             matches!(self.phase, Phase::Armed | Phase::Disarmed) && !unit.is_switched();
         if is_before_swap
@@ -156,6 +159,7 @@ impl<'a> Host<'a> {
             baseline: None,
             plan: None,
             clients: BTreeMap::new(),
+            outsiders: Outsiders::default(),
             report: None,
         };
         Ok(Self::new(unit, wait, record, config, lock))
@@ -209,11 +213,16 @@ impl<'a> Host<'a> {
     /// Sets what the unit runs from its next start on.
     pub(super) fn select(&self, mode: Mode) -> Result<(), Failure> {
         give_to_owner(&self.record.directory)?;
-        let flags = self.flags(mode);
+        let program = |path, blocked| Start::Program {
+            path,
+            flags: self.flags(mode),
+            blocked,
+        };
         self.unit.select(&match mode {
-            Mode::Agent => Start::Program(&self.record.agent, &flags),
+            Mode::Agent => program(&self.record.agent, BTreeSet::new()),
             Mode::Consul => Start::Original,
-            Mode::Isolated | Mode::Sealed => Start::Program(&self.record.consul.program, &flags),
+            Mode::Isolated => program(&self.record.consul.program, self.possible_writers()),
+            Mode::Sealed => program(&self.record.consul.program, BTreeSet::new()),
         })
     }
 
@@ -252,6 +261,7 @@ impl<'a> Host<'a> {
         for member in agent.members().await.unwrap_or_default() {
             self.record.clients.remove(&member.name);
             self.record.clients.remove(&member.addr);
+            self.record.outsiders.clients.remove(&member.name);
         }
     }
 
@@ -278,6 +288,25 @@ impl<'a> Host<'a> {
                 );
             }
         }
+    }
+
+    /// The hosts that may run a Consul agent with an open API, and that an isolated server does not need.
+    fn possible_writers(&self) -> BTreeSet<IpAddr> {
+        let Record {
+            servers, outsiders, ..
+        } = &self.record;
+        let mut addresses: BTreeSet<_> = outsiders.clients.values().copied().collect();
+        for (datacenter, servers) in &outsiders.datacenters {
+            // A secondary datacenter gets its tokens and policies from the primary.
+            let is_needed =
+                self.config.acl.enabled && *datacenter == self.config.primary_datacenter;
+            if !is_needed {
+                addresses.extend(servers);
+            }
+        }
+
+        addresses.retain(|ip| servers.iter().all(|server| server.address.ip() != *ip));
+        addresses
     }
 
     fn socket_address(&self) -> String {

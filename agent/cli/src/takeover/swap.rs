@@ -126,6 +126,7 @@ async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
     let board = Board(&step.client);
     let armed = board.armed().await.map_err(with_next(REPEAT_OR_CANCEL))?;
     let clients = consul.clients().await?;
+    let outsiders = consul.outsiders(&host.config.datacenter).await?;
     // A client that knows only former servers would never swap.
     let is_armed = |name: &String| {
         armed
@@ -150,6 +151,7 @@ async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
     host.record.servers = plan.servers().cloned().collect();
     host.record.plan = Some(plan.clone());
     host.record.clients = clients;
+    host.record.outsiders = outsiders;
     host.record.baseline = Some(Baseline::take(host, step));
     host.enter(Phase::Swapping)?;
     Ok(plan)
@@ -181,7 +183,7 @@ async fn make_ready(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Fai
     })
     .await?;
     // Without this key, clients would not wait for the copy on the way back.
-    let marked = Board(&step.client).unfinished("stale").await?;
+    let marked = Board(&step.client).unfinished_stale().await?;
     ensure(marked == Some(plan.cluster()), || {
         "The key consulcluster-takeover/swap was changed, so the swap must be cancelled".to_owned()
     })?;

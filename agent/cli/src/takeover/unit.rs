@@ -2,8 +2,10 @@
 //!
 //! Consul's binary and unit file stay unchanged, so an upgrade of its package does not undo a swap.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
+use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -39,8 +41,14 @@ pub(super) struct Unit {
 pub(super) enum Start<'a> {
     /// The command of Consul's own unit file.
     Original,
-    /// The same arguments for this program, followed by these flags.
-    Program(&'a str, &'a [String]),
+    /// Another command with the same arguments.
+    Program {
+        path: &'a str,
+        /// These follow the original arguments.
+        flags: Vec<String>,
+        /// Addresses whose packets systemd drops. It ignores this before version 235, and without cgroup v2.
+        blocked: BTreeSet<IpAddr>,
+    },
     /// Nothing, also after a reboot.
     Nothing,
 }
@@ -98,14 +106,18 @@ impl Unit {
         match start {
             Start::Original => remove(&path),
             Start::Nothing => write(&path, "[Unit]\nConditionPathExists=!/\n"),
-            Start::Program(program, flags) => {
+            Start::Program {
+                path: program,
+                flags,
+                blocked,
+            } => {
                 let mut words = vec![quote(program), self.arguments()?];
                 words.extend(flags.iter().map(|flag| quote(flag)));
                 let command = words.join(" ");
-                write(
-                    &path,
-                    &format!("[Service]\nExecStart=\nExecStart={command}\n"),
-                )
+
+                let mut text = format!("[Service]\nExecStart=\nExecStart={command}\n");
+                text.extend(blocked.iter().map(|ip| format!("IPAddressDeny={ip}\n")));
+                write(&path, &text)
             }
         }
     }

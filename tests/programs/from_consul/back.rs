@@ -1,0 +1,88 @@
+//! `agent takeover back` in a federation, and after Consul has lost its data.
+
+use std::fs;
+
+use tests::eventually;
+
+use super::guide::assert_refused;
+use super::hosts::{Hosts, Product};
+
+const PRIMARY: u8 = 1;
+const SECONDARY: u8 = 9;
+
+const ARM: &str = "agent takeover prepare && agent takeover arm";
+
+fn swap(hosts: &Hosts) {
+    for host in hosts.all() {
+        hosts.on(host, ARM).success();
+    }
+    hosts.on(PRIMARY, "agent takeover swap").success();
+}
+
+/// Repeats a script on a host until it succeeds, and returns its output.
+#[track_caller]
+fn succeed(hosts: &Hosts, host: u8, script: &str) -> String {
+    eventually(script, || {
+        let output = hosts.on(host, script);
+        (output.code == Some(0))
+            .then_some(output.stdout)
+            .ok_or(output.stderr)
+    })
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn a_federation_goes_back_one_datacenter_at_a_time() {
+    let mut hosts = Hosts::start(1, 2);
+    hosts.start_secondary(SECONDARY);
+    let absent = hosts.clients.pop().unwrap();
+    hosts.on(absent, "systemctl stop consul").success();
+    succeed(&hosts, SECONDARY, "agent kv put before value");
+    succeed(&hosts, SECONDARY, ARM);
+    swap(&hosts);
+    hosts.on(SECONDARY, "agent takeover swap").success();
+    succeed(&hosts, SECONDARY, "agent kv put after value");
+
+    assert_refused(hosts.on(PRIMARY, "agent takeover back"), "meanwhile: dc2.");
+    hosts.wait_for_product(Product::Agent);
+    let back = "agent takeover back -ignore-datacenters";
+    hosts.on(PRIMARY, back).success();
+    let blocked = |host| fs::read_to_string(hosts.path(host, "consul.blocked")).unwrap();
+    assert_eq!(
+        Vec::from_iter(blocked(PRIMARY).lines()),
+        [hosts.address(absent), hosts.address(SECONDARY)]
+    );
+
+    // The secondary's copy must not delete what only the primary has.
+    succeed(&hosts, PRIMARY, "agent acl policy create -name=newer");
+    hosts.on(SECONDARY, back).success();
+    assert_eq!(blocked(SECONDARY), "");
+    assert_eq!(hosts.product(SECONDARY), Ok(Product::Consul));
+    assert!(succeed(&hosts, PRIMARY, "agent acl policy list").contains("newer"));
+    assert_eq!(succeed(&hosts, SECONDARY, "agent kv get after"), "value\n");
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn a_consul_that_has_lost_its_log_gets_all_data() {
+    let hosts = Hosts::start(1, 1);
+    succeed(&hosts, PRIMARY, "agent kv put app/before 1");
+    swap(&hosts);
+    succeed(&hosts, PRIMARY, "agent kv put app/after 2");
+
+    let log = hosts.path(PRIMARY, "opt/consul/before-takeover/raft/raft.db");
+    fs::write(log, [0; 8192]).unwrap();
+    assert_refused(
+        hosts.on(PRIMARY, "agent takeover back -wait=2s"),
+        "journalctl",
+    );
+    let again =
+        "systemctl kill consul; mv /opt/consul/raft /opt/consul/damaged; agent takeover back";
+    hosts.on(PRIMARY, again).success();
+
+    assert_eq!(hosts.product(PRIMARY), Ok(Product::Consul));
+    assert_eq!(
+        succeed(&hosts, PRIMARY, "agent kv get -recurse app/"),
+        "app/after:2\napp/before:1\n"
+    );
+}
