@@ -105,7 +105,7 @@ async fn leave_as_client(host: &mut Host<'_>, verb: Verb) -> Result<(), Failure>
     let has_consul = seen.is_empty() || seen.contains(&Seen::Consul);
     ensure(has_consul && !seen.iter().any(Seen::is_serving), || {
         format!(
-            "The servers have not returned to Consul ({}).\nNext: run 'agent takeover back' on all servers first.",
+            "The servers have not returned to Consul ({}).\nNext: run 'agent takeover back' on all servers, and repeat this command when they have finished.",
             host.describe(&seen)
         )
     })?;

@@ -25,6 +25,8 @@ const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// Gossip status of a living member.
 const ALIVE: u8 = 1;
+/// Gossip status of a member that has left gracefully.
+const LEFT: u8 = 3;
 
 /// A running agent of Consul whose data directory is on this machine.
 pub(super) struct Consul {
@@ -74,6 +76,8 @@ struct Member {
 pub(super) struct Outsiders {
     /// The servers of each other datacenter.
     pub(super) datacenters: BTreeMap<String, Vec<IpAddr>>,
+    /// Whether Consul exits if it cannot join those servers.
+    pub(super) must_join_wan: bool,
     /// The clients of this datacenter, including failed ones, by node name.
     pub(super) clients: BTreeMap<String, IpAddr>,
 }
@@ -205,7 +209,7 @@ impl Consul {
         // The response is null if the WAN port is disabled.
         let wan: Option<Vec<Member>> = get(&self.client, "/v1/agent/members?wan=1").await?;
         let mut datacenters: BTreeMap<String, Vec<IpAddr>> = BTreeMap::new();
-        for server in wan.unwrap_or_default() {
+        for server in wan.iter().flatten().filter(|server| server.status != LEFT) {
             if let Some(name) = server.tags["dc"]
                 .as_str()
                 .filter(|name| *name != datacenter)
@@ -216,7 +220,11 @@ impl Consul {
                     .push(server.addr);
             }
         }
+
+        let config = &self.about["DebugConfig"];
         Ok(Outsiders {
+            must_join_wan: config["StartJoinAddrsWAN"][0].is_string()
+                || config["RetryJoinMaxAttemptsWAN"].as_u64() > Some(0),
             datacenters,
             clients,
         })

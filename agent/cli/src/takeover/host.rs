@@ -300,7 +300,7 @@ impl<'a> Host<'a> {
             // A secondary datacenter gets its tokens and policies from the primary.
             let is_needed =
                 self.config.acl.enabled && *datacenter == self.config.primary_datacenter;
-            if !is_needed {
+            if !is_needed && !outsiders.must_join_wan {
                 addresses.extend(servers);
             }
         }
