@@ -37,7 +37,7 @@ pub enum Recipient<'a> {
 
 /// The resource that a Job belongs to.
 pub struct JobOwner<'a> {
-    /// `ConsulSnapshot`, `ConsulRestore`, or [`SCHEDULE_KIND`] for a restore test.
+    /// `ConsulSnapshot`, `ConsulRestore`, or `SCHEDULE_KIND` for a restore test.
     pub kind: &'static str,
     /// Its name.
     pub name: &'a str,

@@ -3,7 +3,7 @@
 //! Consul logs an error for each request that it does not understand, and armed clients ask for days. So they first close a
 //! connection without sending anything. Consul ignores that, and a swapped server responds with a [`Greeting`].
 //!
-//! The request has [`MAGIC`], a byte that says whether TLS follows, the server's node ID and a nonce. The response has the
+//! The request has `MAGIC`, a byte that says whether TLS follows, the server's node ID and a nonce. The response has the
 //! [`Progress`] as JSON, with an HMAC for each gossip key of the server.
 
 use std::io;
@@ -41,9 +41,9 @@ pub struct Progress {
 pub enum Greeting {
     /// Nothing.
     Consul,
-    /// [`MAGIC`] and 0: this agent, without a leader.
+    /// `MAGIC` and 0: this agent, without a leader.
     Waiting,
-    /// [`MAGIC`] and 1: this agent, with a leader and the data.
+    /// `MAGIC` and 1: this agent, with a leader and the data.
     Serving,
 }
 
@@ -140,7 +140,7 @@ async fn ask(env: &Env, config: &Config, server: &Server) -> io::Result<Progress
     }
 }
 
-/// Responds to a request whose [`MAGIC`] has been read.
+/// Responds to a request whose `MAGIC` has been read.
 pub(super) async fn respond(
     mut stream: BoxStream,
     config: &Config,

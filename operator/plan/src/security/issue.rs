@@ -114,7 +114,7 @@ pub(super) fn certificates(
 /// The Secret of an earlier cluster with new certificates, if its own are for another datacenter or domain.
 ///
 /// # Errors
-/// As for [`issue`].
+/// As for [`issue()`].
 pub fn reissue(
     cluster: &ConsulCluster,
     user_secrets: &UserSecrets,
