@@ -91,7 +91,11 @@ impl<'a> Member<'a> {
     /// The most specific known reason why it is not healthy.
     pub(super) fn problem(&self) -> &'a str {
         let reported = self.agent.running().and_then(Running::problem);
+        // The platform reports a failing init container only after several restarts, and only during a back-off.
+        let is_waiting = self.is(|running| running.start == Start::Waiting);
+        let crash = self.agent.crash.as_ref().filter(|_| is_waiting);
         reported
+            .or(crash.map(|crash| crash.cause.as_str()))
             .or(self.unfit)
             .unwrap_or(match self.agent.silence.as_str() {
                 "" if self.is(|running| running.start == Start::Uncreated) => {
@@ -101,5 +105,42 @@ impl<'a> Member<'a> {
                 "" => "it does not respond",
                 silence => silence,
             })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::observe::{Crash, Process};
+
+    #[test]
+    fn a_crashed_init_container_explains_only_an_agent_that_has_not_started() {
+        let cause = "container prepare exited with code 1 (Error)";
+        for (start, expected) in [
+            (Start::Waiting, cause),
+            (Start::Complete, "it does not respond"),
+        ] {
+            let agent = Agent {
+                process: Process::Running(Running {
+                    start,
+                    ..Running::default()
+                }),
+                crash: Some(Crash {
+                    cause: cause.to_owned(),
+                    ..Crash::default()
+                }),
+                ..Agent::default()
+            };
+            let member = Member {
+                name: &"c-server-0".to_owned(),
+                agent: &agent,
+                responds: false,
+                serves: false,
+                is_healthy: false,
+                is_blameless: false,
+                unfit: None,
+            };
+            assert_eq!(member.problem(), expected);
+        }
     }
 }
