@@ -375,10 +375,23 @@ fn one_of_three_replace_commands_at_once_deletes_its_volume() {
         ];
         stdout_or_stderr(Command::new(&plugin).args(arguments))
     };
-    let results = std::thread::scope(|scope| {
-        ["0", "1", "2"]
-            .map(|server| scope.spawn(move || replace(server)))
-            .map(|command| command.join().expect("no panic"))
+    let results = wait_for("the commands find a leader", || {
+        let results = std::thread::scope(|scope| {
+            ["0", "1", "2"]
+                .map(|server| scope.spawn(move || replace(server)))
+                .map(|command| command.join().expect("no panic"))
+        });
+        // During an election, all commands refuse before they compete.
+        let is_leaderless = results.iter().all(|result| {
+            result
+                .as_ref()
+                .is_err_and(|error| error.contains("there is no leader"))
+        });
+        if is_leaderless {
+            Err(format!("{results:?}"))
+        } else {
+            Ok(results)
+        }
     });
     assert_eq!(results.iter().flatten().count(), 1, "{results:#?}");
     env.wait_one_replaced("c", &before);
