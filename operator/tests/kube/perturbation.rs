@@ -11,24 +11,15 @@ use crate::fake_kube::{CUTS, Cut, FakeKube, Looked, PLACE};
 use crate::simulation::{Random, number};
 
 /// Maximum number of requests of a scenario in which `make soak` tries each fault.
-const REQUESTS_MAX: usize = 64;
+const REQUESTS_MAX: u64 = 64;
 
 /// Limit of rounds, far more than any scenario needs.
 const ROUNDS_MAX: usize = 400;
 
 /// The faults to try in a scenario with these kinds of requests, and the index of the request: one
 /// for each kind, and each fault at least once. The rest follows from a seed, which is printed;
-/// `SEED` sets it. `make soak` and `make test-all`, which set `SEEDS`, try each fault in all requests,
-/// or in an even share of many.
+/// `SEED` sets it. `SEEDS=N` adds a [`sweep`] of N requests.
 fn sample(kinds: &[String]) -> Vec<(Cut, usize)> {
-    if std::env::var_os("SEEDS").is_some() {
-        let one_in = kinds.len().div_ceil(REQUESTS_MAX);
-        let all = CUTS.into_iter().enumerate().flat_map(|(index, cut)| {
-            let requests = (index % one_in..kinds.len()).step_by(one_in);
-            requests.map(move |request| (cut, request))
-        });
-        return all.collect();
-    }
     let seed = number("SEED").unwrap_or_else(|| rand::random::<u32>().into());
     println!("SEED={seed} chooses the faults");
     let mut random = Random(seed);
@@ -39,11 +30,20 @@ fn sample(kinds: &[String]) -> Vec<(Cut, usize)> {
     let requests: Vec<Vec<usize>> = requests.into_values().collect();
     let first = random.below(CUTS.len());
     let runs = 0..requests.len().max(CUTS.len());
-    runs.map(|run| {
+    let drawn = runs.map(|run| {
         let request = random.pick(&requests[run % requests.len()]);
         (CUTS[(first + run) % CUTS.len()], request)
-    })
-    .collect()
+    });
+
+    let count = number("SEEDS").unwrap_or(0).min(REQUESTS_MAX);
+    let swept = sweep(kinds.len(), count.try_into().unwrap());
+    drawn.chain(swept).collect()
+}
+
+/// Each fault in `count` evenly spaced requests out of `total`. The faults take turns, so that they reach different requests.
+fn sweep(total: usize, count: usize) -> impl Iterator<Item = (Cut, usize)> {
+    let runs = count.min(total) * CUTS.len();
+    (0..runs).map(move |run| (CUTS[run % CUTS.len()], run * total / runs))
 }
 
 /// Runs a scenario without a fault, and again with each fault of a [`sample`]. It always starts from
@@ -176,4 +176,14 @@ fn the_sample_has_each_kind_of_request_and_each_fault() {
             assert!(is_tried, "{kind}: {faults:?}");
         }
     }
+}
+
+#[test]
+fn a_sweep_spans_a_long_scenario_and_exhausts_a_short_one() {
+    let runs = 2 * CUTS.len();
+    let requests = sweep(10 * runs, 2).map(|(_, request)| request);
+    assert!(requests.eq((0..10 * runs).step_by(10)));
+
+    let all = (0..3).flat_map(|request| CUTS.map(|cut| (cut, request)));
+    assert!(sweep(3, 64).eq(all));
 }
