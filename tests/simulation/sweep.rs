@@ -12,7 +12,8 @@ use crate::{Scenario, services, swarm};
 
 /// Number of seeds for each scenario; `SEEDS` overrides it. `make soak` runs many more.
 const DEFAULT_SEEDS: u64 = 1;
-const DEFAULT_SERVICES_SEEDS: u64 = 20;
+/// Minimum number of seeds for the scenario `services`, whose runs are cheap.
+const SERVICES_SEEDS_MIN: u64 = 20;
 
 /// A scenario that must fail with one of a few seeds.
 #[derive(Clone)]
@@ -103,9 +104,7 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
             runs_twice: turn.is_multiple_of(10),
         })
     });
-    // Without `SEEDS`, the cheap seeds of `services` get some more.
-    let has_more = number("SEEDS").is_none() && is_selected("services");
-    let more = (first + seeds..first + DEFAULT_SERVICES_SEEDS).filter(|_| has_more);
+    let more = (first + seeds..first + SERVICES_SEEDS_MIN).filter(|_| is_selected("services"));
     let must_pass = must_pass.chain(more.map(|seed| Job::Seed {
         name: "services",
         seed,

@@ -8,7 +8,7 @@ use operator::controller::Worker;
 use operator::plan::Step;
 use serde_json::json;
 
-/// Seeds of an ordinary run. `SEEDS=5000` runs more.
+/// Minimum number of seeds. `SEEDS=5000` runs more, and `SEED=N` runs one.
 const SEEDS: u64 = 12;
 
 /// From so many seeds on, every kind of fault occurs.
@@ -574,7 +574,7 @@ fn safety_rules_hold_under_random_faults() {
     let mut broken = Vec::new();
     let (first, seeds) = (
         number("FIRST").unwrap_or(0),
-        number("SEEDS").unwrap_or(SEEDS),
+        number("SEEDS").unwrap_or(0).max(SEEDS),
     );
     let mut faults: BTreeMap<Fault, usize> = BTreeMap::new();
     let (mut looks, mut writes) = (0, 0);
