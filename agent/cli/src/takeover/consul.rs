@@ -15,18 +15,13 @@ use uuid::Uuid;
 use super::manual::raft_of;
 use crate::Failure;
 use agent_client::archive::ARCHIVE_BYTES_MAX;
-use agent_client::{Client, Response};
+use agent_client::{Client, MemberStatus, Response};
 use agent_data_dir::consul_snapshot::{self, ConsulSnapshot};
 use agent_data_dir::takeover::plan::{Plan, Server};
 use agent_data_dir::takeover::{self, FORMER};
 
 /// Longest time for the download of a snapshot.
 const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(600);
-
-/// Gossip status of a living member.
-const ALIVE: u8 = 1;
-/// Gossip status of a member that has left gracefully.
-const LEFT: u8 = 3;
 
 /// A running agent of Consul whose data directory is on this machine.
 pub(super) struct Consul {
@@ -67,7 +62,7 @@ struct Member {
     name: String,
     addr: IpAddr,
     port: u16,
-    status: u8,
+    status: MemberStatus,
     tags: Value,
 }
 
@@ -209,7 +204,8 @@ impl Consul {
         // The response is null if the WAN port is disabled.
         let wan: Option<Vec<Member>> = get(&self.client, "/v1/agent/members?wan=1").await?;
         let mut datacenters: BTreeMap<String, Vec<IpAddr>> = BTreeMap::new();
-        for server in wan.iter().flatten().filter(|server| server.status != LEFT) {
+        let servers = wan.iter().flatten();
+        for server in servers.filter(|server| server.status != MemberStatus::Left) {
             if let Some(name) = server.tags["dc"]
                 .as_str()
                 .filter(|name| *name != datacenter)
@@ -232,7 +228,7 @@ impl Consul {
 
     async fn living_members(&self) -> Result<Vec<Member>, Failure> {
         let mut members: Vec<Member> = get(&self.client, "/v1/agent/members").await?;
-        members.retain(|member| member.status == ALIVE);
+        members.retain(|member| member.status == MemberStatus::Alive);
         Ok(members)
     }
 
