@@ -10,6 +10,7 @@ use openraft::storage::RaftLogStorage as _;
 use uuid::Uuid;
 
 use super::identity::Identity;
+use super::known_peers::KnownPeers;
 use super::log::{self, LogStore};
 use super::recovery::Replayed;
 use super::snapshot::SnapshotStore;
@@ -98,7 +99,7 @@ pub async fn write_voter(
     let mut last = replayed
         .last
         .ok_or_else(|| io::Error::other("it has no log entries"))?;
-    let known = replayed.known.get(&former.raft_id());
+    let known = replayed.known.get(former.raft_id());
     let name = known.map(|node| node.name.clone()).unwrap_or_default();
     let raft_id = write_empty(env, to, cluster)?.raft_id();
     // The changes of the state get an index of their own.
@@ -152,7 +153,7 @@ async fn write_state(
         store,
         last: Some(last),
         membership: StoredMembership::new(Some(last), membership),
-        known: BTreeMap::new(),
+        known: KnownPeers::default(),
     };
     let (mut log, snapshots) = open(env, to)?;
     replayed.write(last, &mut log, &snapshots).await?;

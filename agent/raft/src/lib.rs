@@ -3,6 +3,7 @@
 pub mod clone;
 pub mod codec;
 pub mod identity;
+mod known_peers;
 pub mod log;
 pub mod recovery;
 pub mod snapshot;

@@ -20,6 +20,7 @@ use uuid::Uuid;
 use super::epochs::store::EpochStore;
 use super::epochs::{Epochs, RECOVERY_TERMS};
 use super::identity::Identity;
+use super::known_peers::KnownPeers;
 use super::log::LogStore;
 use super::snapshot::SnapshotStore;
 use super::state_machine::{load, save};
@@ -246,7 +247,7 @@ async fn recover_only_voter(
     let mut replayed = Replayed::read(log, snapshots)
         .await
         .map_err(Error::Storage)?;
-    let own = replayed.known.get(&request.raft_id).cloned();
+    let own = replayed.known.get(request.raft_id).cloned();
     let (Some(last), Some(node)) = (replayed.last, own) else {
         tracing::warn!(target: "consul", "quorum_recovery: this server was never in the configuration: not applied");
         return Ok(());
@@ -357,7 +358,7 @@ fn read_entry(entry: Value) -> serde_json::Result<PeerEntry> {
 /// server has seen.
 fn membership(
     listed: &[PeerEntry],
-    known: &BTreeMap<RaftId, PeerNode>,
+    known: &KnownPeers,
     own: RaftId,
 ) -> Result<Membership<RaftId, PeerNode>, String> {
     let mut voters = BTreeSet::new();
@@ -368,21 +369,16 @@ fn membership(
                 id,
                 address,
                 non_voter,
-            } => {
-                // The newest Raft id of the node. Earlier ones belonged to Raft folders that are no longer used.
-                (
-                    known.iter().rfind(|(_, node)| node.node_id == *id),
-                    *address,
-                    !non_voter,
-                )
-            }
-            PeerEntry::Address(address) => (
-                known.iter().find(|(_, node)| node.addr == *address),
+            } => (
+                known.newest(|node| node.node_id == *id),
                 *address,
-                true,
+                !non_voter,
             ),
+            PeerEntry::Address(address) => {
+                (known.newest(|node| node.addr == *address), *address, true)
+            }
         };
-        let Some((&raft_id, node)) = found else {
+        let Some((raft_id, node)) = found else {
             return Err(format!(
                 "{server:?} has never been in this server's Raft configuration"
             ));
@@ -409,8 +405,7 @@ pub(super) struct Replayed {
     pub(super) store: Store,
     pub(super) last: Option<LogId>,
     pub(super) membership: StoredMembership,
-    /// Every server of the last configuration and of earlier ones.
-    pub(super) known: BTreeMap<RaftId, PeerNode>,
+    pub(super) known: KnownPeers,
 }
 
 impl Replayed {
@@ -419,7 +414,7 @@ impl Replayed {
             store: Store::default(),
             last: None,
             membership: StoredMembership::default(),
-            known: BTreeMap::new(),
+            known: KnownPeers::default(),
         };
         if let Some(file) = snapshots.latest().map_err(io::Error::other)? {
             let meta = file.meta().to_raft().map_err(io::Error::other)?;
@@ -457,8 +452,7 @@ impl Replayed {
 
     /// Sets the configuration and records its servers.
     fn set_membership(&mut self, membership: StoredMembership) {
-        self.known
-            .extend(membership.nodes().map(|(id, node)| (*id, node.clone())));
+        self.known.record(membership.nodes());
         self.membership = membership;
     }
 
@@ -482,17 +476,33 @@ impl Replayed {
 mod tests {
     use super::*;
 
-    fn known() -> BTreeMap<RaftId, PeerNode> {
-        (1..=3u64)
-            .map(|n| {
-                let node = PeerNode {
-                    node_id: Uuid::from_u128(n.into()),
-                    name: format!("s{n}"),
-                    addr: ([127, 0, 0, n as u8], 8300).into(),
-                };
-                (n * 100, node)
-            })
-            .collect()
+    fn node(number: u8) -> PeerNode {
+        PeerNode {
+            node_id: Uuid::from_u128(number.into()),
+            name: format!("s{number}"),
+            addr: ([127, 0, 0, number], 8300).into(),
+        }
+    }
+
+    fn known() -> KnownPeers {
+        let mut known = KnownPeers::default();
+        known.record([(&100, &node(1)), (&200, &node(2)), (&300, &node(3))]);
+        known
+    }
+
+    #[test]
+    fn a_server_that_has_lost_its_data_is_recovered_with_its_new_raft_id() {
+        let by_id = r#"{"id":"00000000-0000-0000-0000-000000000002","address":"127.0.0.2:8300"}"#;
+        for entry in [by_id, r#""127.0.0.2:8300""#] {
+            let listed = parse(format!(r#"["127.0.0.1:8300", {entry}]"#).into()).unwrap();
+            for new in [150, 250] {
+                let mut known = known();
+                known.record([(&100, &node(1)), (&new, &node(2))]);
+
+                let found = membership(&listed, &known, 100).unwrap();
+                assert_eq!(Vec::from_iter(found.voter_ids()), [100, new], "{entry}");
+            }
+        }
     }
 
     #[test]
