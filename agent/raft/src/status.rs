@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use openraft::type_config::alias::WatchReceiverOf;
@@ -237,6 +238,43 @@ impl Status {
         others.filter(|id| !self.responds(*id)).collect()
     }
 
+    /// On the leader: the addresses at which no peer responds. A new server can have the address of a dead one.
+    pub fn silent_addresses(
+        &self,
+        address: impl Fn(RaftId) -> Option<SocketAddr>,
+    ) -> Vec<SocketAddr> {
+        let silent = self.silent_peers();
+        let responding = self.peers.keys().filter(|id| !silent.contains(id));
+        let in_use: Vec<_> = responding.copied().filter_map(&address).collect();
+
+        let addresses = silent.into_iter().filter_map(address);
+        addresses
+            .filter(|address| !in_use.contains(address))
+            .collect()
+    }
+
+    /// On the leader: the matching peer that is most likely dead. A busy or newly added server is silent too, so gossip
+    /// and then the length of the silence decide among silent peers.
+    pub fn stalest_peer(
+        &self,
+        matches: impl Fn(&PeerNode) -> bool,
+        is_alive_in_gossip: impl Fn(&PeerNode) -> bool,
+    ) -> Option<(RaftId, &PeerNode)> {
+        let silent = self.silent_peers();
+        let peers = self.peers.iter().map(|(id, node)| (*id, node));
+        peers
+            .filter(|(_, node)| matches(node))
+            .max_by_key(|(id, node)| {
+                let silence = self.contacts.get(id).unwrap_or(&Duration::MAX);
+                (
+                    *id != self.id,
+                    silent.contains(id),
+                    !is_alive_in_gossip(node),
+                    silence,
+                )
+            })
+    }
+
     /// On the leader: whether a majority of the voters could continue without it.
     pub(super) fn has_quorum_of_successors(&self) -> bool {
         let can_continue =
@@ -296,6 +334,49 @@ mod tests {
         status.matched = [(2, 9), (3, 9)].into();
         status.contacts = [(2, Duration::ZERO), (3, Duration::ZERO)].into();
         status
+    }
+
+    /// A leader with two peers at one address, and the seconds since their last responses.
+    fn with_replacement(old: (RaftId, Option<u64>), new: (RaftId, Option<u64>)) -> Status {
+        let mut status = Status::of_leader(1, 1, 9);
+        for (name, (id, seconds)) in [("old", old), ("new", new)] {
+            let node = PeerNode {
+                name: name.to_owned(),
+                ..PeerNode::default()
+            };
+            status.peers.insert(id, node);
+            status
+                .contacts
+                .extend(seconds.map(|seconds| (id, Duration::from_secs(seconds))));
+        }
+        status
+    }
+
+    #[test]
+    fn a_dead_peer_is_staler_than_its_slow_replacement() {
+        for (old, new) in [(2, 3), (3, 2)] {
+            for (old_silence, new_silence, failed) in [
+                (Some(5), Some(0), "new"),
+                (Some(5), Some(1), "neither"),
+                (None, Some(1), "neither"),
+                (Some(5), None, "old"),
+                (None, None, "old"),
+            ] {
+                let status = with_replacement((old, old_silence), (new, new_silence));
+                let found = status.stalest_peer(|_| true, |node| node.name != failed);
+                assert_eq!(found.unwrap().0, old, "{:?}", status.contacts);
+            }
+        }
+    }
+
+    #[test]
+    fn an_address_is_silent_only_if_all_its_peers_are() {
+        let address = PeerNode::default().addr;
+        for (seconds, is_silent) in [(0, false), (1, true)] {
+            let status = with_replacement((2, Some(5)), (3, Some(seconds)));
+            let silent = status.silent_addresses(|_| Some(address));
+            assert_eq!(silent.contains(&address), is_silent);
+        }
     }
 
     #[test]

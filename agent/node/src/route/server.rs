@@ -496,13 +496,19 @@ impl Server {
     }
 
     async fn remove_peer(&self, peer: &PeerRef, status: &raft::Status) -> Result<Answer, Error> {
-        let found = status.peers.iter().filter(|(_, node)| match peer {
+        let matches = |node: &raft::PeerNode| match peer {
             PeerRef::Address(address) => node.addr.to_string() == *address,
             PeerRef::Id(id) => node.node_id.to_string() == *id,
-        });
+        };
+        let servers = self.membership.servers();
+        let is_alive = |node: &raft::PeerNode| {
+            servers.iter().any(|server| {
+                server.id == node.node_id && server.status == agent_gossip::Status::Alive
+            })
+        };
+
         // A new server may have the address of the one that it replaces.
-        let silent = status.silent_peers();
-        let Some((&id, node)) = found.max_by_key(|(id, _)| silent.contains(id)) else {
+        let Some((id, node)) = status.stalest_peer(matches, is_alive) else {
             return Err(match peer {
                 PeerRef::Address(address) => Error::NoSuchPeer(address.clone()),
                 PeerRef::Id(id) => Error::Refused(format!(

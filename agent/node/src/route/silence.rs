@@ -145,9 +145,8 @@ impl Server {
         self.up_to_date(deadline).await?;
 
         let status = self.consensus.status();
-        let silent = status.silent_peers().into_iter();
-        let addresses = silent.filter_map(|id| self.consensus.address(id, &status));
-        Ok(Answer::SilentServers(addresses.collect()))
+        let addresses = status.silent_addresses(|id| self.consensus.address(id, &status));
+        Ok(Answer::SilentServers(addresses))
     }
 }
 
