@@ -46,9 +46,9 @@ start them again:
   { \"id\": \"<content of node-id in the data dir>\", \"address\": \"10.1.0.1:8300\", \"non_voter\": false }
 ]
 
-It lists the remaining servers and is the same on each. All entries in the log of this
-server then count as committed. The file is renamed once it has been applied. A server that
-has never run before, and so has no file peers.info, ignores it.
+It lists the servers that still have their Raft data, and is the same on each. All entries in
+the log of this server then count as committed. The file is renamed once it has been applied.
+A server that has never run before, and so has no file peers.info, ignores it.
 ";
 
 /// Number of entries that are read at a time.
@@ -375,10 +375,16 @@ fn membership(
                 !non_voter,
             ),
             PeerEntry::Address(address) => {
-                (known.newest(|node| node.addr == *address), *address, true)
+                let found = known.newest(|node| node.addr == *address);
+                if found.len() > 1 {
+                    return Err(format!(
+                        "several servers have the address {address}; {EXPECTED}"
+                    ));
+                }
+                (found, *address, true)
             }
         };
-        let Some((raft_id, node)) = found else {
+        let Some(&(raft_id, node)) = found.last() else {
             return Err(format!(
                 "{server:?} has never been in this server's Raft configuration"
             ));
@@ -503,6 +509,23 @@ mod tests {
                 assert_eq!(Vec::from_iter(found.voter_ids()), [100, new], "{entry}");
             }
         }
+    }
+
+    #[test]
+    fn servers_that_share_an_address_must_be_listed_by_id() {
+        let mut known = known();
+        let replacement = PeerNode {
+            addr: node(1).addr,
+            ..node(4)
+        };
+        known.record([(&100, &node(1)), (&400, &replacement)]);
+        let recover = |text: &str| membership(&parse(text.into()).unwrap(), &known, 400);
+
+        let error = recover(r#"["127.0.0.1:8300"]"#).unwrap_err();
+        assert!(error.contains("several servers"), "{error}");
+
+        let by_id = r#"[{"id":"00000000-0000-0000-0000-000000000004","address":"127.0.0.1:8300"}]"#;
+        assert_eq!(Vec::from_iter(recover(by_id).unwrap().voter_ids()), [400]);
     }
 
     #[test]
