@@ -19,7 +19,7 @@ use super::health::disk_full::watch_disk;
 use super::health::leadership::watch_leadership;
 use super::health::state_check::check_states;
 use super::limits::follow_rate_limit_entries;
-use super::membership::affiliation::{offer_summary, publish_cluster};
+use super::membership::affiliation::{offer_summary, publish_cluster, remote_server_at};
 use super::membership::formation::Formation;
 use super::membership::versions;
 use super::membership::wan::{PRIMARY_DATACENTER, WAN_JOIN_PORT, Wan};
@@ -37,7 +37,6 @@ use agent_config::{AclReplication, Bootstrap, Config};
 use agent_env::Env;
 use agent_gossip::{self, Gossip, Tags};
 use agent_leader::Duties;
-use agent_leader::peers::server_addr;
 use agent_local::Local;
 use agent_metrics::Metrics;
 use agent_raft::SharedStore;
@@ -264,12 +263,11 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     };
 
     if let Some(wan) = &membership.wan {
-        let (gossip, own) = (wan.gossip.clone(), config.datacenter.clone());
+        let lan = membership.lan.clone();
+        let wan = wan.gossip.clone();
         node.tls().set_datacenter_lookup(move |address| {
-            let members = gossip.members();
-            let found = members.iter().find(|m| server_addr(m) == Some(address))?;
-            let datacenter = found.tags.get("dc")?;
-            (datacenter != own).then(|| datacenter.to_owned())
+            let server = remote_server_at(&lan, &wan, address)?;
+            server.tags.get("dc").map(str::to_owned)
         });
     }
     node.spawn_timer(follow_servers(router.clone(), addresses));

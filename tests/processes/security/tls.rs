@@ -36,7 +36,11 @@ impl Authority {
 
     /// A new certificate with its key, in PEM form.
     pub(crate) fn issue(&self, role: &str, ip: &str) -> (String, String) {
-        let output = self.run(&["cert", "create", role, "-additional-ipaddress", ip]);
+        self.issue_with(&[role, "-additional-ipaddress", ip])
+    }
+
+    fn issue_with(&self, flags: &[&str]) -> (String, String) {
+        let output = self.run(&[&["cert", "create"], flags].concat());
         let saved: Vec<_> = output
             .lines()
             .filter_map(|line| line.strip_prefix("==> Saved "))
@@ -227,4 +231,36 @@ fn authorities_and_certificates_are_rotated_under_load_without_a_failed_request(
         "{refused}"
     );
     cluster["D"].cli(&["kv", "get", "load/0"]).success();
+}
+
+#[test]
+fn a_server_is_reached_at_the_former_address_of_another_datacenters_server() {
+    let mut cluster = Cluster::new();
+    let authority = Authority::new(&cluster, "ca");
+    write_authorities(&cluster, &authority.ca());
+    let start = |cluster: &mut Cluster, name: &str, datacenter: &str| {
+        write_certificate(
+            cluster,
+            name,
+            &authority.issue_with(&["-server", "-dc", datacenter]),
+        );
+        let file = format!("-config-file={}", write_config(cluster, name));
+        cluster[name].start(&["-server", "-bootstrap", "-datacenter", datacenter, &file]);
+        cluster[name].wait_for_leader();
+    };
+    start(&mut cluster, "A", "dc1");
+    cluster["C"].ip = cluster["B"].ip;
+
+    for (name, datacenter) in [("B", "dc2"), ("C", "dc3")] {
+        start(&mut cluster, name, datacenter);
+        cluster[name]
+            .cli(&["join", "-wan", &cluster.address("A")])
+            .success();
+        tests::eventually(&format!("A reaches {datacenter}"), || {
+            let reply = cluster["A"].get(&format!("/v1/catalog/nodes?dc={datacenter}"));
+            (reply.status == 200).then_some(()).ok_or(reply.text())
+        });
+        cluster[name].cli(&["leave"]).success();
+        cluster[name].wait_for_exit();
+    }
 }

@@ -11,7 +11,7 @@ use crate::Server;
 use agent_gossip::affiliation::{
     CLUSTER, LAST_RESTORE, MEMBER_OF, RESTORED_FROM, Summary, cluster_of,
 };
-use agent_gossip::{Gossip, Status};
+use agent_gossip::{Gossip, Member, Status};
 use agent_leader::peers::server_addr;
 use agent_state::HistoryEvent;
 
@@ -90,15 +90,24 @@ pub(super) fn expected_cluster(
     wan: Option<&Gossip>,
     address: SocketAddr,
 ) -> Option<Uuid> {
+    let remote = wan.and_then(|wan| remote_server_at(lan, wan, address));
+    cluster_of(&remote.unwrap_or_else(|| lan.local()).tags)
+}
+
+/// The server at `address`, if it belongs to another datacenter.
+pub(crate) fn remote_server_at(
+    lan: &Gossip,
+    wan: &Gossip,
+    address: SocketAddr,
+) -> Option<Arc<Member>> {
     let own = lan.local();
-    let remote = wan.into_iter().flat_map(Gossip::members);
-    let remote = remote.filter(|member| member.tags.get("dc") != own.tags.get("dc"));
-    let there = remote
-        .chain(lan.servers().to_vec())
-        .filter(|member| server_addr(member) == Some(address));
+    let is_remote = |member: &Arc<Member>| member.tags.get("dc") != own.tags.get("dc");
+    let remote = wan.members().into_iter().filter(is_remote);
+
     // A member that has failed may have had this address before.
-    match there.max_by_key(|member| member.status == Status::Alive) {
-        Some(member) if member.tags.get("dc") != own.tags.get("dc") => cluster_of(&member.tags),
-        _ => cluster_of(&own.tags),
-    }
+    remote
+        .chain(lan.servers().to_vec())
+        .filter(|member| server_addr(member) == Some(address))
+        .max_by_key(|member| member.status == Status::Alive)
+        .filter(is_remote)
 }
