@@ -86,6 +86,17 @@ fn prepare_reports_only_what_the_swap_would_change() {
         let is_wanted = |line: &str| line.starts_with("Error on A:") && line.contains(wanted);
         assert!(errors.lines().any(is_wanted), "{wanted}: {errors}");
     }
-    secure.write_file("A.json", &original);
-    prepare(&secure, "A").success();
+
+    let mut config: Value = serde_json::from_str(&original).unwrap();
+    config["auto_encrypt"] = json!({"allow_tls": true});
+    for verifies in [true, false] {
+        config["verify_incoming_https"] = json!(verifies);
+        secure.write_file("A.json", &config.to_string());
+        let output = prepare(&secure, "A");
+        let warns = output
+            .stderr
+            .contains("only those from the CA of tls.https");
+        assert_eq!(warns, verifies, "{output:?}");
+        output.success();
+    }
 }

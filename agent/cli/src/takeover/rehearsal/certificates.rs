@@ -115,6 +115,18 @@ pub(super) async fn check_apis(
             .any(|address| is_in_use(address, connected_ports));
         findings.add(is_needed, failure("grpc", error));
     }
+
+    let has_mesh_roots = config.auto_encrypt.tls || config.auto_encrypt.allow_tls;
+    for (name, has_listener, settings) in [
+        ("https", !config.https.is_empty(), Some(&config.tls.https)),
+        ("grpc", !grpc.is_empty(), config.tls.grpc.as_ref()),
+    ] {
+        if has_mesh_roots && has_listener && settings.is_some_and(|tls| tls.verify_incoming) {
+            findings.warnings.push(format!(
+                "With auto_encrypt, Consul also accepts client certificates from the mesh's CA, but the new agent accepts only those from the CA of tls.{name}. If applications present a mesh certificate there, give them one from 'agent tls cert create -cli'."
+            ));
+        }
+    }
     Ok(())
 }
 
