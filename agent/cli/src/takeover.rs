@@ -119,6 +119,9 @@ struct BackFlags {
     /// On a server: confirm that other datacenters do not write to this one
     #[arg(long)]
     ignore_datacenters: Option<bool>,
+    /// On a server: proceed although lost servers may have later writes
+    #[arg(long)]
+    ignore_servers: Option<bool>,
     /// Do not check Consul's configuration, the token, or that Consul has a record of the swap
     #[arg(long)]
     skip_checks: Option<bool>,
@@ -169,6 +172,7 @@ struct Step {
     wait: Duration,
     ignores_clients: bool,
     ignores_datacenters: bool,
+    ignores_servers: bool,
     skips_checks: bool,
     is_forced: bool,
 }
@@ -216,6 +220,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             let step = Step {
                 skips_checks: flags::on(flags.skip_checks),
                 ignores_datacenters: flags::on(flags.ignore_datacenters),
+                ignores_servers: flags::on(flags.ignore_servers),
                 ignores_clients: flags::on(flags.ignore_clients),
                 is_forced: flags::on(flags.force),
                 ..flags.step.load(io)?
@@ -245,6 +250,7 @@ impl StepFlags {
             wait: self.wait.0,
             ignores_clients: false,
             ignores_datacenters: false,
+            ignores_servers: false,
             skips_checks: false,
             is_forced: false,
         })

@@ -1,4 +1,4 @@
-//! `agent takeover back` in a federation, and after Consul has lost its data.
+//! `agent takeover back` in a federation, and after Consul or the new cluster has lost data.
 
 use std::fs;
 
@@ -85,4 +85,40 @@ fn a_consul_that_has_lost_its_log_gets_all_data() {
         succeed(&hosts, PRIMARY, "agent kv get -recurse app/"),
         "app/after:2\napp/before:1\n"
     );
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn a_cluster_that_has_lost_its_quorum_goes_back_only_with_a_confirmation() {
+    let (emptied, lost) = (2, 3);
+    let mut hosts = Hosts::start(3, 1);
+    for host in hosts.all() {
+        succeed(&hosts, host, ARM);
+    }
+    hosts
+        .run("ansible servers -a 'agent takeover swap'")
+        .success();
+    succeed(&hosts, PRIMARY, "agent kv put app/after 1");
+    succeed(&hosts, PRIMARY, "agent kv get -stale app/after");
+
+    // A server that starts with an empty log takes a new Raft ID, so only one voter is left.
+    hosts.on(lost, "systemctl poweroff").success();
+    hosts.servers.pop();
+    let empty =
+        "systemctl poweroff; rm -r /opt/consul/raft/wal /opt/consul/raft/snapshots; systemctl boot";
+    hosts.on(emptied, empty).success();
+    eventually("the empty server runs", || hosts.product(emptied));
+
+    let back =
+        |flags: &str| hosts.run(&format!("ansible servers -a 'agent takeover back {flags}'"));
+    eventually("the refusal names its remedy", || {
+        let output = back("-wait=5s");
+        assert_ne!(output.code, Some(0), "{output:?}");
+        let has_remedy = output.stderr.contains("add -ignore-servers");
+        has_remedy.then_some(()).ok_or(output.stderr)
+    });
+    back("-ignore-servers").success();
+
+    assert_eq!(hosts.product(emptied), Ok(Product::Consul));
+    assert_eq!(succeed(&hosts, emptied, "agent kv get app/after"), "1\n");
 }

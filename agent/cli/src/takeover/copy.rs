@@ -141,7 +141,11 @@ async fn take_turn(
             board.claim(node, index).await?;
             board.complete(cluster).await.map(|()| false)
         }
-        Verdict::Copy => {
+        Verdict::TooFewVoters if !step.ignores_servers => Err(Failure::Message(format!(
+            "Too few voters of the new cluster have returned with their data, so the others may have later writes than {}. If those servers are lost, add -ignore-servers to return without these writes",
+            names(&returned)
+        ))),
+        Verdict::Copy | Verdict::TooFewVoters => {
             let isolated = board.isolated().await?;
             members.retain(|member| member.tags.get("role").is_some_and(|role| role == "node"));
             let clients = members.into_iter().map(|member| member.name);

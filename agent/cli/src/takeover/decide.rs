@@ -27,6 +27,8 @@ pub(super) enum Verdict {
     NothingToCopy,
     /// The new cluster can commit nothing more, and this server has all that it has committed.
     Copy,
+    /// This server has the longest log of a majority of the servers, but the missing voters may have committed more.
+    TooFewVoters,
     /// More reports are needed, or another server must copy.
     Wait,
 }
@@ -45,10 +47,13 @@ pub(super) fn verdict(own: &Report, reports: &[Report], servers: usize) -> Verdi
         blocks_quorum(reports.iter().filter(is_covered).count(), voters.len())
     };
     // Without a majority of reports, this server could be a late one that joins a Consul cluster which is in use again.
-    let is_complete =
-        reports.len() > servers / 2 && !own.voters.is_empty() && own.voters.iter().all(covers);
-    if own.may_copy && own.has_seen_leader && is_complete {
+    let has_majority = reports.len() > servers / 2;
+    if !has_majority || !own.may_copy || !own.has_seen_leader || own.voters.is_empty() {
+        Verdict::Wait
+    } else if own.voters.iter().all(covers) {
         Verdict::Copy
+    } else if reports.iter().all(|report| report.last <= own.last) {
+        Verdict::TooFewVoters
     } else {
         Verdict::Wait
     }
@@ -90,6 +95,7 @@ mod tests {
                     let kept = |own: &Report| match verdict(own, &reports, ids.len()) {
                         Verdict::NothingToCopy => Some(0),
                         Verdict::Copy => Some(own.last.1),
+                        Verdict::TooFewVoters => panic!("all servers vote: {reports:?}"),
                         Verdict::Wait => None,
                     };
                     match reports.iter().filter_map(kept).min() {
@@ -105,12 +111,13 @@ mod tests {
     fn the_voters_in_the_log_count_and_not_those_of_the_swap() {
         for (voters, expected) in [
             (&[&[1, 3][..]][..], Verdict::Copy),
-            (&[&[1, 4, 5]], Verdict::Wait),
-            (&[&[1, 2, 3], &[1, 3, 4]], Verdict::Wait),
+            (&[&[1, 4, 5]], Verdict::TooFewVoters),
+            (&[&[1, 2, 3], &[1, 3, 4]], Verdict::TooFewVoters),
         ] {
             let reports = [report(1, 9, voters), report(2, 5, &[&[1, 2, 3]])];
             assert_eq!(verdict(&reports[0], &reports, 3), expected, "{voters:?}");
             assert_eq!(verdict(&reports[0], &reports[..1], 3), Verdict::Wait);
+            assert_eq!(verdict(&reports[1], &reports, 3), Verdict::Wait);
         }
     }
 }
