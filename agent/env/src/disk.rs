@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::bounded_file::{SIZE_MAX_BYTES, checked_size};
+use super::bounded_file::{self, SIZE_MAX_BYTES, checked_size};
 use super::shortage::sync_failed;
 
 mod monitored;
@@ -52,7 +52,7 @@ pub trait Disk: Send + Sync {
         DiskActivity::default()
     }
 
-    /// Reads a whole file of up to [`SIZE_MAX_BYTES`].
+    /// Reads a whole file of up to [`SIZE_MAX_BYTES`]. Needs no permission to write it.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let file = self.open(path)?;
         let mut bytes = vec![0; checked_size(file.len()?, SIZE_MAX_BYTES)?];
@@ -196,6 +196,10 @@ impl Disk for RealDisk {
     fn wants_threads(&self) -> bool {
         true
     }
+
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        bounded_file::read(path)
+    }
 }
 
 impl File for fs::File {
@@ -241,5 +245,31 @@ impl File for fs::File {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.metadata()?.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
+
+    #[test]
+    fn a_file_without_write_permission_is_read() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "content").unwrap();
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o444)).unwrap();
+
+        let as_ordinary_user = std::thread::spawn(move || {
+            // Capabilities belong to a thread. Without them, permissions also apply to root.
+            let mut sets = capabilities(None).unwrap();
+            sets.effective = CapabilitySet::empty();
+            set_capabilities(None, sets).unwrap();
+
+            let disk = crate::Env::real().disk;
+            assert!(disk.open(file.path()).is_err());
+            assert_eq!(disk.read(file.path()).unwrap(), b"content");
+        });
+        as_ordinary_user.join().unwrap();
     }
 }

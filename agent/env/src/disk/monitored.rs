@@ -172,6 +172,11 @@ impl<D: Disk> Disk for MonitoredDisk<D> {
         self.disk.wants_threads()
     }
 
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        self.calls
+            .record("read", parent(path), || self.disk.read(path))
+    }
+
     fn activity(&self) -> DiskActivity {
         let state = self.calls.lock();
         let oldest = state.pending.values().next();

@@ -67,7 +67,11 @@ impl Authorizer {
         let found = self.env.disk.read(&self.reset_file);
         let text = found.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         match text {
-            Err(_) => 0,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => 0,
+            Err(error) => {
+                tracing::error!(target: "acl", "bootstrap reset: cannot read {}: {error}", self.reset_file.display());
+                0
+            }
             Ok(text) => text.trim().parse().unwrap_or_else(|_| {
                 tracing::error!(target: "acl", "bootstrap reset: {} does not contain the reset index from the bootstrap error", self.reset_file.display());
                 0
