@@ -107,6 +107,10 @@ fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
     assert_refused(hosts.run(arm), "host1 is not prepared");
     hosts.run(prepare).success();
     assert_refused(hosts.run(swap), "host1 is not armed");
+    let new_name = hosts.path(late, "etc/consul.d/name.hcl");
+    fs::write(&new_name, r#"node_name = "renamed""#).unwrap();
+    assert_refused(hosts.on(late, "agent takeover arm"), "would be as renamed");
+    fs::remove_file(new_name).unwrap();
     hosts.run(arm).success();
     assert_refused(
         hosts.on(late, "agent takeover swap"),

@@ -36,6 +36,12 @@ pub(super) async fn arm(step: &Step, io: &mut Io<'_>) -> Result<String, Failure>
     }
 
     let consul = host.find_consul(step.client.clone()).await?;
+    ensure(consul.node == node, || {
+        format!(
+            "Consul runs as {}, but its next start would be as {node}. Restore the node name, or restart Consul.",
+            consul.node
+        )
+    })?;
     check(&host)?;
     host.record.servers = consul.servers().await?;
     let seen = host.see_servers().await;
