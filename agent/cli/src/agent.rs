@@ -392,7 +392,7 @@ fn layer(flags: AgentFlags) -> Result<Layer, Failure> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use agent_config::{Bootstrap, Config, Machine};
 
@@ -401,7 +401,7 @@ mod tests {
         super::parse(&args)
     }
 
-    fn config(line: &str) -> Config {
+    pub(crate) fn config(line: &str) -> Config {
         let parsed = parse(line).expect("valid flags");
         let machine = Machine {
             hostname: "host".into(),

@@ -11,6 +11,7 @@ use super::consul::Consul;
 use super::invocation::{Invocation, consul_pid};
 use crate::{Failure, validate};
 use agent_acl::DefaultPolicy;
+use agent_config::Config;
 use process::Process;
 
 mod certificates;
@@ -70,6 +71,9 @@ async fn check_host(consul: &Consul, findings: &mut Findings) -> Result<(), Fail
     let loaded = invocation.load()?;
     let config = &loaded.config;
     findings.warnings.extend(loaded.warnings);
+    findings
+        .warnings
+        .extend(restart_warnings(config, &consul.about));
 
     let is_lax = !config.acl.enabled || config.acl.default_policy == DefaultPolicy::Allow;
     if is_lax && !config.server && servers_have_acls(consul).await {
@@ -91,6 +95,32 @@ async fn check_host(consul: &Consul, findings: &mut Findings) -> Result<(), Fail
         .extend(tls.defect().map(|defect| defect.to_string()));
     certificates::check_rpc(consul, config, &tls, findings).await?;
     certificates::check_apis(config, &tls, &process.connected_ports, findings).await
+}
+
+/// Warnings about settings with which an agent works only until its next start.
+fn restart_warnings(config: &Config, about: &Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let acl = &config.acl;
+    if acl.enabled && !acl.enable_token_persistence && acl.tokens.for_agent().is_empty() {
+        warnings.push(
+            "This host's configuration has no agent token. The swap loses tokens from 'consul acl set-agent-token', because enable_token_persistence is off: add them to acl.tokens first.".to_owned(),
+        );
+    }
+
+    if !config.encryption.keyring_file && about["Stats"]["serf_lan"]["encrypted"] == "true" {
+        warnings.push(
+            "With disable_keyring_file, the new agent has only the gossip key in 'encrypt'. If you have rotated that key, put the current one there first.".to_owned(),
+        );
+    }
+
+    // Consul versions that retry such a join do not have this field.
+    let must_join = about["DebugConfig"]["StartJoinAddrsLAN"][0].is_string();
+    if config.server && config.join_before_bootstrap && must_join {
+        warnings.push(
+            "This Consul version exits if start_join or -join reaches no other agent, so a cancel or the way back could fail. Use retry_join instead.".to_owned(),
+        );
+    }
+    warnings
 }
 
 async fn servers_have_acls(consul: &Consul) -> bool {
@@ -150,6 +180,30 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn warns_of_settings_that_do_not_survive_a_restart() {
+        let old = json!({"DebugConfig": {"StartJoinAddrsLAN": ["a"]}, "Stats": {"serf_lan": {"encrypted": "true"}}});
+        for (flags, wanted) in [
+            ("-hcl=acl{enabled=true}", Some("set-agent-token")),
+            (r#"-hcl=acl{enabled=true,tokens{default="a"}}"#, None),
+            ("-hcl=acl{enabled=true,enable_token_persistence=true}", None),
+            ("-disable-keyring-file", Some("gossip key")),
+            ("-server -join=a", Some("retry_join")),
+            ("-server -retry-join=a", None),
+            ("-join=a", None),
+        ] {
+            let config =
+                crate::agent::tests::config(&format!("-data-dir=/d -bind=127.0.0.1 {flags}"));
+            let warnings = restart_warnings(&config, &old);
+            assert_eq!(warnings.len(), usize::from(wanted.is_some()), "{flags}");
+            assert!(
+                wanted.is_none_or(|text| warnings[0].contains(text)),
+                "{flags}"
+            );
+            assert!(config.acl.enabled || restart_warnings(&config, &json!({})).is_empty());
+        }
+    }
 
     #[test]
     fn warns_of_enterprise_and_other_datacenters() {
