@@ -101,9 +101,9 @@ async fn check_host(consul: &Consul, findings: &mut Findings) -> Result<(), Fail
 fn restart_warnings(config: &Config, about: &Value) -> Vec<String> {
     let mut warnings = Vec::new();
     let acl = &config.acl;
-    if acl.enabled && !acl.enable_token_persistence && acl.tokens.for_agent().is_empty() {
+    if acl.enabled && !acl.enable_token_persistence && acl.tokens.agent.0.is_empty() {
         warnings.push(
-            "This host's configuration has no agent token. The swap loses tokens from 'consul acl set-agent-token', because enable_token_persistence is off: add them to acl.tokens first.".to_owned(),
+            "This host's configuration has no agent token, and enable_token_persistence is off. If you have set tokens with 'consul acl set-agent-token', add them to acl.tokens, or the swap loses them.".to_owned(),
         );
     }
 
@@ -186,7 +186,7 @@ mod tests {
         let old = json!({"DebugConfig": {"StartJoinAddrsLAN": ["a"]}, "Stats": {"serf_lan": {"encrypted": "true"}}});
         for (flags, wanted) in [
             ("-hcl=acl{enabled=true}", Some("set-agent-token")),
-            (r#"-hcl=acl{enabled=true,tokens{default="a"}}"#, None),
+            (r#"-hcl=acl{enabled=true,tokens{agent="a"}}"#, None),
             ("-hcl=acl{enabled=true,enable_token_persistence=true}", None),
             ("-disable-keyring-file", Some("gossip key")),
             ("-server -join=a", Some("retry_join")),
