@@ -111,12 +111,24 @@ fn a_cluster_that_has_lost_its_quorum_goes_back_only_with_a_confirmation() {
 
     let back =
         |flags: &str| hosts.run(&format!("ansible servers -a 'agent takeover back {flags}'"));
-    eventually("the refusal names its remedy", || {
-        let output = back("-wait=5s");
-        assert_ne!(output.code, Some(0), "{output:?}");
-        let has_remedy = output.stderr.contains("add -ignore-servers");
-        has_remedy.then_some(()).ok_or(output.stderr)
-    });
+    let wait_for_refusal = |flags: &str, reason: &str| {
+        eventually(reason, || {
+            let output = back(&format!("-wait=5s {flags}"));
+            assert_ne!(output.code, Some(0), "{output:?}");
+            output
+                .stderr
+                .contains(reason)
+                .then_some(())
+                .ok_or(output.stderr)
+        });
+    };
+    wait_for_refusal("", "add -ignore-servers");
+
+    // The flag does not apply to a server that runs.
+    hosts.on(lost, "systemctl boot").success();
+    eventually("the lost server runs", || hosts.product(lost));
+    wait_for_refusal("-ignore-servers", "host3 may have later writes");
+    hosts.on(lost, "systemctl poweroff").success();
     back("-ignore-servers").success();
 
     assert_eq!(hosts.product(emptied), Ok(Product::Consul));

@@ -141,11 +141,11 @@ async fn take_turn(
             board.claim(node, index).await?;
             board.complete(cluster).await.map(|()| false)
         }
-        Verdict::TooFewVoters if !step.ignores_servers => Err(Failure::Message(format!(
-            "Too few voters of the new cluster have returned with their data, so the others may have later writes than {}. If those servers are lost, add -ignore-servers to return without these writes",
-            names(&returned)
-        ))),
-        Verdict::Copy | Verdict::TooFewVoters => {
+        verdict @ (Verdict::Copy | Verdict::TooFewVoters) => {
+            if verdict == Verdict::TooFewVoters {
+                check_lost(host, step, &returned).await?;
+            }
+
             let isolated = board.isolated().await?;
             members.retain(|member| member.tags.get("role").is_some_and(|role| role == "node"));
             let clients = members.into_iter().map(|member| member.name);
@@ -168,6 +168,27 @@ async fn take_turn(
             names(&returned)
         ))),
     }
+}
+
+/// Checks that the servers without a report do not respond, and that the user gives up their writes.
+async fn check_lost(host: &Host<'_>, step: &Step, returned: &[String]) -> Result<(), Failure> {
+    let seen = host.see_servers().await;
+    for (server, seen) in host.record.servers.iter().zip(&seen) {
+        let is_lost = matches!(seen, Seen::Unknown(_));
+        ensure(is_lost || returned.contains(&server.name), || {
+            format!(
+                "{} may have later writes, and has not returned",
+                server.name
+            )
+        })?;
+    }
+
+    ensure(step.ignores_servers, || {
+        format!(
+            "Too few voters have returned with their data, so a missing server may have later writes ({}). If it is lost, keep it stopped, and add -ignore-servers to return without these writes",
+            host.describe(&seen)
+        )
+    })
 }
 
 /// Makes Consul's data equal to this server's last state in the new cluster.
