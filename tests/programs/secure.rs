@@ -72,6 +72,9 @@ impl Secure {
                 flags.extend(["-server", "-bootstrap-expect=3"]);
             }
             secure.cluster[name].start(&flags);
+            if name == CLIENT {
+                secure.wait_for_client(&flags);
+            }
         }
         secure.cluster.leader_among(&SERVERS);
         if token.is_none() {
@@ -86,6 +89,19 @@ impl Secure {
             });
         }
         secure
+    }
+
+    /// Waits until the client responds. Consul 1.7.3 can crash in a race at its start, and is then started again.
+    fn wait_for_client(&mut self, flags: &[&str]) {
+        let client = &mut self.cluster[CLIENT];
+        eventually("the client responds", || {
+            if !client.is_running() {
+                let (_, log) = client.wait_for_exit();
+                assert!(log.count(".monitorACLMode(") > 0, "{:?}", log.lines());
+                client.start(flags);
+            }
+            client.http().get("/v1/agent/self")
+        });
     }
 
     pub(crate) fn tls(&self, arguments: &[&str]) {
