@@ -254,6 +254,8 @@ mod tests {
 
     use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 
+    use super::{Disk as _, MonitoredDisk, RealDisk};
+
     #[test]
     fn a_file_without_write_permission_is_read() {
         let file = tempfile::NamedTempFile::new().unwrap();
@@ -266,7 +268,7 @@ mod tests {
             sets.effective = CapabilitySet::empty();
             set_capabilities(None, sets).unwrap();
 
-            let disk = crate::Env::real().disk;
+            let disk = MonitoredDisk::new(RealDisk);
             assert!(disk.open(file.path()).is_err());
             assert_eq!(disk.read(file.path()).unwrap(), b"content");
         });
