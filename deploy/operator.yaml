@@ -8,7 +8,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -17,7 +17,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources: [consulclusters]
@@ -134,7 +134,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources:
@@ -164,7 +164,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources:
@@ -190,7 +190,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -209,7 +209,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -227,7 +227,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -246,7 +246,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 spec:
   selector:
     app.kubernetes.io/name: consulcluster-operator
@@ -264,7 +264,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 spec:
   replicas: 1
   # The old pod releases the Lease when it ends, so a second one would not help during an update.
@@ -294,12 +294,12 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator
-          image: "ghcr.io/consulcluster/operator:0.6.0"
+          image: "ghcr.io/consulcluster/operator:0.7.0"
           imagePullPolicy: IfNotPresent
           args: [run, --lease-name, consulcluster-operator]
           env:
             - name: OPERATOR_AGENT_IMAGE
-              value: "ghcr.io/consulcluster/agent:0.6.0"
+              value: "ghcr.io/consulcluster/agent:0.7.0"
             - name: OPERATOR_LEADER_ELECT
               value: "true"
             - name: OPERATOR_LOG
