@@ -17,7 +17,7 @@ fn folder() -> PathBuf {
 }
 
 /// The release before this one, which `make test-e2e` builds.
-pub const LAST_RELEASE: &str = "0.5.0";
+pub const LAST_RELEASE: &str = "0.6.0";
 
 /// Path of the agent of an earlier release.
 ///

@@ -1,4 +1,4 @@
-//! No edit of the spec costs the quorum. With `OPERATOR_TAG=0.5.0`, these tests use the last release.
+//! No edit of the spec costs the quorum. With `OPERATOR_TAG=0.6.0`, these tests use the last release.
 
 use std::process::Command;
 
@@ -253,7 +253,7 @@ fn an_upgrade_of_the_operator_in_a_rollout_restarts_no_server_twice() {
     assert_eq!(half_way.difference(&before).count(), 1);
 
     env.helm("upgrade", &[]);
-    // Only today's operator can read a spec with this field.
+    // A new generation, which only the new operator can have observed.
     spec["updatePolicy"]["progressDeadlineSeconds"] = json!(3600);
     env.apply("c", spec.clone());
     wait_for("the new operator has reconciled", || {
