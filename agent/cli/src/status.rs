@@ -21,6 +21,9 @@ const CRITICAL: u8 = 2;
 /// Exit code if there are only warnings.
 const WARNING: u8 = 3;
 
+/// Age of its last response to the leader from which an unhealthy server no longer counts as alive.
+const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
+
 /// What to do if a valid token is refused.
 const WITHOUT_SERVERS: &str = "Only a server with data can resolve a token. If this agent reaches none, run the command on such a server. If none is alive, use the token of acl.tokens.agent_recovery, which SIGHUP loads from the configuration.";
 
@@ -74,6 +77,7 @@ struct Server {
     release: String,
     status: String,
     healthy: bool,
+    last_contact: String,
     last_term: Option<u64>,
     last_index: Option<u64>,
 }
@@ -180,6 +184,14 @@ fn state_facts(usage: &StateUsage) -> Vec<Vec<String>> {
     rows
 }
 
+impl Server {
+    /// Whether this is a voter that runs. One that lags behind is unhealthy, but still responds to the leader.
+    fn is_live_voter(&self) -> bool {
+        let responds = duration::parse(&self.last_contact).is_ok_and(|age| age < CONTACT_AGE_MAX);
+        self.status != "non-voter" && (self.healthy || responds)
+    }
+}
+
 impl Diagnosis {
     /// Whether the quorum depends on the server that has answered, because another one is down.
     pub(super) fn is_essential(&self) -> bool {
@@ -206,7 +218,13 @@ impl Diagnosis {
             "" => release,
             node => format!("{node}, {release}"),
         };
-        let quorum = format!("{} of {} voters", self.quorum, self.voters);
+        let alive = self.servers.iter().filter(|server| server.is_live_voter());
+        let quorum = format!(
+            "{} of {} voters alive, {} needed",
+            alive.count(),
+            self.voters,
+            self.quorum
+        );
         let tolerance = self.failure_tolerance.to_string();
         let known = |is_known: bool, text| if is_known { text } else { "-" };
         let mut facts = vec![
@@ -273,6 +291,17 @@ impl Diagnosis {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_voter_that_lags_is_alive_and_a_silent_one_is_not() {
+        let response = r#"{"Leader": "s1", "Voters": 3, "Quorum": 2, "Servers": [
+            {"Status": "leader", "Healthy": true},
+            {"Status": "voter", "Healthy": false, "LastContact": "12ms"},
+            {"Status": "voter", "Healthy": false, "LastContact": "1m3s"},
+            {"Status": "non-voter", "Healthy": true}]}"#;
+        let screen = serde_json::from_str::<Diagnosis>(response).unwrap().print();
+        assert!(screen.contains("2 of 3 voters alive, 2 needed"), "{screen}");
+    }
 
     #[test]
     fn the_response_of_release_0_2_0_is_printed() {

@@ -12,6 +12,8 @@ test("overview shows the leader and every server", async (context) => {
   }
   const leader = peers.Servers.find((/** @type {{Leader: boolean}} */ server) => server.Leader);
   await row(leader.Node).filter({ hasText: "leader" }).waitFor();
+  const voters = peers.Servers.length;
+  await page.getByText(`${voters} of ${voters} voters alive, ${Math.floor(voters / 2) + 1} needed`).waitFor();
   assert.match(page.url(), /\/ui\/dc1\/overview$/);
   const { History } = await api("GET", "/v1/internal/ui/cluster");
   const formed = page.getByRole("listitem").filter({ hasText: History[0].Text }).locator("time").first();

@@ -108,15 +108,24 @@ function verdict({ Catalog }) {
   return notice("info", health("passing", "All servers are healthy."), " ", catalogVerdict(Catalog));
 }
 
+/**
+ * Whether a server is a voter that runs. One that lags behind is unhealthy, but has responded within the last second.
+ * @param {Cluster["Servers"][0]} server
+ */
+function isLiveVoter({ Status, Healthy, LastContact }) {
+  return Status !== "non-voter" && (Healthy || /^(0s|\d+ms)$/.test(LastContact));
+}
+
 /** @param {Cluster} cluster */
-function raftCard({ Leader, Voters, Quorum, FailureTolerance }) {
+function raftCard({ Leader, Voters, Quorum, FailureTolerance, Servers }) {
+  const alive = Servers.filter(isLiveVoter).length;
   return h(
     "section",
     { class: "tile" },
     h("h2", null, "Raft"),
     facts([
       ["Leader", Leader || health("critical", "none")],
-      ["Quorum", Voters > 0 ? `${Quorum} of ${Voters}` : UNKNOWN],
+      ["Quorum", Voters > 0 ? `${alive} of ${Voters} voters alive, ${Quorum} needed` : UNKNOWN],
       ["Failure tolerance", Leader ? number(FailureTolerance) : UNKNOWN],
     ]),
   );
