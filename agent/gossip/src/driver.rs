@@ -112,6 +112,10 @@ pub(crate) enum Command {
     KnownServers {
         reply: oneshot::Sender<Vec<(Uuid, KnownServer)>>,
     },
+    /// Returns the gossip addresses of the remembered servers, and of those from before a leave.
+    RememberedAddresses {
+        reply: oneshot::Sender<BTreeMap<Uuid, SocketAddr>>,
+    },
     /// An exchange that the driver started has ended.
     Exchanged {
         purpose: ExchangePurpose,
@@ -210,6 +214,8 @@ pub(crate) struct Driver {
     sized_for: Size,
     known_members: BTreeMap<Uuid, KnownMember>,
     known_servers: KnownServers,
+    /// The servers that this node knew when it left, until it meets a server again.
+    former_servers: KnownServers,
     /// The clusters that this client has left to follow a restore, the oldest first.
     former_clusters: Vec<Uuid>,
     writer: Writer,
@@ -302,6 +308,7 @@ impl Driver {
             sized_for: Size::of(1),
             known_members: snapshot.members,
             known_servers: snapshot.servers,
+            former_servers: snapshot.former_servers,
             former_clusters: snapshot.former_clusters,
             writer,
             snapshot_due: false,
@@ -427,6 +434,10 @@ impl Driver {
             Command::KnownMembers { reply } => {
                 let members = self.known_members.clone().into_iter().collect();
                 let _ = reply.send(members);
+            }
+            Command::RememberedAddresses { reply } => {
+                let servers = self.former_servers.iter().chain(self.known_servers.iter());
+                let _ = reply.send(servers.map(|(id, server)| (id, server.addr)).collect());
             }
             Command::KnownServers { reply } => {
                 let servers = self.known_servers.iter().map(|(id, one)| (id, one.clone()));

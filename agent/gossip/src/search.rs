@@ -1,6 +1,7 @@
 //! Looks for nodes outside the member list: who is at a join address, and whether a client's servers are all lost.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use futures::StreamExt as _;
@@ -21,6 +22,12 @@ impl Gossip {
     pub async fn known_servers(&self) -> Vec<KnownServer> {
         let known = self.ask(|reply| Command::KnownServers { reply }).await;
         known.into_iter().flatten().map(|(_, one)| one).collect()
+    }
+
+    /// The gossip addresses of the remembered servers by node ID, including the servers that this node knew before it left.
+    pub async fn remembered_addresses(&self) -> BTreeMap<Uuid, SocketAddr> {
+        let addresses = self.ask(|reply| Command::RememberedAddresses { reply });
+        addresses.await.unwrap_or_default()
     }
 
     /// The nodes at `address` that are not living members, each with the address at which it has answered. Changes

@@ -46,6 +46,10 @@ pub(crate) struct Snapshot {
     /// The servers, however long ago they failed. Since release 0.4.0.
     #[serde(default, skip_serializing_if = "KnownServers::is_empty")]
     pub(crate) servers: KnownServers,
+    /// The servers that this node knew when it left, until it meets a server again. They are never contacted, and only
+    /// appear in the advice to join. Since release 0.7.0.
+    #[serde(default, skip_serializing_if = "KnownServers::is_empty")]
+    pub(crate) former_servers: KnownServers,
     /// IDs of the last user events, which other members may still be sending after a restart. Since release 0.5.0.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub(crate) events: VecDeque<Uuid>,
@@ -75,6 +79,7 @@ impl Snapshot {
             cluster: None,
             former_clusters: Vec::new(),
             servers: KnownServers::default(),
+            former_servers: KnownServers::default(),
             events: VecDeque::new(),
         }
     }

@@ -10,7 +10,6 @@ use tokio::sync::mpsc;
 use super::affiliation::{MEMBER_OF, is_server};
 use super::driver::{Command, Driver, Parts};
 use super::encryption::{EncryptedSocket, Sealer};
-use super::known_servers::KnownServers;
 use super::snapshot::{self, Snapshot, Writer};
 use super::{Gossip, Settings, Shared, StartError, codec, sync};
 use agent_env::{Datagrams, Env, Listener, Shortage, write_atomic};
@@ -184,7 +183,9 @@ fn open_snapshot(env: &Env, settings: &Settings) -> io::Result<(Snapshot, bool)>
     let may_rejoin = !snapshot.left || settings.rejoin_after_leave;
     if !may_rejoin {
         snapshot.members.clear();
-        snapshot.servers = KnownServers::default();
+        if !snapshot.servers.is_empty() {
+            snapshot.former_servers = std::mem::take(&mut snapshot.servers);
+        }
     }
     snapshot.forget_dead_members(settings.reconnect_timeout);
     snapshot.generation = now.max(snapshot.generation.saturating_add(1));

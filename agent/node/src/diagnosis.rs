@@ -10,6 +10,7 @@ mod non_voters;
 pub mod observed;
 mod outage;
 mod proxies;
+mod quorum;
 mod quota;
 mod servers;
 mod sync;
@@ -23,7 +24,7 @@ use agent_leader::autopilot::ServerHealth;
 use agent_tls::expiry::{ROTATE_CA, date, is_due};
 use agent_types::diagnosis::Severity::{Critical, Warning};
 use agent_types::diagnosis::{CatalogHealth, Kind, Problem, Step, quote};
-pub use outage::survivor;
+pub use quorum::survivor;
 
 /// Most names in a list. More are counted.
 const NAMES_MAX: usize = 5;
@@ -84,6 +85,13 @@ pub fn problems(
     }
     found.sort_by_key(|problem| problem.severity);
     found
+}
+
+/// The problem that explains why a server has no leader, for its log.
+pub(crate) fn missing_leader(observed: &ClusterObservations, unix_ms: u64) -> Option<Problem> {
+    let kinds = [Kind::NoLeader, Kind::QuorumLost, Kind::DiskStalled];
+    let mut found = problems(observed, &observed::servers(observed), unix_ms).into_iter();
+    found.find(|problem| kinds.contains(&problem.kind))
 }
 
 /// The remedy in a pod of the ConsulCluster `NAMESPACE/NAME`.

@@ -5,6 +5,7 @@ pub(super) mod disk_full;
 pub(super) mod leadership;
 pub(super) mod liveness;
 pub(super) mod observations;
+pub(super) mod outage;
 pub(super) mod ready;
 pub(super) mod server_status;
 pub(super) mod state_check;

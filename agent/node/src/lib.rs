@@ -37,9 +37,10 @@ pub use agent_rpc::{
 };
 pub use health::Health;
 pub use health::alarms::Cause;
-pub use health::leadership::{Obstacle, ObstacleKind};
+pub use health::leadership::Obstacle;
 pub use health::liveness::VitalTask;
 pub use health::observations::ClusterObservations;
+pub use health::server_status::KnownAddress;
 pub use limits::Limiter;
 pub use local::ReloadError;
 pub use membership::Membership;

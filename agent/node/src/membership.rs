@@ -79,6 +79,14 @@ impl Membership {
         self.lan.servers()
     }
 
+    /// Whether the WAN pool knows a server of another datacenter at this address.
+    pub(crate) fn is_in_other_datacenter(&self, address: SocketAddr) -> bool {
+        let wan = self.wan.as_ref();
+        wan.is_some_and(|wan| {
+            affiliation::remote_server_at(&self.lan, &wan.gossip, address).is_some()
+        })
+    }
+
     /// The servers, and the members that are peers in this Raft status.
     pub(crate) fn servers_and_peers(&self, status: &agent_raft::Status) -> Vec<Arc<Member>> {
         let peers = status.peers.values().map(|peer| peer.node_id);

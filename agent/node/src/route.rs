@@ -619,6 +619,18 @@ impl<'a> Route<'a> {
         }
     }
 
+    /// Sends an anonymous request to an address, even if the server there is thought to be down.
+    pub(crate) async fn ask_directly(
+        self,
+        server: SocketAddr,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<Response, transport::Error> {
+        let pool = &self.router.rpc_pool;
+        pool.expect_back(server);
+        request.send(pool, server, timeout).await
+    }
+
     /// Whether this agent is a server of this route's datacenter, and the command is bad news in its state.
     pub fn is_bad_news(self, command: &Command) -> bool {
         let server = self.server();

@@ -17,6 +17,7 @@ use uuid::Uuid;
 use super::events::user_events::follow_user_events;
 use super::health::disk_full::watch_disk;
 use super::health::leadership::watch_leadership;
+use super::health::outage::watch_outages;
 use super::health::state_check::check_states;
 use super::limits::follow_rate_limit_entries;
 use super::membership::affiliation::{offer_summary, publish_cluster, remote_server_at};
@@ -355,6 +356,7 @@ impl Node {
         self.spawn(publish_cluster(server.clone()));
         self.spawn(membership.clone().report_incompatible_clients());
         self.spawn(watch_leadership(server.clone()));
+        self.spawn(watch_outages(self.clone(), server.clone()));
         self.spawn(watch_leader_contact(server.clone()));
         let (mut join, consensus) = (join_attempted.clone(), server.consensus.clone());
         self.spawn(async move {

@@ -105,6 +105,15 @@ impl Error {
         )
     }
 
+    /// Whether the server at the address belongs to another cluster.
+    pub fn is_other_cluster(&self) -> bool {
+        let Error::Connect { source, .. } = self else {
+            return false;
+        };
+        let cause = source.get_ref();
+        cause.is_some_and(|cause| cause.is::<handshake::OtherCluster>())
+    }
+
     /// Whether the other side uses another protocol version.
     pub fn is_other_version(&self) -> bool {
         matches!(self, Error::Version { .. } | Error::Foreign(_))

@@ -41,6 +41,10 @@ fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
     );
     assert!(screen.contains("(stale)"), "{screen}");
     assert!(
+        screen.contains("  2 of 5 voters alive, 3 needed\n"),
+        "{screen}"
+    );
+    assert!(
         status(&cluster, "B").unwrap()["Servers"]
             .as_array()
             .unwrap()
@@ -73,6 +77,49 @@ fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
         cluster["A"].value("late", "consistent").as_deref(),
         Some("1")
     );
+}
+
+/// The last step of the manual bootstrap, without `-retry-join`.
+#[test]
+fn a_server_that_has_left_is_told_to_join_and_is_recovered_only_while_the_others_are_gone() {
+    let mut cluster = Cluster::bootstrapped();
+    cluster["A"].interrupt();
+    cluster.wait_for_voters(&["B", "C"]);
+    cluster["A"].start(&["-server"]);
+
+    let logged = cluster["A"].wait_for_line("needs no recovery").text;
+    let join = format!(
+        "agent join {}:8301 {}:8301",
+        cluster.address("B"),
+        cluster.address("C")
+    );
+    assert!(logged.contains(&join), "{logged}");
+    assert!(!cluster["A"].stdout().contains("raft recover"));
+    let refusal = shell(&cluster, "A", RECOVER).failure();
+    assert!(refusal.contains("has not joined B, C"), "{refusal}");
+
+    // Frozen servers do not answer, and yet they are not lost.
+    for name in ["B", "C"] {
+        cluster[name].signal(Signal::STOP);
+    }
+    let refusal = shell(&cluster, "A", RECOVER).failure();
+    assert!(refusal.contains("which process listens"), "{refusal}");
+
+    for name in ["B", "C"] {
+        cluster[name].kill();
+    }
+    shell(&cluster, "A", RECOVER).success();
+
+    // Their leader never contacts A, which must find out by itself that the recovery would form a second cluster.
+    for name in ["B", "C"] {
+        cluster[name].start(&["-server"]);
+    }
+    cluster["A"].wait_for_line("the quorum is back");
+    cluster["A"].kill();
+    cluster["A"].start(&["-server"]);
+    let remedy = wait_for_problem(&cluster, "A", "no-leader", "has not joined B, C");
+    remedy.run(&cluster, 1).success();
+    cluster.wait_for_voters(&SERVERS);
 }
 
 /// A backup that copies file by file may have a record of commits that is newer than its log.

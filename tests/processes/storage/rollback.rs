@@ -207,9 +207,10 @@ fn servers_that_cannot_elect_a_leader_name_the_missing_one() {
         cluster[name].interrupt();
     }
     cluster["B"].start(&["-server"]);
+    let line = cluster["B"].wait_for_line("The state of C is unknown").text;
+    let join = format!("`agent join {}", cluster.address("C"));
+    assert!(line.contains(&join), "{line}");
     let missing = format!("C ({})", cluster["C"].server_address());
-    let line = cluster["B"].wait_for_line("Voters that are not alive").text;
-    assert!(line.contains(&missing), "{line}");
     let ready = cluster["B"].get("/v1/agent/ready").text();
     assert!(ready.contains(&missing), "{ready}");
 }

@@ -159,6 +159,9 @@ impl Driver {
         }
         snapshot.members = self.known_members.clone();
         snapshot.servers = self.known_servers.clone();
+        if self.known_servers.is_empty() {
+            snapshot.former_servers = self.former_servers.clone();
+        }
         snapshot.events = self.metadata.lock().user.delivered.clone();
         snapshot
     }

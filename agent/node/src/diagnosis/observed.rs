@@ -37,9 +37,11 @@ fn unled(server: &RaftServer, observed: &ClusterObservations) -> ServerHealth {
         last_contact: None,
         last_term: status.map_or(0, |status| status.last_term),
         last_index: status.map_or(0, |status| status.last_index),
-        // A server that has lost its Raft data cannot vote.
-        healthy: member.is_some_and(|member| member.status == Status::Alive)
-            && status.is_none_or(|status| status.last_index > 0),
+        // An answer counts more than gossip. A server that has lost its Raft data cannot vote.
+        healthy: match status {
+            Some(status) => status.last_index > 0,
+            None => member.is_some_and(|member| member.status == Status::Alive),
+        },
         voter: server.voter,
         stable_since_ms: 0,
     }

@@ -1,106 +1,33 @@
-//! Why there is no leader, and which server a recovery continues with.
+//! Why there is no leader, and the remedy. The log, `agent status` and the web interface all show this problem.
 
-use std::cmp::Reverse;
+use std::net::SocketAddr;
+
+use uuid::Uuid;
 
 use super::list;
 use super::non_voters::renew_raft_id;
-use super::observed::{member, quorum, status};
-use crate::{ClusterObservations, ObstacleKind};
+use super::observed::{member, status};
+use super::quorum::{self, Voters, has_diverged, is_stuck, is_up, silent, survivor, voter_sets};
+use crate::{ClusterObservations, Obstacle};
 use agent_gossip::affiliation::CLUSTER;
 use agent_gossip::{Member, Status};
 use agent_leader::autopilot::ServerHealth;
 use agent_leader::bootstrap::{Reason, first_voters};
 use agent_leader::peers::server_addr;
-use agent_types::alarm::AlarmKind;
 use agent_types::diagnosis::{Kind, Problem, Severity, Step, Survivor};
-
-/// Whether a server takes part in elections, as far as this agent can tell.
-fn is_up(observed: &ClusterObservations, server: &ServerHealth) -> bool {
-    status(observed, server.id).map_or(server.healthy, |status| status.last_index > 0)
-}
-
-/// Numbers of the voters that are up, and of all.
-fn voters(observed: &ClusterObservations, servers: &[ServerHealth]) -> (usize, usize) {
-    let voters = servers.iter().filter(|server| server.voter);
-    let up = voters.clone().filter(|server| is_up(observed, server));
-    (up.count(), voters.count())
-}
-
-fn has_diverged(observed: &ClusterObservations) -> bool {
-    let mut alarms = observed.alarms.iter();
-    alarms.any(|(alarm, _)| alarm.kind == AlarmKind::DivergedHistory)
-}
-
-/// Whether the servers that are up elect nobody, even if they are a majority.
-fn is_stuck(observed: &ClusterObservations) -> bool {
-    match observed.obstacle.as_ref().map(|found| found.kind) {
-        Some(ObstacleKind::Stuck) => true,
-        Some(ObstacleKind::Behind(committed)) => {
-            let mut logs = observed.statuses.iter();
-            silent(observed).is_empty()
-                && logs
-                    .all(|log| log.last_term < committed.term || log.last_index < committed.index)
-        }
-        Some(ObstacleKind::Local | ObstacleKind::Other) | None => false,
-    }
-}
-
-fn is_quorum_lost(observed: &ClusterObservations, servers: &[ServerHealth]) -> bool {
-    let (up, all) = voters(observed, servers);
-    let kind = observed.obstacle.as_ref().map(|found| found.kind);
-    observed.health.is_none()
-        && (up < quorum(all) || is_stuck(observed))
-        && kind != Some(ObstacleKind::Local)
-        && !has_diverged(observed)
-        && !observed.statuses.iter().any(|status| status.has_leader)
-}
-
-/// Names of the servers with data that are alive, and have not said where their logs end. Gossip also knows those that
-/// were added after this server's Raft configuration was written.
-fn silent(observed: &ClusterObservations) -> Vec<&str> {
-    let silent = observed.members.iter().filter(|member| {
-        member.status == Status::Alive
-            && member.tags.contains_key(CLUSTER)
-            && status(observed, member.id).is_none()
-    });
-    silent.map(|member| member.name.as_str()).collect()
-}
-
-/// The remaining server with the highest last term, then index. By the rules of Raft it has every entry that any of the
-/// others knows to be committed. Of equals, every agent chooses the same, so that two people do not recover two.
-pub fn survivor(observed: &ClusterObservations, servers: &[ServerHealth]) -> Option<Survivor> {
-    // The operator has a recovery of its own.
-    if observed.owner.is_some()
-        || !is_quorum_lost(observed, servers)
-        || !silent(observed).is_empty()
-    {
-        return None;
-    }
-    let statuses = observed.statuses.iter().filter(|own| own.last_index > 0);
-    let candidates = statuses.filter_map(|own| Some((own, member(observed, own.id)?)));
-    let (own, best) = candidates
-        .max_by_key(|(own, member)| (own.last_term, own.last_index, Reverse(&member.name)))?;
-    Some(Survivor {
-        name: best.name.clone(),
-        id: best.id,
-        address: server_addr(best)?,
-        last_term: own.last_term,
-        last_index: own.last_index,
-    })
-}
 
 /// The problem of an agent that knows no leader.
 pub(super) fn problem(observed: &ClusterObservations, servers: &[ServerHealth]) -> Problem {
-    let (up, all) = voters(observed, servers);
-    if all == 0 {
+    let voters = Voters::count(observed, servers);
+    if voters.total == 0 {
         return no_servers(observed);
     }
-    let (node, obstacle) = (&observed.node, observed.obstacle.as_ref());
-    let own = servers.iter().find(|server| server.name == *node);
-    if own
-        .and_then(|own| status(observed, own.id))
-        .is_some_and(|own| own.has_leader)
-    {
+
+    let node = &observed.node;
+    let has_leader =
+        |server: &&ServerHealth| status(observed, server.id).is_some_and(|own| own.has_leader);
+    let with_leader: Vec<_> = servers.iter().filter(has_leader).collect();
+    if with_leader.iter().any(|server| server.name == *node) {
         let what =
             format!("{node} has a leader, which did not report the health of the servers in time.");
         let steps = vec![Step::manual(
@@ -109,61 +36,169 @@ pub(super) fn problem(observed: &ClusterObservations, servers: &[ServerHealth]) 
         return Problem::new(Kind::NoLeader, Severity::Warning, what, steps);
     }
     if has_diverged(observed) {
-        let what = format!(
+        let mut what = format!(
             "No cluster leader on {node}, whose history differs from that of other servers."
+        );
+        what.extend(
+            observed
+                .obstacle
+                .iter()
+                .map(|obstacle| format!(" {obstacle}")),
         );
         let steps = vec![Step::manual("Resolve the diverged history first.")];
         return Problem::new(Kind::NoLeader, Severity::Critical, what, steps);
     }
-    if is_quorum_lost(observed, servers) {
-        let needed = quorum(all);
-        let mut what = format!("No cluster leader: {up} of {all} voters alive, {needed} needed.");
-        let stuck = obstacle.filter(|_| is_stuck(observed));
-        what.extend(stuck.map(|found| format!(" {}", found.what)));
-        let mut steps = bring_back(observed, servers);
-        steps.extend(recovery(observed, servers));
-        return Problem::new(Kind::QuorumLost, Severity::Critical, what, steps);
+    if quorum::is_lost(observed, servers) {
+        return quorum_lost(observed, servers, voters);
     }
-    let has_leader =
-        |server: &&ServerHealth| status(observed, server.id).is_some_and(|own| own.has_leader);
-    let (what, remedy) = match (obstacle, servers.iter().find(has_leader)) {
-        (Some(found), _) if found.kind == ObstacleKind::Local => (
-            format!("No cluster leader on {node}. {}", found.what),
-            Step::manual(found.remedy),
+
+    let (what, steps) = match (&observed.obstacle, with_leader.first()) {
+        (Some(obstacle @ Obstacle::Blocked(_)), _) => (
+            format!("No cluster leader on {node}. {obstacle}"),
+            vec![Step::manual(
+                "Open its server port (8300 by default) in the firewall, and check the address that it advertises.",
+            )],
         ),
+        (Some(obstacle @ Obstacle::Superseded(_)), _) => (
+            format!("No cluster leader on {node}. {obstacle}"),
+            vec![Step::manual(
+                "Join it to the recovered cluster; if that refuses it, run `agent operator raft set-aside -node=NAME` on it. If it was meant to take part in the recovery, give it the same `raft/peers.json`.",
+            )],
+        ),
+        _ if !observed.unjoined.is_empty() => not_joined(observed),
         (_, Some(other)) => (
             format!(
                 "No cluster leader on {node}, although {} has one.",
                 other.name
             ),
-            Step::manual(format!(
+            vec![Step::manual(format!(
                 "Wait a few seconds. If this lasts, allow TCP between {node} and the server port of every server, in both directions."
-            )),
+            ))],
         ),
-        _ => (
-            format!(
-                "No cluster leader: an election is under way, with {up} of {all} voters alive."
-            ),
-            Step::manual(
+        (_, None) => (
+            format!("No cluster leader: an election is under way, with {voters}."),
+            vec![Step::manual(
                 "Wait a few seconds. If this lasts, run `agent status` on each server: it reports a disk that is full or stalled, and a server port that others cannot reach.",
-            ),
+            )],
         ),
     };
-    Problem::new(Kind::NoLeader, Severity::Critical, what, vec![remedy])
+    Problem::new(Kind::NoLeader, Severity::Critical, what, steps)
 }
 
-/// The steps that bring missing voters back.
-fn bring_back(observed: &ClusterObservations, servers: &[ServerHealth]) -> Vec<Step> {
-    let missing = servers.iter().filter(|s| s.voter && !is_up(observed, s));
-    let (empty, down): (Vec<_>, Vec<_>) =
-        missing.partition(|server| status(observed, server.id).is_some());
+/// The description and the remedy if servers may be running outside this agent's gossip pool, as after a leave.
+fn not_joined(observed: &ClusterObservations) -> (String, Vec<Step>) {
+    let node = &observed.node;
+    let names: Vec<_> = observed
+        .unjoined
+        .iter()
+        .map(|server| &server.name)
+        .collect();
+    let names = list(&names);
+    let mut what = format!("No cluster leader on {node}, which has not joined {names}.");
+    if observed.statuses.iter().any(|status| status.has_leader) {
+        what.push_str(" The cluster has a leader, and needs no recovery.");
+    }
+
+    let addresses: Vec<String> = observed
+        .unjoined
+        .iter()
+        .map(|server| join_address(observed, server.id, server.address))
+        .collect();
+    let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
+    let mut steps = vec![Step::agent(
+        format!("Join {node} to the cluster, and set `retry_join` for its next start:"),
+        "join",
+        &addresses,
+    )];
+
+    let unanswered: Vec<SocketAddr> = observed
+        .unjoined
+        .iter()
+        .filter(|server| status(observed, server.id).is_none())
+        .map(|server| server.address)
+        .collect();
+    if !unanswered.is_empty() {
+        let addresses: Vec<String> = unanswered.iter().map(ToString::to_string).collect();
+        steps.push(Step::manual(format!(
+            "If the join fails, find out which process listens at {}. A recovery is refused until that process has joined or stopped.",
+            list(&addresses)
+        )));
+    }
+    (what, steps)
+}
+
+/// The argument of `agent join` for a server. Its gossip port is the default one, unless this agent knows better.
+fn join_address(observed: &ClusterObservations, id: Uuid, server_address: SocketAddr) -> String {
+    let listed = member(observed, id).map(|member| member.addr);
+    match listed.or_else(|| observed.remembered_addresses.get(&id).copied()) {
+        Some(address) => address.to_string(),
+        None => server_address.ip().to_string(),
+    }
+}
+
+fn quorum_lost(
+    observed: &ClusterObservations,
+    servers: &[ServerHealth],
+    voters: Voters,
+) -> Problem {
+    let voter_ids = voter_sets(observed, servers).concat();
+    let missing: Vec<&ServerHealth> = servers
+        .iter()
+        .filter(|server| voter_ids.contains(&server.id) && !is_up(observed, server))
+        .collect();
+
+    let mut what = format!("No cluster leader: {voters}.");
+    let is_unknown = |server: &&&ServerHealth| {
+        member(observed, server.id).is_none() && status(observed, server.id).is_none()
+    };
+    let unknown: Vec<_> = missing
+        .iter()
+        .filter(is_unknown)
+        .map(|server| &server.name)
+        .collect();
+    if !unknown.is_empty() {
+        what.push_str(&format!(
+            " The state of {} is unknown: gossip has no record, and nothing responds at the last known address.",
+            list(&unknown)
+        ));
+    }
+    if let Some(obstacle) = &observed.obstacle
+        && is_stuck(observed, servers)
+    {
+        what.push_str(&format!(" {obstacle}"));
+    }
+
+    let mut steps = bring_back(observed, &missing);
+    steps.extend(recovery(observed, servers, missing.is_empty()));
+    Problem::new(Kind::QuorumLost, Severity::Critical, what, steps)
+}
+
+/// The steps that bring the missing voters back.
+fn bring_back(observed: &ClusterObservations, missing: &[&ServerHealth]) -> Vec<Step> {
+    let (empty, down): (Vec<&ServerHealth>, Vec<&ServerHealth>) = missing
+        .iter()
+        .partition(|server| status(observed, server.id).is_some());
     let names = |servers: &[&ServerHealth]| {
         let names = servers
             .iter()
-            .map(|s| format!("{} ({})", s.name, s.address.ip()));
+            .map(|server| format!("{} ({})", server.name, server.address.ip()));
         list(&names.collect::<Vec<_>>())
     };
-    let mut steps = Vec::new();
+
+    // Gossip reconnects only to members that have failed.
+    let unlisted = down
+        .iter()
+        .filter(|server| server.member_status != "failed");
+    let mut steps: Vec<Step> = unlisted
+        .map(|server| {
+            let text = format!("If {} is running, join it:", server.name);
+            Step::agent(
+                text,
+                "join",
+                &[&join_address(observed, server.id, server.address)],
+            )
+        })
+        .collect();
     if !down.is_empty() {
         steps.push(Step::manual(format!(
             "Start {} again with their data directories, or repair the network to them. The cluster then continues, and nothing is lost.",
@@ -176,25 +211,16 @@ fn bring_back(observed: &ClusterObservations, servers: &[ServerHealth]) -> Vec<S
             names(&empty)
         )));
     }
-    // Gossip reconnects only to members that have failed.
-    for server in down
-        .iter()
-        .filter(|server| server.member_status != "failed")
-    {
-        let address = member(observed, server.id).map_or_else(
-            || server.address.ip().to_string(),
-            |member| member.addr.to_string(),
-        );
-        let text = format!("If {} is running, join it:", server.name);
-        steps.push(Step::agent(text, "join", &[&address]));
-    }
     steps
 }
 
 /// The steps that give missing voters up.
-fn recovery(observed: &ClusterObservations, servers: &[ServerHealth]) -> Vec<Step> {
-    let (up, all) = voters(observed, servers);
-    let (condition, loss) = if up == all {
+fn recovery(
+    observed: &ClusterObservations,
+    servers: &[ServerHealth],
+    are_all_up: bool,
+) -> Vec<Step> {
+    let (condition, loss) = if are_all_up {
         (
             "Only if no data directory with these entries is left",
             "The missing writes are lost.",
@@ -278,7 +304,7 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
         (
             format!("these servers belong to no cluster yet: {}", names(&alive)),
             format!(
-                "To join an existing cluster, {join}. Only for a new cluster, restart one server with `-bootstrap`."
+                "If any server has already been started with `-bootstrap`, its cluster exists: {join}. Only if none ever was, restart one server with `-bootstrap`."
             ),
         )
     };

@@ -4,9 +4,10 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::*;
-use crate::{Cause, Obstacle, ObstacleKind};
+use crate::{Cause, KnownAddress, Obstacle};
 use agent_gossip::{Member, Status, Tags};
 use agent_leader::autopilot::ClusterHealth;
+use agent_raft::codec::WireLogId;
 use agent_rpc::ServerStatus;
 use agent_state::CaRoot;
 use agent_tls::expiry::CertificateFile;
@@ -212,13 +213,13 @@ fn each_problem_has_a_remedy() {
     use Severity::{Critical, Warning};
     #[rustfmt::skip]
     let rows: [Row; 24] = [
-        (|c| c.without_leader(), Critical, "an election is under way, with 3 of 3 voters alive.", "Wait a few seconds"),
+        (|c| c.without_leader(), Critical, "an election is under way, with 3 of 3 voters alive, 2 needed.", "Wait a few seconds"),
         (|c| { c.without_leader(); c.lose(2, Status::Failed); c.lose(3, Status::Left); }, Critical, "No cluster leader: 1 of 3 voters alive, 2 needed.", "`agent join 127.0.0.3:8301`"),
         (|c| { c.without_leader(); c.servers.clear(); c.observed.members.clear(); }, Critical, "this agent knows no server", "`agent join`"),
         (|c| c.observed.shortage = Some(Shortage::DiskSpace.caused(&"4096 bytes left")), Critical, "s1 is full, so it accepts no writes and cannot lead: 4096 bytes left.", "free up disk space"),
         (|c| c.observed.alarms.push(alarm_of(AlarmKind::DivergedHistory)), Critical, "It was found.", "Do this."),
         (|c| c.observed.alarms.push(alarm_of(AlarmKind::ForeignCluster)), Warning, "It was found.", "Do this."),
-        (|c| { c.without_leader(); c.observed.obstacle = Some(Obstacle { what: "s4 is blocked.".to_owned(), remedy: "Open it.", kind: ObstacleKind::Local }); }, Critical, "on s1. s4 is blocked.", "Open it."),
+        (|c| { c.without_leader(); c.observed.obstacle = Some(Obstacle::Blocked(vec!["s4".to_owned()])); }, Critical, "on s1. Servers that cannot connect to this one: s4.", "Open its server port"),
         (|c| c.lose(2, Status::Failed), Warning, "Server s2 has failed", "`agent force-leave s2`"),
         (|c| { c.lose(2, Status::Failed); c.servers[1].last_contact = Some(Duration::ZERO); }, Warning, "gossip does not reach it", "`serf/remote.keyring`"),
         (|c| { c.lose(2, Status::Failed); c.member(2).status = Status::Alive; }, Warning, "Server s2 is not healthy", "`agent status`"),
@@ -316,10 +317,79 @@ fn a_quorum_that_lacks_committed_entries_can_be_recovered() {
     let mut cluster = Cluster::with_survivors([(2, 900); 3]);
     cluster.servers.truncate(5);
     assert_eq!(cluster.survivor(), None);
-    let (what, remedy, kind) = ("It is behind.".to_owned(), "", ObstacleKind::Stuck);
-    cluster.observed.obstacle = Some(Obstacle { what, remedy, kind });
+    cluster.observed.obstacle = Some(Obstacle::Behind(WireLogId {
+        term: 2,
+        index: 901,
+    }));
     assert_eq!(cluster.survivor().as_deref(), Some("s1"));
-    assert!(cluster.problems()[0].what.ends_with("It is behind."));
+    assert!(cluster.problems()[0].what.ends_with("up to index 901."));
+
+    // The others can elect a voter that has the entries.
+    cluster.observed.statuses[1].last_index = 901;
+    assert_eq!(cluster.survivor(), None);
+}
+
+#[test]
+fn a_joint_configuration_is_recovered_only_if_one_of_its_sets_lacks_a_majority() {
+    let ids = |numbers: &[u128]| numbers.iter().copied().map(Uuid::from_u128).collect();
+    let mut cluster = Cluster::with_survivors([(2, 900); 3]);
+    cluster.observed.joint_voters = Some([ids(&[1, 2, 3]), ids(&[1, 2, 3, 4])]);
+    assert_eq!(cluster.survivor(), None);
+
+    cluster.observed.joint_voters = Some([ids(&[1, 2, 4]), ids(&[1, 2, 4, 5])]);
+    assert_eq!(cluster.survivor().as_deref(), Some("s1"));
+    let what = &cluster.problems()[0].what;
+    assert!(what.contains("2 of 4 voters alive, 3 needed"), "{what}");
+}
+
+/// Server 1 of three has left and restarted: its gossip knows nobody, but remembers the address of server 2.
+fn after_leave() -> Cluster {
+    let mut cluster = Cluster::with_survivors([(2, 900); 3]);
+    cluster.servers.truncate(3);
+    cluster.observed.members.truncate(1);
+    cluster.observed.statuses.truncate(1);
+    for server in &mut cluster.servers[1..] {
+        server.member_status = "none".to_owned();
+        server.healthy = false;
+    }
+    let remembered = (cluster.servers[1].id, ([127, 0, 0, 2], 9301).into());
+    cluster.observed.remembered_addresses = [remembered].into();
+    cluster
+}
+
+fn address_of(server: &ServerHealth) -> KnownAddress {
+    KnownAddress {
+        id: server.id,
+        name: server.name.clone(),
+        address: server.address,
+    }
+}
+
+#[test]
+fn a_server_that_has_left_is_told_to_join_the_servers_that_may_be_running() {
+    let mut cluster = after_leave();
+    cluster.observed.unjoined = cluster.servers[1..].iter().map(address_of).collect();
+    assert_eq!(cluster.survivor(), None);
+    let [problem] = &cluster.problems()[..] else {
+        panic!("{:?}", cluster.problems());
+    };
+    assert_eq!(
+        problem.steps[0].command,
+        "agent join 127.0.0.2:9301 127.0.0.3"
+    );
+    assert!(!problem.remedy.contains("raft recover"), "{problem:?}");
+}
+
+#[test]
+fn voters_that_gossip_does_not_know_are_given_up_only_after_the_advice_to_join() {
+    let cluster = after_leave();
+    assert_eq!(cluster.survivor().as_deref(), Some("s1"));
+    let problem = &cluster.problems()[0];
+    assert!(
+        problem.what.contains("The state of s2, s3 is unknown"),
+        "{problem:?}"
+    );
+    assert_eq!(problem.steps[0].command, "agent join 127.0.0.2:9301");
 }
 
 #[test]
@@ -346,7 +416,7 @@ fn a_server_gives_up_its_history_only_for_one_with_a_leader() {
 
 #[test]
 fn no_recovery_is_offered_that_could_lose_more_or_make_a_second_cluster() {
-    let changes: [fn(&mut Cluster); 6] = [
+    let changes: [fn(&mut Cluster); 8] = [
         |c| c.observed.owner = Some("ns/demo".to_owned()),
         // A server is alive, and its log is unknown.
         |c| c.observed.statuses.truncate(2),
@@ -360,14 +430,10 @@ fn no_recovery_is_offered_that_could_lose_more_or_make_a_second_cluster() {
             });
         },
         |c| c.observed.alarms.push(alarm_of(AlarmKind::DivergedHistory)),
-        |c| {
-            let (what, remedy) = ("Blocked.".to_owned(), "Open it.");
-            c.observed.obstacle = Some(Obstacle {
-                what,
-                remedy,
-                kind: ObstacleKind::Local,
-            });
-        },
+        |c| c.observed.obstacle = Some(Obstacle::Blocked(vec!["s2".to_owned()])),
+        |c| c.observed.obstacle = Some(Obstacle::Superseded("s2".to_owned())),
+        // One server outside the gossip pool is no majority, but it may have a newer configuration.
+        |c| c.observed.unjoined.push(address_of(&c.servers[3])),
     ];
     for (at, change) in changes.into_iter().enumerate() {
         let mut cluster = Cluster::with_survivors([(2, 900); 3]);

@@ -1,121 +1,102 @@
-//! Watches over the leadership: says what a server without a leader waits for, and hands the leadership over when
-//! nobody can connect to the leader, or its disk stalls.
+//! Watches over the leadership: finds what keeps this server from taking part in an election, and hands the leadership
+//! over when nobody can connect to the leader, or its disk stalls.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::Server;
 use crate::membership::formation::peer_of;
-use agent_gossip::Member;
+use agent_gossip::{Member, Status as MemberStatus};
 use agent_raft::codec::WireLogId;
 use agent_raft::{Ineligible, RaftId, Stage, Status};
 
 /// Time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time without a leader after which the log says why: several elections.
-const LEADERLESS_TIME_MIN: Duration = Duration::from_secs(3);
-
-/// Interval at which the log repeats that.
-const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
-
 /// Timeout of a leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What keeps a server from having a leader, and what to do.
+/// What keeps a server from taking part in an election. The diagnosis has the remedies.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Obstacle {
-    /// What it is, in whole sentences.
-    pub what: String,
-    /// What to do.
-    pub remedy: &'static str,
-    /// Which kind it is.
-    pub kind: ObstacleKind,
-}
-
-/// What an obstacle means for a recovery.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ObstacleKind {
-    /// The other servers may well have a leader, so this one must not be recovered.
-    Local,
-    /// Voters are not alive, and a majority of the others may not be enough: this server lacks committed entries, or a
-    /// change of the configuration needs a majority of the old and of the new voters.
-    Stuck,
-    /// All voters are alive, and this server lacks entries up to this one. If every server does, none can be elected.
+pub enum Obstacle {
+    /// These servers cannot connect to this one. They may well have a leader.
+    Blocked(Vec<String>),
+    /// This other server was recovered without this one.
+    Superseded(String),
+    /// This server lacks committed entries up to this one. If every voter does, none can be elected.
     Behind(WireLogId),
-    /// A majority of the voters can elect a leader.
-    Other,
 }
 
-/// What a server without a leader waits for; `None` if every voter runs, and an election should succeed.
+impl std::fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        const NO_ELECTION: &str = "This server does not start an election, because";
+        match self {
+            Self::Blocked(names) => {
+                let names = names.join(", ");
+                write!(f, "Servers that cannot connect to this one: {names}.")
+            }
+            Self::Superseded(by) => write!(f, "{NO_ELECTION} {by} was recovered without it."),
+            Self::Behind(committed) => {
+                write!(f, "{NO_ELECTION} {}.", Ineligible::Behind(*committed))
+            }
+        }
+    }
+}
+
 fn obstacle(
     status: &Status,
     members: &[Arc<Member>],
     ineligible: Option<Ineligible>,
     blocked: &BTreeSet<RaftId>,
 ) -> Option<Obstacle> {
-    let alive = members
-        .iter()
-        .filter(|m| m.status == agent_gossip::Status::Alive);
-    let alive: BTreeSet<RaftId> = alive.filter_map(|m| Some(peer_of(m)?.0)).collect();
-    let describe = |id: &RaftId| match status.peers.get(id) {
-        Some(peer) => format!("{} ({})", peer.name, peer.addr),
-        None => {
-            let mut servers = members.iter().filter_map(|member| peer_of(member));
-            let found = servers.find(|(other, _)| other == id);
-            found.map_or_else(
-                || format!("the server with Raft ID {id}"),
-                |(_, peer)| peer.name,
-            )
-        }
-    };
-    // Then this server falls behind, too, although the others may well have a leader.
+    // This comes first, because a blocked server also falls behind.
     if !blocked.is_empty() {
-        let names: Vec<String> = blocked.iter().map(describe).collect();
-        return Some(Obstacle {
-            what: format!(
-                "Servers that cannot connect to this one: {}.",
-                names.join(", ")
-            ),
-            remedy: "Open its server port (8300 by default) in the firewall, and check the address that it advertises.",
-            kind: ObstacleKind::Local,
-        });
+        let names = blocked.iter().map(|id| describe(*id, status, members));
+        return Some(Obstacle::Blocked(names.collect()));
     }
-    let missing: Vec<String> = status.voters.difference(&alive).map(describe).collect();
-    let missing = (!missing.is_empty())
-        .then(|| format!("Voters that are not alive: {}.", missing.join(", ")));
-    let kind = match ineligible {
-        Some(Ineligible::Superseded(_)) => ObstacleKind::Local,
-        Some(Ineligible::Behind(_)) if missing.is_some() => ObstacleKind::Stuck,
-        None if status.joint => ObstacleKind::Stuck,
-        Some(Ineligible::Behind(committed)) => ObstacleKind::Behind(committed),
-        None => ObstacleKind::Other,
-    };
-    let (cause, remedy) = match ineligible {
-        Some(Ineligible::Superseded(by)) => (
-            Some(format!(
-                "This server does not start an election, because {} was recovered without it.",
-                describe(&by)
-            )),
-            "Join it to the recovered cluster; if that refuses it, run `agent operator raft set-aside -node=NAME` on it. If it was meant to take part in the recovery, give it the same `raft/peers.json`.",
-        ),
-        Some(why @ Ineligible::Behind(_)) => (
-            Some(format!(
-                "This server does not start an election, because {why}."
-            )),
-            "Start a server that has these entries; if all of them are permanently lost, run `agent operator raft recover`, which writes `raft/peers.json`.",
-        ),
-        None => (
-            None,
-            "Start them, and join them if they have left; if they are permanently lost, run `agent operator raft recover`, which writes `raft/peers.json`.",
-        ),
-    };
-    let what: Vec<String> = cause.into_iter().chain(missing).collect();
-    let what = what.join(" ");
-    (!what.is_empty()).then_some(Obstacle { what, remedy, kind })
+    Some(match ineligible? {
+        Ineligible::Superseded(by) => Obstacle::Superseded(describe(by, status, members)),
+        Ineligible::Behind(committed) => Obstacle::Behind(committed),
+    })
+}
+
+/// Names a server, with its address if it is in the Raft configuration.
+fn describe(id: RaftId, status: &Status, members: &[Arc<Member>]) -> String {
+    if let Some(peer) = status.peers.get(&id) {
+        return format!("{} ({})", peer.name, peer.addr);
+    }
+    let mut servers = members.iter().filter_map(|member| peer_of(member));
+    match servers.find(|(other, _)| *other == id) {
+        Some((_, peer)) => peer.name,
+        None => format!("the server with Raft ID {id}"),
+    }
+}
+
+/// Sentences that name the voters which gossip does not list as alive.
+fn missing_voters(status: &Status, members: &[Arc<Member>]) -> Vec<String> {
+    let mut down = Vec::new();
+    let mut unknown = Vec::new();
+    for &voter in &status.voters {
+        let is_voter = |member: &&Arc<Member>| peer_of(member).is_some_and(|(id, _)| id == voter);
+        let listed: Vec<_> = members.iter().filter(is_voter).collect();
+        if listed.is_empty() {
+            unknown.push(describe(voter, status, members));
+        } else if listed
+            .iter()
+            .all(|member| member.status != MemberStatus::Alive)
+        {
+            down.push(describe(voter, status, members));
+        }
+    }
+
+    let groups = [("are not alive", down), ("gossip does not know", unknown)];
+    let groups = groups.into_iter().filter(|(_, names)| !names.is_empty());
+    groups
+        .map(|(state, names)| format!("Voters that {state}: {}.", names.join(", ")))
+        .collect()
 }
 
 /// Whether most voters cannot connect to this server. Its own vote cannot be asked for, so they must be a quorum without it.
@@ -124,64 +105,39 @@ fn is_unreachable(status: &Status, blocked: &BTreeSet<RaftId>) -> bool {
 }
 
 impl Server {
-    /// Why this server has no leader, if it has none and knows more than that.
+    /// What keeps this server from taking part in an election, while it has no leader.
     pub(crate) fn leadership_obstacle(&self) -> Option<Obstacle> {
         let consensus = &self.consensus;
         if consensus.has_active_leader() {
             return None;
         }
-        if let Some(call) = self.env.disk.activity().stall() {
-            return Some(Obstacle {
-                what: format!("The disk of this server is stalled: {call}."),
-                remedy: "Check the disk or the storage system; the server continues when it responds.",
-                kind: ObstacleKind::Local,
-            });
-        }
-        let (ineligible, blocked) = (consensus.ineligible(), consensus.blocked_servers());
         obstacle(
             &consensus.status(),
             &self.membership.servers(),
-            ineligible,
-            &blocked,
+            consensus.ineligible(),
+            &consensus.blocked_servers(),
         )
+    }
+
+    /// Sentences that say why this server has no leader, as far as it knows without asking other servers.
+    pub(crate) fn explain_missing_leader(&self) -> Vec<String> {
+        if self.consensus.has_active_leader() {
+            return Vec::new();
+        }
+        if let Some(call) = self.env.disk.activity().stall() {
+            return vec![format!("The disk of this server is stalled: {call}.")];
+        }
+        let obstacle = self.leadership_obstacle().map(|found| found.to_string());
+        let missing = missing_voters(&self.consensus.status(), &self.membership.servers());
+        obstacle.into_iter().chain(missing).collect()
     }
 }
 
 /// Runs for as long as the server does.
 pub(crate) async fn watch_leadership(server: Arc<Server>) {
-    let mut log_at = Instant::now() + LEADERLESS_TIME_MIN;
-    let mut had_leader = true;
     loop {
         sleep(CHECK_INTERVAL).await;
-        let has_leader = server.consensus.has_active_leader();
-        if has_leader && !had_leader {
-            let (server, threads) = (server.clone(), server.env.disk.wants_threads());
-            let _ = agent_raft::run_blocking(threads, move || withdraw_recovery(&server)).await;
-        }
-        had_leader = has_leader;
-        let now = Instant::now();
-        match server.leadership_obstacle() {
-            None => log_at = now + LEADERLESS_TIME_MIN,
-            Some(Obstacle { what, remedy, .. }) if now >= log_at => {
-                tracing::warn!(target: "consul", "No cluster leader. {what} {remedy}");
-                log_at = now + REPEAT_INTERVAL;
-            }
-            Some(_) => {}
-        }
         hand_over_if_unfit(&server).await;
-    }
-}
-
-/// Voids a recovery that waits for the next start, which would then make a second cluster.
-fn withdraw_recovery(server: &Server) {
-    match agent_raft::recovery::withdraw_peers(&server.env, &server.config.data_dir.join("raft")) {
-        Ok(false) => {}
-        Ok(true) => {
-            tracing::warn!(target: "consul", "the quorum is back: raft/peers.json was renamed, and has no effect")
-        }
-        Err(error) => {
-            tracing::error!(target: "consul", "the quorum is back: delete raft/peers.json before the next start: {error}")
-        }
     }
 }
 
@@ -218,17 +174,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_behind_a_firewall_is_not_told_to_recover() {
-        let (status, behind) = (
-            Status::of_leader(1, 1, 10),
-            Some(Ineligible::Behind(WireLogId { term: 1, index: 11 })),
-        );
-        let remedy = |blocked: &[RaftId]| {
-            let found = obstacle(&status, &[], behind, &blocked.iter().copied().collect());
-            found.unwrap().remedy
+    fn a_server_behind_a_firewall_reports_that_and_not_its_missing_entries() {
+        let status = Status::of_leader(1, 1, 10);
+        let committed = WireLogId { term: 1, index: 11 };
+        let found = |blocked: BTreeSet<RaftId>| {
+            obstacle(&status, &[], Some(Ineligible::Behind(committed)), &blocked)
         };
-        assert!(remedy(&[]).contains("peers.json"));
-        assert!(remedy(&[2]).starts_with("Open its server port"));
+        assert_eq!(found([].into()), Some(Obstacle::Behind(committed)));
+        assert!(matches!(found([2].into()), Some(Obstacle::Blocked(_))));
     }
 
     #[test]

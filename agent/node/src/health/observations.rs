@@ -1,5 +1,7 @@
 //! What this agent knows about the cluster, for its diagnosis.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ use uuid::Uuid;
 use crate::membership::visible::{node_in_wan, redacted};
 use crate::membership::wan::PRIMARY_DATACENTER;
 use crate::{
-    Cause, Consistency, Error, Node, Obstacle, RaftServer, ReadOptions, Server,
+    Cause, Consistency, Error, KnownAddress, Node, Obstacle, RaftServer, ReadOptions, Server,
     UnreachableDatacenter,
 };
 use agent_acl::Permissions;
@@ -46,6 +48,13 @@ pub struct ClusterObservations {
     pub has_acls: bool,
     /// Without a leader, what each server that answers says about itself.
     pub statuses: Vec<ServerStatus>,
+    /// Without a leader, the servers that are not in this agent's gossip pool, although they may be running: a server with
+    /// data answers at the address, or its port accepts connections.
+    pub unjoined: Vec<KnownAddress>,
+    /// Without a leader, the last known gossip addresses of servers, by node ID.
+    pub remembered_addresses: BTreeMap<Uuid, SocketAddr>,
+    /// Without a leader, the node IDs of the outgoing and the incoming voters, if this server has a joint configuration.
+    pub joint_voters: Option<[Vec<Uuid>; 2]>,
     /// The health of the catalog, from any server.
     pub catalog: Option<CatalogHealth>,
     /// The proxies and gateways, from any server.
@@ -96,7 +105,7 @@ pub struct ClusterObservations {
     pub unreachable: Vec<UnreachableDatacenter>,
     /// What is not replicated from the primary datacenter, from the leader.
     pub replication: ReplicationProblems,
-    /// Why this server has no leader, if it knows.
+    /// What keeps this server from taking part in an election.
     pub obstacle: Option<Obstacle>,
 }
 
@@ -160,14 +169,7 @@ impl Node {
             }
         }
         if node.scope.remote_datacenter.is_none() {
-            if observations.health.is_none() {
-                observations.statuses = node.server_statuses(&observations.members).await;
-                observations.awaited_leader = node
-                    .server()
-                    .and_then(Server::pending_takeover)
-                    .map(|plan| plan.leader.name);
-            }
-            observations.node.clone_from(&node.config().node_name);
+            node.add_own_observations(&mut observations).await;
             let config = node.config();
             observations.primary = config
                 .is_secondary()
@@ -180,13 +182,8 @@ impl Node {
             observations.store_error = node.local().store_error();
             observations.damaged_files = node.local().damaged_files();
             observations.has_acls = node.has_acls();
-            observations.owner = crate::pod::of_process();
-            observations.disk_stall = node.env().disk.activity().stall();
-            observations.stuck = node.own_health().not_live();
-            observations.alarms = node.own_health().alarms_with_causes();
             observations.refused_servers = node.membership().lan.refused_servers();
             observations.unreachable = node.membership().unreachable_datacenters();
-            observations.obstacle = node.server().and_then(Server::leadership_obstacle);
             let tls = node.tls();
             observations.certificates = tls.certificate_files();
             observations.automatic_certificate = tls.automatic_certificate();
@@ -197,6 +194,38 @@ impl Node {
         }
         node.redact_members(&mut observations, permissions).await;
         Ok(observations)
+    }
+
+    /// Collects only what explains why this server has no leader. Its cost does not grow with the state or the pool.
+    pub(crate) async fn observe_outage(&self, server: &Server) -> ClusterObservations {
+        let (configuration, _) = server.configuration();
+        let mut observations = ClusterObservations {
+            configuration,
+            members: self.membership().servers().to_vec(),
+            ..ClusterObservations::default()
+        };
+        self.add_own_observations(&mut observations).await;
+        observations
+    }
+
+    /// Adds what this agent knows about itself and, without a leader, what the servers say about themselves.
+    async fn add_own_observations(&self, observations: &mut ClusterObservations) {
+        if observations.health.is_none() {
+            self.ask_all_servers(observations).await;
+            observations.remembered_addresses = self.membership().lan.remembered_addresses().await;
+            if let Some(server) = self.server() {
+                observations.awaited_leader =
+                    server.pending_takeover().map(|plan| plan.leader.name);
+                observations.joint_voters = joint_voters(&server.consensus.status());
+                observations.obstacle = server.leadership_obstacle();
+            }
+        }
+
+        observations.node.clone_from(&self.config().node_name);
+        observations.owner = crate::pod::of_process();
+        observations.disk_stall = self.env().disk.activity().stall();
+        observations.stuck = self.own_health().not_live();
+        observations.alarms = self.own_health().alarms_with_causes();
     }
 
     /// Hides the names that need `node:read`. For the servers that make up the cluster, `operator:read` is enough.
@@ -304,4 +333,13 @@ impl Node {
         let reply = timeout(ASK_TIMEOUT, self.read(query, options)).await;
         Some(reply.ok()?.ok()?.answer)
     }
+}
+
+/// The node IDs of the two sets of voters in a joint configuration.
+fn joint_voters(status: &agent_raft::Status) -> Option<[Vec<Uuid>; 2]> {
+    let sets = status.joint_voters.as_ref()?;
+    Some(sets.each_ref().map(|voters| {
+        let peers = voters.iter().filter_map(|id| status.peers.get(id));
+        peers.map(|peer| peer.node_id).collect()
+    }))
 }

@@ -19,10 +19,12 @@ impl Health {
         }
         match &self.server {
             Some(server) => {
-                server_not_ready(server).map(|why| match server.leadership_obstacle() {
-                    Some(obstacle) => format!("{why}. {}", obstacle.what),
-                    None => why,
-                })
+                let why = server_not_ready(server)?;
+                let causes = server.explain_missing_leader();
+                if causes.is_empty() {
+                    return Some(why);
+                }
+                Some(format!("{why}. {}", causes.join(" ")))
             }
             None => {
                 let servers = self

@@ -1,19 +1,65 @@
 //! What each server knows without a leader: the end of its log, and the health of the catalog in its state.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
+use uuid::Uuid;
 
 use super::observations::ASK_TIMEOUT;
-use crate::{Caller, Error, Node, Server};
+use crate::{Caller, ClusterObservations, Error, Node, RaftServer, Server};
 use agent_acl::{Access, Resource};
 use agent_gossip::{Member, Status};
 use agent_leader::all_servers_support;
 use agent_leader::peers::server_addr;
-use agent_rpc::{Answer, Request, ServerStatus};
+use agent_rpc::{Answer, Request, Response, ServerStatus};
 use agent_state::Query;
 use agent_types::diagnosis::CatalogHealth;
+
+/// Time after which an address counts as unreachable, as for requests.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A server and the address of its server port, from gossip or from the Raft configuration.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KnownAddress {
+    /// Node ID.
+    pub id: Uuid,
+    /// Node name.
+    pub name: String,
+    /// Address of the server port.
+    pub address: SocketAddr,
+}
+
+/// What the process at a server's address replies to a request for its status.
+enum Reply {
+    /// A server of this cluster, or one without data, has answered. It may be a successor of the expected server.
+    Status(ServerStatus),
+    /// Gossip does not know the server, and its port accepts connections without answering. The server may be starting or
+    /// frozen, or have other TLS settings.
+    Unidentified,
+    /// Nothing shows that a server of this cluster runs there.
+    None,
+}
+
+impl KnownAddress {
+    fn of_member(member: &Member) -> Option<Self> {
+        Some(Self {
+            id: member.id,
+            name: member.name.clone(),
+            address: server_addr(member)?,
+        })
+    }
+
+    fn of_peer(peer: &RaftServer) -> Self {
+        Self {
+            id: peer.id,
+            name: peer.node.clone(),
+            address: peer.address,
+        }
+    }
+}
 
 impl Node {
     /// Answers [`Request::Status`] for this handle's datacenter.
@@ -58,32 +104,63 @@ impl Node {
         status_of(answer.ok()?)
     }
 
-    /// The statuses of those servers among `members` that answer.
-    pub(crate) async fn server_statuses(&self, members: &[Arc<Member>]) -> Vec<ServerStatus> {
-        let deadline = Instant::now() + ASK_TIMEOUT;
-        // Gossip may be wrong about a failure, and a server that answers must not be given up.
-        let servers = members.iter().filter(|member| {
-            member.status != Status::Left
-                && member.tags.contains_key(agent_types::version::RELEASE_TAG)
-        });
-        let asked = servers.map(async |member| {
-            let answer = match member.id == self.membership().id {
-                true if self.is_server() => self.answer_status(false).await,
-                _ => {
-                    self.route()
-                        .ask(
-                            server_addr(member)?,
-                            &Request::Status { catalog: false },
-                            deadline,
-                        )
-                        .await
-                        .0
+    /// Asks every server of the member list and of the Raft configuration for its status, and adds what they answer.
+    ///
+    /// Gossip may be wrong about a failure, and after a leave it knows no server at all. A server that answers must not be
+    /// given up in either case.
+    pub(crate) async fn ask_all_servers(&self, observed: &mut ClusterObservations) {
+        let listed = observed
+            .members
+            .iter()
+            .filter(|member| member.status != Status::Left);
+        let listed: Vec<KnownAddress> = listed
+            .filter_map(|member| KnownAddress::of_member(member))
+            .collect();
+        let mut asked = listed.clone();
+        for peer in observed.configuration.iter().map(KnownAddress::of_peer) {
+            let is_new = asked.iter().all(|server| server.address != peer.address);
+            if is_new && !self.membership().is_in_other_datacenter(peer.address) {
+                asked.push(peer);
+            }
+        }
+
+        let replies = join_all(asked.iter().map(|server| self.ask_server(server, &listed))).await;
+        for (server, reply) in asked.into_iter().zip(replies) {
+            let is_unjoined = match reply {
+                Reply::Status(status) => {
+                    observed.statuses.push(status);
+                    status.last_index > 0 && listed.iter().all(|member| member.id != status.id)
                 }
+                Reply::Unidentified => true,
+                Reply::None => false,
             };
-            status_of(answer).filter(|status| status.id == member.id)
-        });
-        let asked: Vec<_> = asked.collect();
-        join_all(asked).await.into_iter().flatten().collect()
+            if is_unjoined {
+                observed.unjoined.push(server);
+            }
+        }
+    }
+
+    /// Asks the process at one address. `listed` are the servers whose state gossip knows.
+    async fn ask_server(&self, server: &KnownAddress, listed: &[KnownAddress]) -> Reply {
+        if server.id == self.membership().id && self.is_server() {
+            return status_of(self.answer_status(false).await).map_or(Reply::None, Reply::Status);
+        }
+
+        let request = Request::Status { catalog: false };
+        let asked = self
+            .route()
+            .ask_directly(server.address, &request, ASK_TIMEOUT);
+        let is_unknown_but_listening = async {
+            listed.iter().all(|member| member.id != server.id)
+                && timeout(CONNECT_TIMEOUT, self.env().net.is_listening(server.address)).await
+                    == Ok(true)
+        };
+        match tokio::join!(biased; asked, is_unknown_but_listening) {
+            (Ok(Response(Ok(Answer::Status(status)))), _) => Reply::Status(*status),
+            (Err(error), _) if error.is_other_cluster() => Reply::None,
+            (_, true) => Reply::Unidentified,
+            (_, false) => Reply::None,
+        }
     }
 }
 

@@ -76,12 +76,20 @@ async fn is_confirmed(stream: &mut BoxStream) -> io::Result<bool> {
     }
 }
 
+/// The reason for closing a connection to a server of another cluster.
+#[derive(Debug, thiserror::Error)]
+#[error("the server there belongs to cluster {found}, not to {expected}")]
+pub(super) struct OtherCluster {
+    found: Uuid,
+    expected: Uuid,
+}
+
 /// Checks the cluster that a server names: nil while it belongs to none.
 fn check_cluster(found: Uuid, expected: Option<Uuid>) -> io::Result<()> {
     match expected {
-        Some(expected) if !found.is_nil() && found != expected => Err(io::Error::other(format!(
-            "the server there belongs to cluster {found}, not to {expected}"
-        ))),
+        Some(expected) if !found.is_nil() && found != expected => {
+            Err(io::Error::other(OtherCluster { found, expected }))
+        }
         _ => Ok(()),
     }
 }

@@ -1,0 +1,137 @@
+//! Whether a cluster without a leader has lost its quorum, and which server a recovery continues with.
+//!
+//! A recovery beside servers that have a leader, or could elect one, forms a second cluster. Every doubt therefore counts
+//! against a recovery (safety rule 27).
+
+use std::cmp::Reverse;
+
+use uuid::Uuid;
+
+use super::observed::{member, quorum, status};
+use crate::{ClusterObservations, Obstacle};
+use agent_gossip::Status;
+use agent_gossip::affiliation::CLUSTER;
+use agent_leader::autopilot::ServerHealth;
+use agent_leader::peers::server_addr;
+use agent_types::alarm::AlarmKind;
+use agent_types::diagnosis::Survivor;
+
+/// How many voters of one set take part in elections.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Voters {
+    pub(super) alive: usize,
+    pub(super) total: usize,
+}
+
+impl Voters {
+    /// Counts the voters. A joint configuration needs a majority of both of its sets, so the weaker set counts.
+    pub(super) fn count(observed: &ClusterObservations, servers: &[ServerHealth]) -> Self {
+        let count = |voters: &Vec<Uuid>| {
+            let is_alive = |id: &&Uuid| {
+                let mut matching = servers.iter().filter(|server| server.id == **id);
+                matching.any(|server| is_up(observed, server))
+            };
+            Self {
+                alive: voters.iter().filter(is_alive).count(),
+                total: voters.len(),
+            }
+        };
+        let sets = voter_sets(observed, servers);
+        let weakest = sets.iter().map(count).min_by_key(|set| set.has_quorum());
+        weakest.unwrap_or(Self { alive: 0, total: 0 })
+    }
+
+    fn has_quorum(self) -> bool {
+        self.alive >= quorum(self.total)
+    }
+}
+
+impl std::fmt::Display for Voters {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { alive, total } = *self;
+        write!(
+            f,
+            "{alive} of {total} voters alive, {} needed",
+            quorum(total)
+        )
+    }
+}
+
+/// The node IDs of the voters: one set, or two in a joint configuration.
+pub(super) fn voter_sets(
+    observed: &ClusterObservations,
+    servers: &[ServerHealth],
+) -> Vec<Vec<Uuid>> {
+    if let Some(sets) = &observed.joint_voters {
+        return sets.to_vec();
+    }
+    let voters = servers.iter().filter(|server| server.voter);
+    vec![voters.map(|server| server.id).collect()]
+}
+
+/// Whether a server takes part in elections, as far as this agent can tell.
+pub(super) fn is_up(observed: &ClusterObservations, server: &ServerHealth) -> bool {
+    status(observed, server.id).map_or(server.healthy, |status| status.last_index > 0)
+}
+
+pub(super) fn has_diverged(observed: &ClusterObservations) -> bool {
+    let mut alarms = observed.alarms.iter();
+    alarms.any(|(alarm, _)| alarm.kind == AlarmKind::DivergedHistory)
+}
+
+/// Whether every remaining voter lacks committed entries, so that none can be elected even by a majority.
+pub(super) fn is_stuck(observed: &ClusterObservations, servers: &[ServerHealth]) -> bool {
+    let Some(Obstacle::Behind(committed)) = observed.obstacle else {
+        return false;
+    };
+    let voters = voter_sets(observed, servers).concat();
+    let mut logs = voters.iter().filter_map(|id| status(observed, *id));
+    silent(observed).is_empty()
+        && logs.all(|log| log.last_term < committed.term || log.last_index < committed.index)
+}
+
+/// Whether no leader can be elected without further servers or a recovery.
+pub(super) fn is_lost(observed: &ClusterObservations, servers: &[ServerHealth]) -> bool {
+    let has_leader =
+        observed.health.is_some() || observed.statuses.iter().any(|status| status.has_leader);
+    // In these cases, this agent cannot tell how the other servers are doing.
+    let is_cut_off = matches!(
+        observed.obstacle,
+        Some(Obstacle::Blocked(_) | Obstacle::Superseded(_))
+    ) || !observed.unjoined.is_empty()
+        || super::local::explains_missing_leader(observed)
+        || has_diverged(observed);
+    let can_elect = Voters::count(observed, servers).has_quorum() && !is_stuck(observed, servers);
+    !has_leader && !is_cut_off && !can_elect
+}
+
+/// Names of the servers with data that are alive, and have not said where their logs end. Gossip also knows those that
+/// were added after this server's Raft configuration was written.
+pub(super) fn silent(observed: &ClusterObservations) -> Vec<&str> {
+    let silent = observed.members.iter().filter(|member| {
+        member.status == Status::Alive
+            && member.tags.contains_key(CLUSTER)
+            && status(observed, member.id).is_none()
+    });
+    silent.map(|member| member.name.as_str()).collect()
+}
+
+/// The remaining server with the highest last term, then index. By the rules of Raft it has every entry that any of the
+/// others knows to be committed. Of equals, every agent chooses the same, so that two people do not recover two.
+pub fn survivor(observed: &ClusterObservations, servers: &[ServerHealth]) -> Option<Survivor> {
+    // The operator has a recovery of its own.
+    if observed.owner.is_some() || !is_lost(observed, servers) || !silent(observed).is_empty() {
+        return None;
+    }
+    let statuses = observed.statuses.iter().filter(|own| own.last_index > 0);
+    let candidates = statuses.filter_map(|own| Some((own, member(observed, own.id)?)));
+    let (own, best) = candidates
+        .max_by_key(|(own, member)| (own.last_term, own.last_index, Reverse(&member.name)))?;
+    Some(Survivor {
+        name: best.name.clone(),
+        id: best.id,
+        address: server_addr(best)?,
+        last_term: own.last_term,
+        last_index: own.last_index,
+    })
+}

@@ -1,0 +1,80 @@
+//! While a server has no leader, it logs the diagnosis of `agent status`. When its cluster has a leader again, it withdraws
+//! a recovery that waits for the next start.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::diagnosis::missing_leader;
+use crate::{Node, Server};
+
+/// Time between two checks for a leader.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time without a leader before the first diagnosis, and between the following ones: several elections.
+const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Interval at which the log repeats a problem that has not changed.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Runs for as long as the server does.
+pub(crate) async fn watch_outages(node: Node, server: Arc<Server>) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        if !server.consensus.has_active_leader() {
+            report_until_there_is_a_leader(&node, &server).await;
+            withdraw_recovery(&server).await;
+        }
+    }
+}
+
+async fn report_until_there_is_a_leader(node: &Node, server: &Arc<Server>) {
+    let mut diagnose_at = Instant::now() + DIAGNOSIS_INTERVAL;
+    let mut logged: Option<(String, Instant)> = None;
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        if server.consensus.has_active_leader() {
+            return;
+        }
+        // A server without voters logs what it waits for while it tries to form a cluster.
+        if Instant::now() < diagnose_at || server.consensus.status().voters.is_empty() {
+            continue;
+        }
+
+        let observed = node.observe_outage(server).await;
+        let now = Instant::now();
+        diagnose_at = now + DIAGNOSIS_INTERVAL;
+        // The leader may never contact this server, because it is no longer a peer.
+        if observed.statuses.iter().any(|status| status.has_leader) {
+            withdraw_recovery(server).await;
+        }
+
+        let Some(problem) = missing_leader(&observed, server.env.clock.unix_ms()) else {
+            continue;
+        };
+        let is_repeated = logged
+            .as_ref()
+            .is_some_and(|(what, at)| *what == problem.what && now < *at + REPEAT_INTERVAL);
+        if !is_repeated && !server.consensus.has_active_leader() {
+            tracing::warn!(target: "consul", "{} {}", problem.what, problem.remedy);
+            logged = Some((problem.what, now));
+        }
+    }
+}
+
+/// Renames the `peers.json` of `agent operator raft recover`, with which the next start would form a second cluster.
+async fn withdraw_recovery(server: &Arc<Server>) {
+    let env = server.env.clone();
+    let directory = server.config.data_dir.join("raft");
+    let withdraw = move || match agent_raft::recovery::withdraw_peers(&env, &directory) {
+        Ok(false) => {}
+        Ok(true) => {
+            tracing::warn!(target: "consul", "the quorum is back: raft/peers.json was renamed, and has no effect")
+        }
+        Err(error) => {
+            tracing::error!(target: "consul", "the quorum is back: delete raft/peers.json before the next start: {error}")
+        }
+    };
+    let _ = agent_raft::run_blocking(server.env.disk.wants_threads(), withdraw).await;
+}
