@@ -27,7 +27,7 @@ mod timelines;
 
 pub(crate) use disks::Backup;
 pub(crate) use machines::RaftView;
-pub(crate) use runtime::{Runtime, elapsed};
+pub(crate) use runtime::{Runtime, elapsed, running_process};
 
 /// Number of steps between two checks of a condition.
 const STEPS_PER_CHECK: u64 = 10;

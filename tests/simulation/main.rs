@@ -49,6 +49,7 @@ mod history;
 mod host_clock;
 mod leaves;
 mod lock_holders;
+mod logs;
 mod net;
 mod other_clusters;
 mod process_faults;
@@ -274,6 +275,12 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         bug: Some("follows_drill"),
         message: "broken: other-cluster",
         seeds: 4..5,
+    },
+    ExpectedFailure {
+        scenario: "swarm",
+        bug: Some("unknown_is_dead"),
+        message: "broken: second-cluster",
+        seeds: 0..1,
     },
     ExpectedFailure {
         scenario: "services",

@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | `plan.rs`, `topology.rs`, `draw.rs` | the plan as data, and how a seed draws it |
 //! | `formation.rs`, `actions.rs`, `accidents.rs`, `snapshots.rs`, `faults.rs` | carry it out |
+//! | `manual_bootstrap.rs` | forms the cluster by hand, and follows the advice of the logs meanwhile |
 //! | `services.rs` | starts stopped agents again, as a service manager does |
 //! | `probes.rs` | writes and reads through every agent |
 //! | `progress.rs` | checks while faults last: writes, readiness, status |
@@ -43,6 +44,7 @@ mod ending;
 mod faults;
 mod formation;
 mod losses;
+mod manual_bootstrap;
 mod plan;
 mod probes;
 mod progress;
@@ -91,6 +93,8 @@ enum Broken {
     OtherCluster,
     /// Rule 12.
     FalseReady,
+    /// Rule 27: a recovery is accepted while other servers of the cluster work.
+    SecondCluster,
     /// The status shows no problem although there is one.
     MissedProblem,
     /// The status shows a problem although there is none.

@@ -124,13 +124,7 @@ fn number(variable: &str) -> Option<u64> {
 
 /// Runs one seed in this process. It seeds all random numbers of the process.
 fn run_here(scenario: Scenario, seed: u64) -> u64 {
-    if let Ok(filter) = std::env::var("SIM_LOG") {
-        tracing_subscriber::fmt()
-            .with_env_filter(filter)
-            .with_timer(SimTime)
-            .with_ansi(false)
-            .init();
-    }
+    crate::logs::init();
     // After the logger has drawn its random numbers, so that a run is the same with and without it.
     mad_turmoil::rand::set_rng(rand::rngs::StdRng::seed_from_u64(seed));
     // tokio catches panics of tasks. Here every panic is a failure.
@@ -143,16 +137,6 @@ fn run_here(scenario: Scenario, seed: u64) -> u64 {
     thread::spawn(move || scenario(seed))
         .join()
         .expect("a panic exits the process")
-}
-
-/// Timer that prints the simulated time in log lines.
-struct SimTime;
-
-impl tracing_subscriber::fmt::time::FormatTime for SimTime {
-    fn format_time(&self, w: &mut tracing_subscriber::fmt::format::Writer<'_>) -> std::fmt::Result {
-        let elapsed = crate::cluster::elapsed();
-        write!(w, "{:>9.3}", elapsed.as_secs_f64())
-    }
 }
 
 /// A unit of work.

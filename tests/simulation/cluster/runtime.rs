@@ -1,6 +1,6 @@
 //! The runtime of a simulated process, whose clock only advances in steps of the simulation.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use tokio::runtime::{Builder, EnterGuard};
@@ -10,6 +10,7 @@ use tracing::Span;
 
 thread_local! {
     static ELAPSED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    static RUNNING: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
 /// The tasks of a process. Dropping it kills the process.
@@ -17,6 +18,7 @@ pub(crate) struct Runtime {
     tokio: tokio::runtime::Runtime,
     local: LocalSet,
     main: JoinHandle<()>,
+    name: String,
     /// Names the process in the log.
     span: Span,
     /// While set no task runs, as after SIGSTOP. The kernel still accepts connections and data.
@@ -28,6 +30,11 @@ pub(crate) struct Runtime {
 /// The simulated time of the current step, for the log.
 pub(crate) fn elapsed() -> Duration {
     ELAPSED.get()
+}
+
+/// The name of the process whose tasks run now.
+pub(crate) fn running_process() -> String {
+    RUNNING.with_borrow(Clone::clone)
 }
 
 pub(super) fn set_elapsed(elapsed: Duration) {
@@ -48,6 +55,7 @@ impl Runtime {
             main: local.spawn_local(main),
             local,
             span: tracing::error_span!("node", name),
+            name,
             frozen: false,
             missed: Duration::ZERO,
         }
@@ -66,6 +74,7 @@ impl Runtime {
         }
         let missed = std::mem::take(&mut self.missed);
         let _entered = self.span.enter();
+        RUNNING.with_borrow_mut(|running| running.clone_from(&self.name));
         self.local.block_on(&self.tokio, async {
             if !missed.is_zero() {
                 advance(missed).await;

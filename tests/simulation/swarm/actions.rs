@@ -7,6 +7,7 @@ use agent_env::{Keep, Random as _};
 
 use super::faults::Fault;
 use super::plan::{Action, Event, Target, word};
+use super::services::Service;
 use super::topology::{COPY, Formation, is_remote, name};
 use super::{Broken, Swarm};
 
@@ -156,7 +157,7 @@ impl Swarm {
         self.cluster.restore(COPY, &backup);
         self.expose_copy(original, raft.committed);
         self.add_fault(Action::Copy, vec![COPY], lasts);
-        self.start(COPY, &self.topology.settings(original, None));
+        self.start(COPY, &self.topology.settings(original, &Service::default()));
     }
 
     fn transfer(&mut self, to: u8) {

@@ -204,7 +204,7 @@ impl Swarm {
         Err(format!("n{host} takes no writes ({error:?})"))
     }
 
-    fn check_voters(&self, servers: &[u8]) -> Result<(), String> {
+    pub(super) fn check_voters(&self, servers: &[u8]) -> Result<(), String> {
         let states: Vec<_> = servers
             .iter()
             .filter_map(|host| self.cluster.raft(*host))

@@ -12,7 +12,7 @@ use super::{Broken, Swarm};
 const STAGE_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Time in which all servers apply what is committed.
-const APPLY_TIME: Duration = Duration::from_millis(500);
+pub(super) const APPLY_TIME: Duration = Duration::from_millis(500);
 
 /// The built-in policy `global-management`.
 const MANAGEMENT_POLICY: &str = "00000000-0000-0000-0000-000000000001";
@@ -27,24 +27,18 @@ impl Swarm {
         for host in topology.servers() {
             self.replace_disk(host);
         }
-        let is_manual = topology.formation == Formation::Manual;
-        if is_manual {
-            self.install(1);
-            self.service(1).bootstrap_expect = Some(1);
-            self.write_base_data();
-            self.run(APPLY_TIME);
-            self.back_up(1);
-        }
-        for host in topology.agents() {
-            self.install(host);
-        }
-        if is_manual {
-            self.wait_until_formed();
-            self.terminate(1);
+        if topology.formation == Formation::Manual {
+            self.bootstrap_by_hand();
+            for host in [topology.clients(), topology.remote()].concat() {
+                self.install(host);
+            }
         } else {
+            for host in topology.agents() {
+                self.install(host);
+            }
             self.write_base_data();
         }
-        self.wait_until_formed();
+        self.wait_for_stage(Self::check_well);
         self.run(APPLY_TIME);
         self.losses.has_base_data = true;
         self.note("the cluster has formed");
@@ -60,13 +54,14 @@ impl Swarm {
         }
     }
 
-    fn wait_until_formed(&mut self) {
-        if let Err(why) = self.wait(STAGE_TIME_MAX, Self::check_well) {
+    /// Runs until a stage of the formation is complete.
+    pub(super) fn wait_for_stage(&mut self, is_complete: impl Fn(&Self) -> Result<(), String>) {
+        if let Err(why) = self.wait(STAGE_TIME_MAX, is_complete) {
             self.fail(Broken::NotBack, format!("the cluster does not form: {why}"));
         }
     }
 
-    fn write_base_data(&mut self) {
+    pub(super) fn write_base_data(&mut self) {
         let service =
             json!({"Node": "external", "Address": "10.1.1.1", "Service": {"Service": "web"}});
         let token = json!({"SecretID": READER_TOKEN, "Policies": [{"ID": MANAGEMENT_POLICY}]});

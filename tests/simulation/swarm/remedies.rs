@@ -8,16 +8,16 @@
 use agent_types::alarm::AlarmKind;
 use agent_types::diagnosis::{Problem, Step};
 
-use super::Swarm;
 use super::ending::status;
 use super::services::STOP_TIME_MAX;
 use super::topology::{is_remote, name};
+use super::{Broken, Swarm};
 
 /// The round of remedies from which on the person gives up voters that run, and still do not return.
 const GIVE_UP_ROUND: usize = 2;
 
 /// Whether a step has changed anything, or the error of its command.
-type Outcome = Result<bool, String>;
+pub(super) type Outcome = Result<bool, String>;
 
 impl Swarm {
     /// Follows the remedy of a problem that `asked` shows. Returns whether it has changed anything.
@@ -45,7 +45,7 @@ impl Swarm {
         has_changed
     }
 
-    fn run_command(&mut self, asked: u8, step: &Step) -> Outcome {
+    pub(super) fn run_command(&mut self, asked: u8, step: &Step) -> Outcome {
         let host = self.host_named(&step.node).unwrap_or(asked);
         let last = step.command.rsplit(' ').next().unwrap_or_default();
         let argument = last.trim_matches('\'').to_owned();
@@ -119,7 +119,7 @@ impl Swarm {
         }
     }
 
-    fn host_named(&self, node: &str) -> Option<u8> {
+    pub(super) fn host_named(&self, node: &str) -> Option<u8> {
         let mut hosts = self.topology.agents().into_iter();
         hosts.find(|host| name(*host) == node)
     }
@@ -253,16 +253,39 @@ impl Swarm {
 
     /// `agent operator raft recover`, likewise.
     pub(super) fn recover(&mut self, host: u8) -> Result<(), String> {
+        let leader_before = self.leader_beside(host);
         let status = self.call(status(self.api(host)));
         let survivor = status.map_err(|error| error.to_string())?.survivor;
         let survivor = survivor.filter(|survivor| survivor.name == name(host));
         let survivor = survivor.ok_or("it is not the survivor")?;
+        if let Some(leader) =
+            leader_before.filter(|leader| self.leader_beside(host) == Some(*leader))
+        {
+            let what = format!("n{host} may be recovered, although n{leader} leads and responds");
+            self.fail(Broken::SecondCluster, what);
+        }
+
         let committed = self.cluster.raft(host).map_or(0, |raft| raft.committed);
         // A leader with a slow disk commits entries before it has them itself.
         let committed = committed.min(survivor.last_index);
         self.accept_fork(committed, &format!("n{host} is recovered"));
         self.cluster.order_recovery(host, &survivor);
         Ok(())
+    }
+
+    /// A ready leader that `host` can reach at the address in its own Raft configuration.
+    fn leader_beside(&self, host: u8) -> Option<u8> {
+        let leader = self.leader.as_ref()?.host;
+        let address = format!("{}:8300", self.cluster.address(leader));
+        let is_recorded = self
+            .cluster
+            .server_info(host)?
+            .configuration
+            .contains(&address);
+        let is_same_cluster =
+            self.cluster.raft(host)?.cluster == self.cluster.raft(leader)?.cluster;
+        let responds = self.faults.0.is_empty() && self.is_ready(leader);
+        (is_recorded && is_same_cluster && responds).then_some(leader)
     }
 
     /// Starts the agents that the person has stopped. Returns whether there were any.

@@ -19,12 +19,14 @@ pub(super) const STOP_TIME_MAX: Duration = Duration::from_secs(20);
 pub(super) struct Service {
     /// Its setting `bootstrap_expect`.
     pub(super) bootstrap_expect: Option<u8>,
+    /// Whether it starts without `retry_join`.
+    pub(super) is_joined_by_hand: bool,
     /// When its process is killed, because it was told to stop.
     pub(super) kill_at: Option<Duration>,
     /// Whether a person has stopped it, and will start it.
     pub(super) is_disabled: bool,
     /// Set while it pauses after an error.
-    restart_at: Option<Duration>,
+    pub(super) restart_at: Option<Duration>,
 }
 
 impl Swarm {
@@ -58,8 +60,8 @@ impl Swarm {
         for host in hosts {
             self.kill(host);
             if self.may_start(host) {
-                let expect = self.service(host).bootstrap_expect;
-                self.start(host, &self.topology.settings(host, expect));
+                let settings = self.topology.settings(host, &self.services[&host]);
+                self.start(host, &settings);
             }
         }
         for (host, action) in [(COPY, Action::Copy), (DRILL, Action::Drill)] {

@@ -96,7 +96,11 @@ impl Swarm {
         self.cluster.wipe(DRILL);
         self.allow_new_cluster();
         self.add_fault(Action::Drill, vec![DRILL], lasts);
-        self.start(DRILL, &self.topology.settings(DRILL, Some(1)));
+        let alone = super::services::Service {
+            bootstrap_expect: Some(1),
+            ..Default::default()
+        };
+        self.start(DRILL, &self.topology.settings(DRILL, &alone));
         for (path, body) in [(PATH, snapshot.archive), (BASE_KEY, "drill".into())] {
             if let Err(why) = self.put_with_retries(&[DRILL], path, body, RESTORE_TIME_MAX) {
                 return self.note(format!("the drill has failed: {why}"));

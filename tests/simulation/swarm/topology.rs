@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::plan::word;
+use super::services::Service;
 
 /// Hosts 1 to 5 are for the servers of the primary datacenter.
 const FIRST_CLIENT: u8 = 6;
@@ -60,7 +61,7 @@ pub(super) enum Disks {
 pub(super) enum Formation {
     /// `bootstrap_expect`; all name each other.
     Expect,
-    /// The first server bootstraps alone, and restarts without the flag when the others have joined.
+    /// The manual bootstrap. All name each other from their next start on.
     Manual,
     /// `bootstrap_expect`; the others name the first server, which names nobody, as in many Compose files.
     Star,
@@ -101,10 +102,10 @@ impl Topology {
     }
 
     /// The configuration of a host, as members of a JSON object. Join lists have DNS names, which follow a move.
-    pub(super) fn settings(self, host: u8, bootstrap_expect: Option<u8>) -> String {
+    pub(super) fn settings(self, host: u8, service: &Service) -> String {
         let is_client = self.clients().contains(&host);
         let mut join = match self.formation {
-            _ if host == DRILL => Vec::new(),
+            _ if host == DRILL || service.is_joined_by_hand => Vec::new(),
             _ if is_remote(host) => self.remote(),
             Formation::Star if host == 1 => Vec::new(),
             Formation::Star if !is_client => vec![1],
@@ -123,7 +124,7 @@ impl Topology {
             // A secondary datacenter would generate a key with random numbers of the operating system.
             "connect": {"enabled": false},
         });
-        if let Some(number) = bootstrap_expect {
+        if let Some(number) = service.bootstrap_expect {
             settings["bootstrap_expect"] = number.into();
         }
         if self.remote > 0 && !is_client && host != DRILL {
