@@ -11,7 +11,8 @@
 //!
 //! After a crash, some sectors of the last batch may be missing. The batch was not acknowledged, so the log is cut off
 //! at its first invalid record; valid records before it are kept. Batch numbers distinguish such a torn write from
-//! damage (`log/replay.rs`). Damage is an error that names file and offset.
+//! damage (`log/replay.rs`). A crash never shortens a segment, so a short one is damaged too. Damage is an error that
+//! names the file.
 //!
 //! A failed sync is final: every later call fails, because the kernel may have dropped the data that it could not
 //! write, and a second sync would then succeed all the same. A failed write is final too, except in a shortage of

@@ -601,9 +601,6 @@ fn make_the_data_dir_of_a_release() {
     wait_until_set_up(&cluster["A"]);
     write_client(&mut cluster, &folder);
     write_secondary(&binary, &folder);
-    for data in ["data", "secondary"] {
-        trim_log(&folder.join(data));
-    }
     let text = serde_json::to_string_pretty(&contents).expect("plain data");
     fs::write(folder.join("contents.json"), text + "\n").expect("a writable folder");
 }
@@ -627,25 +624,4 @@ fn write_secondary(program: &Path, release: &Path) {
     copy(&cluster["B"].data, &release.join("secondary"));
     // The server of a test must not look for the primary at an address that another test has now.
     fs::remove_file(release.join("secondary/serf/remote.snapshot")).expect("a writable directory");
-}
-
-fn trim_log(data: &Path) {
-    for entry in fs::read_dir(data.join("raft/wal")).expect("a log") {
-        let path = entry.expect("a readable folder").path();
-        // Log files are filled with zeros in advance. The zeros need not be kept.
-        let mut bytes = fs::read(&path).expect("a readable file");
-        let end = bytes
-            .iter()
-            .rposition(|byte| *byte != 0)
-            .map_or(0, |at| at + 1);
-        bytes.truncate(end.next_multiple_of(512));
-        fs::write(&path, bytes).expect("a writable file");
-        if path
-            .file_name()
-            .is_some_and(|name| name != "0000000001.wal")
-            && end == 0
-        {
-            fs::remove_file(&path).expect("a writable folder");
-        }
-    }
 }

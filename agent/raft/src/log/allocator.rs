@@ -4,8 +4,9 @@
 //! file system has no metadata to write. Files whose entries are purged are reused for the same reason (see `spares`).
 //! Large batches would wait for a disk that writes everything twice: for them, the space of new files is only reserved.
 //!
-//! Correctness does not depend on any of it. Old contents are never read as records (see `record`), reserved space
-//! reads as zeros, also after a crash, and a segment may start in a new, empty file at any time.
+//! Correctness depends on one thing only: a file has its full length before it gets the name of a segment, so a shorter
+//! one is damaged (see `replay`). Old contents are never read as records (see `record`), reserved space reads as zeros,
+//! also after a crash, and a segment may start in a new file at any time.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -211,8 +212,10 @@ impl SegmentAllocator {
                 (temporary, file)
             }
         };
+        // A file system that cannot reserve space has left the file empty.
+        segment::extend(&*file, header.limit).map_err(failed)?;
         file.write_all_at(&header.encode(), 0).map_err(failed)?;
-        // Synced before the rename, so that every segment has a valid header.
+        // Synced before the rename, so that every segment has a valid header and its full length.
         file.sync_data().map_err(|source| Error::SyncSegment {
             path: path.clone(),
             source,

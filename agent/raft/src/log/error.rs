@@ -95,6 +95,19 @@ pub enum Error {
         /// What is wrong.
         reason: String,
     },
+    /// The last segment was cut short, and not by an interrupted write. Nothing was changed.
+    #[error(
+        "corrupt log: {} has only {len} of its {expected} bytes and may lack acknowledged writes; if the other servers have a quorum, run `agent operator raft set-aside -data-dir=DIR` with this server's data directory, and start it again without -bootstrap",
+        .path.display()
+    )]
+    Shortened {
+        /// The damaged file.
+        path: PathBuf,
+        /// Its length in bytes.
+        len: u64,
+        /// The length with which it was created.
+        expected: u64,
+    },
     /// A segment is missing. Nothing was changed.
     #[error("corrupt log: {} is missing", .path.display())]
     MissingSegment {
@@ -169,9 +182,10 @@ impl Error {
             | Self::SyncSegment { source, .. }
             | Self::RemoveSegment { source, .. }
             | Self::StartWriter { source } => source.kind(),
-            Self::Corrupt { .. } | Self::MissingSegment { .. } | Self::Version { .. } => {
-                io::ErrorKind::InvalidData
-            }
+            Self::Corrupt { .. }
+            | Self::Shortened { .. }
+            | Self::MissingSegment { .. }
+            | Self::Version { .. } => io::ErrorKind::InvalidData,
             Self::OutOfOrder { .. } | Self::ResetBeforePurged { .. } | Self::TooLong { .. } => {
                 io::ErrorKind::InvalidInput
             }

@@ -134,6 +134,7 @@ impl Replay {
     }
 
     fn finish(mut self, folder: &Path) -> Result<RecoveredLog, Error> {
+        self.check_length()?;
         let (end, max_index) = self.replay_current()?;
         let batch = self.check_tail(&end)?;
         self.segments.push_back(SegmentUse {
@@ -193,6 +194,20 @@ impl Replay {
             };
         }
         Ok((end, max_index))
+    }
+
+    /// Checks that the last segment was not cut short. Its remaining records cannot show that, whereas the end of an
+    /// earlier segment is in the header of the next one.
+    fn check_length(&self) -> Result<(), Error> {
+        let len = self.current.len()?;
+        if self.header.has_full_length && len < self.header.limit {
+            return Err(Error::Shortened {
+                path: self.current.path.clone(),
+                len,
+                expected: self.header.limit,
+            });
+        }
+        Ok(())
     }
 
     /// Distinguishes a torn write from damage, and returns the highest batch number in use.

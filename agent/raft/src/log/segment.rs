@@ -4,6 +4,7 @@
 //! the log before the segment, so that earlier segments can be removed once their entries are purged.
 
 use std::ffi::OsStr;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -23,8 +24,14 @@ pub(super) const HEADER_BYTES: u64 = 512;
 
 const MAGIC: [u8; 8] = *b"ccRaftWL";
 
-/// Bytes of a header before its body: magic, version, two zero bytes, length of the body, CRC32C of everything else.
+/// Bytes of a header before its body: magic, version, flags, a zero byte, length of the body, CRC32C of everything else.
 const PREFIX_BYTES: usize = 20;
+
+/// Offset of the flags in a header. Releases up to 0.6.0 write zero there, and ignore the value.
+const FLAGS_OFFSET: usize = 10;
+
+/// The flag for [`Header::has_full_length`].
+const FULL_LENGTH: u8 = 1;
 
 /// State of the log after some record, apart from the entries.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -73,6 +80,9 @@ pub(super) struct Header {
     pub(super) number: u32,
     /// Offset at which the next segment is started, unless a single record is longer.
     pub(super) limit: u64,
+    /// Whether the file had at least `limit` bytes before this header was durable, so that no crash can leave it
+    /// shorter. Releases up to 0.6.0 let the file grow on a file system that cannot reserve space.
+    pub(super) has_full_length: bool,
     /// Where the previous segment ended; `None` in the first one.
     pub(super) previous: Option<Previous>,
     /// State of the log before this segment.
@@ -107,6 +117,7 @@ impl Header {
             nonce,
             number,
             limit,
+            has_full_length,
             previous,
             state,
         } = self;
@@ -124,6 +135,9 @@ impl Header {
         bytes.extend_from_slice(&MAGIC);
         bytes.extend_from_slice(&u16::from(VERSION).to_le_bytes());
         bytes.resize(PREFIX_BYTES, 0);
+        if *has_full_length {
+            bytes[FLAGS_OFFSET] = FULL_LENGTH;
+        }
         bytes = postcard::to_extend(&wire, bytes).expect("plain data always has a postcard form");
         let body =
             u32::try_from(bytes.len() - PREFIX_BYTES).expect("numbers only, below 200 bytes");
@@ -164,6 +178,7 @@ impl Header {
             nonce: wire.nonce,
             number: wire.number,
             limit: wire.limit,
+            has_full_length: prefix[FLAGS_OFFSET] & FULL_LENGTH != 0,
             previous: wire.previous,
             state: LogState {
                 vote: wire.vote.map(Vote::from),
@@ -192,6 +207,14 @@ pub(super) fn number(name: &OsStr) -> Option<u32> {
     (digits.len() == 10).then_some(number)
 }
 
+/// Extends a file that is shorter than `len` bytes with zeros. They need not take disk space.
+pub(super) fn extend(file: &dyn File, len: u64) -> io::Result<()> {
+    if file.len()? < len {
+        file.set_len(len)?;
+    }
+    Ok(())
+}
+
 /// An open segment.
 pub(super) struct Segment {
     pub(super) path: PathBuf,
@@ -208,6 +231,41 @@ impl Segment {
             segment: self.number,
             offset,
         }
+    }
+
+    /// Length of the file in bytes.
+    pub(super) fn len(&self) -> Result<u64, Error> {
+        self.file.len().map_err(|source| Error::ReadSegment {
+            path: self.path.clone(),
+            offset: 0,
+            source,
+        })
+    }
+
+    /// Sets [`Header::has_full_length`] in a segment of an earlier release, whose header is `header`.
+    ///
+    /// The header is one sector, so a crash leaves the old or the new one.
+    pub(super) fn upgrade(&self, header: &Header) -> Result<(), Error> {
+        if self.len()? < header.limit {
+            tracing::warn!(
+                target: "raft",
+                "{} is shorter than {} bytes: an earlier release could not reserve space for it, or it was cut short",
+                self.path.display(), header.limit,
+            );
+        }
+        extend(&*self.file, header.limit).map_err(|source| Error::WriteSegment {
+            path: self.path.clone(),
+            offset: header.limit,
+            source,
+        })?;
+        self.sync()?;
+
+        let upgraded = Header {
+            has_full_length: true,
+            ..header.clone()
+        };
+        self.write(&upgraded.encode(), 0)?;
+        self.sync()
     }
 
     /// Makes written data durable.
@@ -255,11 +313,7 @@ const WINDOW_BYTES: usize = 256 * 1024;
 
 impl<'a> Window<'a> {
     pub(super) fn new(segment: &'a Segment) -> Result<Self, Error> {
-        let len = segment.file.len().map_err(|source| Error::ReadSegment {
-            path: segment.path.clone(),
-            offset: 0,
-            source,
-        })?;
+        let len = segment.len()?;
         Ok(Self {
             segment,
             base: 0,
@@ -348,6 +402,7 @@ mod tests {
             nonce: u64::MAX,
             number: 3,
             limit: 1 << 24,
+            has_full_length: true,
             previous: Some(Previous {
                 end: 700,
                 batch: 12,

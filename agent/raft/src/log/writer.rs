@@ -132,7 +132,7 @@ impl Writer {
             allocator,
             older: segments,
             current,
-            limit: found.limit,
+            limit: found.header.limit,
             end: found.previous.end,
             batch: found.previous.batch + 1,
             segment_batches: 0,
@@ -149,6 +149,9 @@ impl Writer {
             // Records that a killed process wrote without a sync count from here on, so they must be durable before a
             // new segment refers to the end of this one.
             writer.current.segment.sync()?;
+            if !found.header.has_full_length {
+                writer.current.segment.upgrade(&found.header)?;
+            }
             writer.work.push_back(QueueItem::Record(Record::Mark));
             writer.step()?;
         }
@@ -353,6 +356,7 @@ impl Writer {
             nonce: self.options.nonce,
             number,
             limit: self.options.segment_bytes,
+            has_full_length: true,
             previous: Some(Previous {
                 end: self.end,
                 batch: self.batch - 1,
@@ -413,7 +417,8 @@ impl Writer {
 /// Where the writer continues: the end of the log that was found, or of a new one.
 pub(super) struct LogEnd {
     segments: VecDeque<SegmentUse>,
-    limit: u64,
+    /// Header of the last segment.
+    header: Header,
     previous: Previous,
     state: LogState,
 }
@@ -423,7 +428,7 @@ impl LogEnd {
     pub(super) fn of(found: &mut RecoveredLog) -> Self {
         Self {
             segments: std::mem::take(&mut found.segments),
-            limit: found.header.limit,
+            header: found.header.clone(),
             previous: found.previous(),
             state: found.index.state().clone(),
         }
@@ -435,6 +440,7 @@ impl LogEnd {
             nonce: options.nonce,
             number: 1,
             limit: options.segment_bytes.min(allocator::INLINE_FILL_BYTES),
+            has_full_length: true,
             previous: None,
             state: LogState::default(),
         };
@@ -444,7 +450,7 @@ impl LogEnd {
                 segment,
                 max_index: None,
             }]),
-            limit: header.limit,
+            header,
             previous: Previous {
                 end: HEADER_BYTES,
                 batch: 0,

@@ -118,15 +118,115 @@ fn segment_with_the_name_of_another_is_reported() {
 }
 
 #[test]
-fn truncated_file_is_reported() {
+fn every_cut_is_reported_or_loses_nothing() {
+    run(async {
+        let Log { disk, entries } = closed_log().await;
+        let files = segment_files(&disk);
+        for (path, content) in &files {
+            for len in (0..content.len() as u64).step_by(4) {
+                let disk = disk_of(&files);
+                disk.open(path).unwrap().set_len(len).unwrap();
+                let damaged = segment_files(&disk);
+                match open(&disk, &options(1024)) {
+                    Ok(store) => {
+                        assert_ne!(*path, segment_path(3), "{len} bytes");
+                        assert_eq!(all(&store).await, entries, "{path:?} {len}");
+                    }
+                    Err(
+                        Error::Corrupt { path: named, .. } | Error::Shortened { path: named, .. },
+                    ) => {
+                        assert_eq!(&named, path);
+                        assert_eq!(segment_files(&disk), damaged);
+                    }
+                    Err(error) => panic!("{error}"),
+                }
+            }
+        }
+    });
+}
+
+#[test]
+fn shortened_segment_is_reported_with_its_length_and_a_remedy() {
     run(async {
         let Log { disk, .. } = closed_log().await;
-        let file = disk.open(&segment_path(1)).unwrap();
-        file.set_len(HEADER_BYTES + 40).unwrap();
-        assert!(matches!(
-            open(&disk, &options(1024)).map(drop),
-            Err(Error::Corrupt { .. })
-        ));
+        disk.open(&segment_path(3)).unwrap().set_len(600).unwrap();
+        let error = open(&disk, &options(1024)).map(drop).unwrap_err();
+        let message = error.to_string();
+        let expected = "corrupt log: /data/raft/wal/0000000003.wal has only 600 of its 1024 bytes";
+        assert!(message.starts_with(expected), "{message}");
+        assert!(message.contains("operator raft set-aside"), "{message}");
+    });
+}
+
+/// An empty spare file stands in for a new file on a file system that cannot reserve space.
+#[test]
+fn segment_has_its_full_length_although_no_space_was_reserved() {
+    run(async {
+        let disk = MemoryDisk::new();
+        let mut store = open(&disk, &options(1024)).unwrap();
+        let spare = spares::prepared(Path::new(FOLDER));
+        disk.create(&spare).unwrap();
+        store.spares().add(spare.clone());
+        let entries = vec![entry(1, 0, 300), entry(1, 1, 300)];
+        append(&mut store, entries.clone()).await.unwrap();
+        assert!(!disk.exists(&spare));
+
+        disk.crash(Keep::Nothing);
+        let store = open(&disk, &options(1024)).unwrap();
+        assert_eq!(all(&store).await, entries);
+    });
+}
+
+/// The files of [`closed_log`] as release 0.6.0 writes them on a file system that cannot reserve space.
+fn grown_by_earlier_release(disk: &MemoryDisk) -> MemoryDisk {
+    let mut files = segment_files(disk);
+    for (path, content) in &mut files {
+        let mut header = segment::Header::decode(content, path).unwrap();
+        header.has_full_length = false;
+        content.splice(..HEADER_BYTES as usize, header.encode());
+        let last = content.iter().rposition(|byte| *byte != 0).unwrap();
+        content.truncate((last + 1).next_multiple_of(record::ALIGN));
+    }
+    disk_of(&files).copy()
+}
+
+#[test]
+fn short_segment_of_an_earlier_release_opens_and_is_checked_from_then_on() {
+    run(async {
+        let Log { disk, entries } = closed_log().await;
+        let disk = grown_by_earlier_release(&disk);
+        let last = disk.open(&segment_path(3)).unwrap();
+        let grown = last.len().unwrap();
+        assert!(grown < 1024);
+
+        let store = open(&disk, &options(1024)).unwrap();
+        assert_eq!(all(&store).await, entries);
+        store.close().await;
+
+        last.set_len(grown).unwrap();
+        let error = open(&disk, &options(1024)).map(drop).unwrap_err();
+        assert!(matches!(error, Error::Shortened { .. }), "{error}");
+    });
+}
+
+#[test]
+fn segment_of_an_earlier_release_survives_a_power_loss_during_its_upgrade() {
+    run(async {
+        let Log { disk, entries } = closed_log().await;
+        for operations in 0.. {
+            let mut has_opened = false;
+            for seed in 0..16 {
+                let disk = grown_by_earlier_release(&disk);
+                disk.cut_power_after(operations);
+                has_opened = open(&disk, &options(1024)).is_ok();
+                disk.crash(Keep::Torn(&SeededRandom::new(seed)));
+                let store = open(&disk, &options(1024)).unwrap();
+                assert_eq!(all(&store).await, entries, "{operations} {seed}");
+            }
+            if has_opened {
+                break;
+            }
+        }
     });
 }
 
