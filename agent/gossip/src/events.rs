@@ -30,7 +30,7 @@ struct SwimState {
 pub(crate) struct MemberView {
     swim: BTreeMap<Uuid, SwimState>,
     listed: MemberList,
-    /// Name conflicts that were logged: (newcomer, holder of the name).
+    /// Members that wait for a name: (newcomer, holder of the name).
     conflicts: BTreeSet<(Uuid, Uuid)>,
 }
 
@@ -227,7 +227,17 @@ impl MemberView {
     }
 
     fn report(&mut self, newcomer: &Member, holder: &Member) {
-        if self.conflicts.insert((newcomer.id, holder.id)) {
+        if !self.conflicts.insert((newcomer.id, holder.id)) {
+            return;
+        }
+        if newcomer.addr == holder.addr {
+            // A node has returned with a new disk. The death of its old node ID is reported later than its new one.
+            tracing::info!(
+                target: "serf",
+                "'{}' at {} has the node IDs {} and {}; waiting until one of them has failed",
+                holder.name, holder.addr, holder.id, newcomer.id,
+            );
+        } else {
             tracing::error!(
                 target: "serf",
                 "Name conflict for '{}': both {} at {} and {} at {} use it; the latter is ignored",

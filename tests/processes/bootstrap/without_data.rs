@@ -31,6 +31,9 @@ fn first_server_joins_after(remove: impl FnOnce(&std::path::Path)) {
         Some(3),
         "the voter without data must be removed: {peers}"
     );
+    for name in SERVERS {
+        assert_eq!(cluster[name].count("Name conflict"), 0, "{name}");
+    }
 }
 
 #[test]
