@@ -20,12 +20,16 @@ fn settings() -> String {
     format!(r#"{}, "bootstrap_expect": 3"#, server_joining(&SERVERS))
 }
 
-/// Each server loses power as soon as it belongs to the cluster.
+/// Each server loses power as soon as it belongs to the cluster. One, two or all of them have `bootstrap_expect`.
 pub(crate) fn power_loss_during_formation(seed: u64) -> u64 {
     let mut cluster = from_image(seed);
     for server in SERVERS {
         cluster.set_disk_speed(server, Duration::from_millis(20), false);
-        cluster.start(server, &settings());
+        if u64::from(server) <= 1 + seed % 3 {
+            cluster.start(server, &settings());
+        } else {
+            cluster.start(server, &server_joining(&SERVERS));
+        }
     }
     let mut waiting = SERVERS.to_vec();
     while !waiting.is_empty() {

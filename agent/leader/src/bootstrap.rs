@@ -1,7 +1,5 @@
 //! Decides whether a server forms a new cluster. Pure; `node::formation` executes the decision.
 
-use std::collections::BTreeMap;
-
 use uuid::Uuid;
 
 use agent_config::Bootstrap;
@@ -48,18 +46,18 @@ pub enum Decision {
 /// What a server waits for before it can take part in a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reason {
-    /// A leader must add this server, because it has no bootstrap flag.
+    /// This server has no bootstrap flag, so a leader must add it, or another server must ask for its promise.
     ToBeAdded,
     /// Not every address to join has been tried yet.
     Answers,
     /// Fewer servers than expected are alive.
     Servers {
-        /// Number of servers that are alive and expect the same number.
+        /// Number of servers that are alive.
         known: u32,
         /// The expected number.
         expected: u32,
     },
-    /// The server with this name has the lowest id and forms the cluster.
+    /// The server with this name has the lowest id of those with the flag, and forms the cluster.
     Initiator(String),
     /// A server expects another number, or runs with `-bootstrap`.
     Conflict {
@@ -70,6 +68,23 @@ pub enum Reason {
     },
     /// The servers with these names have one Raft id, so they would be one voter.
     SharedRaftId(Vec<String>),
+}
+
+/// Why a server does not promise to take part in a new cluster.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// It has Raft state.
+    #[error("this server has raft data")]
+    HasState,
+    /// It runs with `-bootstrap`, or expects another number than this one.
+    #[error("this server does not expect {0} servers")]
+    OtherFlag(u32),
+    /// It knows a member of this cluster.
+    #[error("this server waits to be added to cluster {0}")]
+    ClusterExists(Uuid),
+    /// One of its join addresses may still lead to a cluster.
+    #[error("this server has not tried all of its join addresses yet")]
+    Joining,
 }
 
 /// Decides what a server without Raft state does next.
@@ -106,6 +121,26 @@ pub fn decide(situation: &Situation<'_>) -> Decision {
     }
 }
 
+/// Checks whether a server may promise to take part in a new cluster of `expected` servers.
+///
+/// A server without a bootstrap flag may be meant for an existing cluster that the initiator does not know. So it
+/// promises only after it has looked for that cluster itself.
+///
+/// # Errors
+/// Why it may not.
+pub fn check_promise(situation: &Situation<'_>, expected: u32) -> Result<(), Refusal> {
+    match (situation.mode, decide(situation)) {
+        (_, Decision::HasState) => Err(Refusal::HasState),
+        (Bootstrap::Expect(own), _) if own.get() == expected => Ok(()),
+        (Bootstrap::Expect(_) | Bootstrap::Alone, _) => Err(Refusal::OtherFlag(expected)),
+        (Bootstrap::Never, Decision::ClusterExists { cluster, .. }) => {
+            Err(Refusal::ClusterExists(cluster))
+        }
+        (Bootstrap::Never, _) if !situation.everybody_was_asked => Err(Refusal::Joining),
+        (Bootstrap::Never, _) => Ok(()),
+    }
+}
+
 fn expect(own: Uuid, expected: u32, servers: &[&Member]) -> Decision {
     match first_voters(expected, servers).as_deref() {
         Ok([first, others @ ..]) if first.id == own => {
@@ -122,42 +157,45 @@ fn expect(own: Uuid, expected: u32, servers: &[&Member]) -> Decision {
 /// # Errors
 /// What these `servers` have to wait for.
 pub fn first_voters<'a>(expected: u32, servers: &[&'a Member]) -> Result<Vec<&'a Member>, Reason> {
-    let alive = servers.iter().filter(|m| m.status == Status::Alive);
-    let mut same = BTreeMap::new();
-    for server in alive {
-        let carries = match (
-            server.tags.get("expect"),
-            server.tags.contains_key("bootstrap"),
-        ) {
-            (_, true) => "-bootstrap".to_owned(),
-            (Some(other), _) if *other != expected.to_string() => {
-                format!("-bootstrap-expect={other}")
-            }
-            (Some(_), _) => {
-                same.insert(server.id, *server);
-                continue;
-            }
-            // A server without a flag waits to be added, and does not conflict.
-            (None, false) => continue,
-        };
-        return Err(Reason::Conflict {
-            member: server.name.clone(),
-            carries,
-        });
+    let mut voters = servers.to_vec();
+    voters.retain(|server| server.status == Status::Alive);
+    for server in &voters {
+        if let Some(carries) = conflicting_flag(server, expected) {
+            let member = server.name.clone();
+            return Err(Reason::Conflict { member, carries });
+        }
     }
-    for server in same.values() {
+
+    voters.sort_by_key(|server| formation_order(server));
+    voters.truncate(expected as usize);
+    for server in &voters {
         let holders = holders_of_raft_id(server, servers.iter().copied());
         if holders.len() > 1 {
             let names = holders.iter().map(|holder| holder.name.clone());
             return Err(Reason::SharedRaftId(names.collect()));
         }
     }
-    let known = same.len() as u32;
+
+    let known = voters.len() as u32;
     if known < expected {
         return Err(Reason::Servers { known, expected });
     }
-    // The lowest ids, so that all servers with the same members choose the same initiator.
-    Ok(same.into_values().take(expected as usize).collect())
+    Ok(voters)
+}
+
+/// The flag of `server` that contradicts `-bootstrap-expect=expected`, as on the command line.
+fn conflicting_flag(server: &Member, expected: u32) -> Option<String> {
+    if server.tags.contains_key("bootstrap") {
+        return Some("-bootstrap".to_owned());
+    }
+    let number = server.tags.get("expect")?;
+    (number != expected.to_string()).then(|| format!("-bootstrap-expect={number}"))
+}
+
+/// Sorts servers by id, so that all choose the same initiator, and those with `-bootstrap-expect` first. Only those can
+/// be the initiator, and up to release 0.6.0 only those promise.
+pub(crate) fn formation_order(server: &Member) -> (bool, Uuid) {
+    (!server.tags.contains_key("expect"), server.id)
 }
 
 /// The live `members` that have the Raft id of `server`. Several have copies of one `raft/` directory.
@@ -193,149 +231,4 @@ impl std::fmt::Display for Reason {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::sync::Arc;
-
-    fn member(n: u128, tags: &[(&str, &str)]) -> Arc<Member> {
-        let all = [("role", "consul"), ("dc", "dc1")];
-        let all = all.into_iter().chain(tags.iter().copied()).collect();
-        Arc::new(Member {
-            name: format!("s{n}"),
-            id: Uuid::from_u128(n),
-            addr: ([127, 0, 0, n as u8], 8301).into(),
-            generation: 1,
-            status: Status::Alive,
-            tags: all,
-        })
-    }
-
-    fn expects(servers: u32) -> Bootstrap {
-        Bootstrap::Expect(servers.try_into().unwrap())
-    }
-
-    fn situation(mode: Bootstrap, members: &[Arc<Member>]) -> Situation<'_> {
-        Situation {
-            own: Uuid::from_u128(1),
-            datacenter: "dc1",
-            has_state: false,
-            mode,
-            members,
-            everybody_was_asked: true,
-        }
-    }
-
-    #[test]
-    fn a_server_with_bootstrap_forms_a_cluster_only_after_trying_all_join_addresses() {
-        let members = [member(1, &[("bootstrap", "1")])];
-        let mut s = situation(Bootstrap::Alone, &members);
-        assert_eq!(decide(&s), Decision::FormAlone);
-        s.everybody_was_asked = false;
-        assert_eq!(decide(&s), Decision::Wait(Reason::Answers));
-    }
-
-    #[test]
-    fn expected_servers_form_a_cluster_only_after_trying_all_join_addresses() {
-        let members = [member(1, &[("expect", "2")]), member(2, &[("expect", "2")])];
-        let mut s = situation(expects(2), &members);
-        assert_eq!(decide(&s), Decision::FormWith(vec![Uuid::from_u128(2)]));
-        s.everybody_was_asked = false;
-        assert_eq!(decide(&s), Decision::Wait(Reason::Answers));
-    }
-
-    #[test]
-    fn existing_raft_state_overrides_every_flag() {
-        let members = [member(1, &[])];
-        for mode in [Bootstrap::Never, Bootstrap::Alone, expects(3)] {
-            let s = Situation {
-                has_state: true,
-                ..situation(mode, &members)
-            };
-            assert_eq!(decide(&s), Decision::HasState);
-        }
-    }
-
-    #[test]
-    fn no_second_cluster_is_formed_if_any_member_belongs_to_one() {
-        let cluster = Uuid::from_u128(77).to_string();
-        let mut other = (*member(2, &[("cluster", &cluster)])).clone();
-        for status in [Status::Alive, Status::Failed, Status::Left, Status::Leaving] {
-            other.status = status;
-            let members = [
-                member(1, &[]),
-                Arc::new(other.clone()),
-                member(3, &[("expect", "3")]),
-            ];
-            for mode in [Bootstrap::Alone, expects(2)] {
-                let decision = decide(&situation(mode, &members));
-                assert!(
-                    matches!(decision, Decision::ClusterExists { .. }),
-                    "{mode:?} {status}: {decision:?}"
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn the_server_with_the_lowest_id_forms_the_expected_cluster() {
-        let members = [
-            member(1, &[("expect", "3")]),
-            member(2, &[("expect", "3")]),
-            member(3, &[("expect", "3")]),
-        ];
-        assert_eq!(
-            decide(&situation(expects(3), &members)),
-            Decision::FormWith(vec![Uuid::from_u128(2), Uuid::from_u128(3)])
-        );
-        let s = Situation {
-            own: Uuid::from_u128(2),
-            ..situation(expects(3), &members)
-        };
-        assert_eq!(decide(&s), Decision::Wait(Reason::Initiator("s1".into())));
-    }
-
-    #[test]
-    fn live_servers_with_one_raft_id_form_no_cluster() {
-        let server = |n, id| member(n, &[("expect", "3"), ("raft_id", id)]);
-        let mut members = vec![server(1, "7"), server(2, "8"), server(3, "8")];
-        assert_eq!(
-            decide(&situation(expects(3), &members)),
-            Decision::Wait(Reason::SharedRaftId(vec!["s2".into(), "s3".into()]))
-        );
-
-        Arc::make_mut(&mut members[2]).status = Status::Failed;
-        members.push(server(4, "9"));
-        assert_eq!(
-            decide(&situation(expects(3), &members)),
-            Decision::FormWith(vec![Uuid::from_u128(2), Uuid::from_u128(4)])
-        );
-    }
-
-    #[test]
-    fn no_cluster_is_formed_until_enough_servers_expect_the_same_number() {
-        let two = [
-            member(1, &[("expect", "3")]),
-            member(2, &[("expect", "3")]),
-            member(3, &[]),
-        ];
-        assert_eq!(
-            decide(&situation(expects(3), &two)),
-            Decision::Wait(Reason::Servers {
-                known: 2,
-                expected: 3
-            })
-        );
-        for odd in [("expect", "5"), ("bootstrap", "1")] {
-            let members = [
-                member(1, &[("expect", "3")]),
-                member(2, &[("expect", "3")]),
-                member(3, &[odd]),
-            ];
-            let decision = decide(&situation(expects(3), &members));
-            assert!(
-                matches!(&decision, Decision::Wait(Reason::Conflict { member, .. }) if member == "s3"),
-                "{decision:?}"
-            );
-        }
-    }
-}
+mod tests;

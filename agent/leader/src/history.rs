@@ -10,7 +10,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::peers::{Change, RemovalReason};
-use crate::bootstrap::raft_cluster_of;
+use crate::bootstrap::{formation_order, raft_cluster_of};
 use agent_gossip::Member;
 use agent_raft::{PeerNode, RaftId, Status};
 use agent_state::{HistoryEntry, HistoryEvent, Query, Store};
@@ -248,8 +248,12 @@ impl Observed<'_> {
         let (event, id, flag) = if self.bootstrap {
             (HistoryEvent::FormedAlone, id, "-bootstrap".to_owned())
         } else {
-            // The server with the lowest node id asks the others: `bootstrap::decide`.
-            let (id, _) = peers.iter().min_by_key(|(_, peer)| peer.node_id)?;
+            // The first server in this order asks the others: `bootstrap::decide`.
+            let order = |peer: &PeerNode| {
+                let member = self.members.iter().find(|member| member.id == peer.node_id);
+                member.map_or((true, peer.node_id), |member| formation_order(member))
+            };
+            let (id, _) = peers.iter().min_by_key(|(_, peer)| order(peer))?;
             let flag = format!("-bootstrap-expect {}", voters.len());
             (HistoryEvent::FormedTogether, id, flag)
         };

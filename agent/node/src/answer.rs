@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::route::{PROPOSE_TIMEOUT, leaderless_time_max, read_answer};
 use super::{Caller, Error, Node, Server};
 use crate::limits::ReplyShare;
-use agent_config::{Bootstrap, Config};
+use agent_config::Config;
 use agent_rpc::{self as rpc, Answer, Request, Response};
 use agent_state::{Command, Query, Stamped};
 
@@ -317,24 +317,14 @@ impl Server {
     }
 
     async fn promise(&self, promise: &rpc::Promise) -> Result<Answer, Error> {
-        let refuse = |why: String| Err(Error::Refused(why));
-        let own = self.config.bootstrap;
-        if !matches!(own, Bootstrap::Expect(n) if n.get() == promise.expect) {
-            return refuse(format!(
-                "this server does not expect {} servers",
-                promise.expect
-            ));
-        }
-        if self.consensus.is_initialized().await? {
-            return refuse("this server has raft data".to_owned());
-        }
+        self.check_promise(promise.expect).await?;
         let (cluster, initiator) = (promise.cluster, promise.initiator);
         let identity = self.consensus.identity();
         let promised =
             identity.in_background(move |identity| identity.promise_to(cluster, initiator));
         match promised.await {
             Ok(()) => Ok(Answer::Done),
-            Err(error) => refuse(error.to_string()),
+            Err(error) => Err(Error::Refused(error.to_string())),
         }
     }
 }

@@ -42,6 +42,8 @@ pub struct Membership {
     pub(crate) wan: Option<Wan>,
     /// Versions of the server protocol.
     pub(crate) versions: Arc<Versions>,
+    /// Becomes true once every address to join has been tried.
+    pub(crate) join_attempted: tokio::sync::watch::Sender<bool>,
 }
 
 impl Membership {
@@ -66,6 +68,7 @@ impl Membership {
             lan,
             wan,
             versions,
+            join_attempted: tokio::sync::watch::Sender::new(false),
         })
     }
 

@@ -277,15 +277,12 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     }
     let user_events = membership.lan.user_events();
     node.spawn(follow_user_events(node.clone(), user_events));
-    let (join_attempted, join_watch) = watch::channel(false);
     if let (Some(server), Some(listener)) = (server, listener) {
-        node.start_server(server, listener, &raft_runtime, join_watch);
+        node.start_server(server, listener, &raft_runtime);
     }
     node.spawn_vital(|node| async move {
         let has_cluster = || node.own_cluster().is_some();
-        node.membership()
-            .join_at_start(join_attempted, has_cluster)
-            .await
+        node.membership().join_at_start(has_cluster).await
     });
     if membership.wan.is_some() {
         node.spawn_vital(|node| async move { node.membership().join_wan_at_start().await });
@@ -342,7 +339,6 @@ impl Node {
         server: &Arc<Server>,
         listener: Box<dyn agent_env::Listener>,
         raft_runtime: &Handle,
-        join_attempted: watch::Receiver<bool>,
     ) {
         let (env, config, membership) = (&server.env, &server.config, &server.membership);
         let serve = listen::serve(
@@ -358,7 +354,10 @@ impl Node {
         self.spawn(watch_leadership(server.clone()));
         self.spawn(watch_outages(self.clone(), server.clone()));
         self.spawn(watch_leader_contact(server.clone()));
-        let (mut join, consensus) = (join_attempted.clone(), server.consensus.clone());
+        let (mut join, consensus) = (
+            membership.join_attempted.subscribe(),
+            server.consensus.clone(),
+        );
         self.spawn(async move {
             if join.wait_for(|attempted| *attempted).await.is_ok() {
                 consensus.record_end_of_join();
@@ -371,7 +370,7 @@ impl Node {
             gossip: membership.lan.clone(),
             consensus: server.consensus.clone(),
             rpc_pool: server.rpc_pool.clone(),
-            join_attempted,
+            join_attempted: membership.join_attempted.subscribe(),
         };
         self.spawn(formation.run());
         let duties = Duties {

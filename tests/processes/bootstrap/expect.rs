@@ -62,9 +62,9 @@ fn different_expect_values_prevent_the_bootstrap() {
         Ok(())
     });
 
-    // After the correction the cluster forms, without a restart of the others.
+    // A server without the flag counts, so the cluster forms without a restart of the others.
     cluster["C"].kill();
-    cluster["C"].start(&["-server", "-bootstrap-expect=3", "-retry-join", &a]);
+    cluster["C"].start(&["-server", "-retry-join", &a]);
     cluster.wait_for_voters(&SERVERS);
 }
 

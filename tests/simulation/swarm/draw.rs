@@ -116,9 +116,10 @@ fn topology(random: &SeededRandom) -> Topology {
         servers,
         clients: pick(&[0, 1, 1, 2]),
         remote: pick(&[0, 0, 0, 0, 0, 0, 0, 1, 1, 3]),
-        formation: match pick(&[0, 0, 1, 2]) {
+        formation: match pick(&[3, 0, 1, 2]) {
             1 if servers > 1 => Formation::Manual,
             2 if servers > 1 => Formation::Star,
+            3 if servers > 1 => Formation::ExpectOnOne,
             _ => Formation::Expect,
         },
         acls: random.below(2) == 0,

@@ -33,11 +33,15 @@ impl Swarm {
     /// Adds the agent of a host, which the next step starts.
     pub(super) fn install(&mut self, host: u8) {
         let topology = self.topology;
-        let is_manual = topology.formation == Formation::Manual;
+        let expects = match topology.formation {
+            Formation::Expect | Formation::Star => topology.servers().contains(&host),
+            Formation::ExpectOnOne => host == 1,
+            Formation::Manual => false,
+        };
         let bootstrap_expect = if is_remote(host) {
             Some(topology.remote)
         } else {
-            (topology.servers().contains(&host) && !is_manual).then_some(topology.servers)
+            expects.then_some(topology.servers)
         };
         let service = Service {
             bootstrap_expect,

@@ -61,6 +61,8 @@ pub(super) enum Disks {
 pub(super) enum Formation {
     /// `bootstrap_expect`; all name each other.
     Expect,
+    /// As `Expect`, but only the first server has the setting.
+    ExpectOnOne,
     /// The manual bootstrap. All name each other from their next start on.
     Manual,
     /// `bootstrap_expect`; the others name the first server, which names nobody, as in many Compose files.

@@ -164,6 +164,14 @@ fn a_manual_bootstrap_is_told_step_by_step() {
 }
 
 #[test]
+fn only_a_server_with_the_flag_is_named_as_the_founder() {
+    let mut leader = Leader::with_cluster_id(&[2, 1, 3], false);
+    leader.gossip(3, MemberStatus::Alive, &["expect"]);
+    let founded = "s3 formed the cluster with -bootstrap-expect 3";
+    assert_eq!(leader.write()[0], founded);
+}
+
+#[test]
 fn servers_that_expected_each_other_are_voters_from_the_start() {
     let mut leader = Leader::with_cluster_id(&[2, 1, 3], false);
     assert_eq!(

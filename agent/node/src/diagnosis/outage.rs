@@ -335,15 +335,14 @@ fn not_formed(expected: u32, alive: &[&Member], join: &str) -> (String, String) 
             renew_raft_id("each of them"),
         ),
         Err(_) => {
-            let counted = alive.iter().filter(|server| server.tags.contains_key("expect"));
-            let names: Vec<_> = counted.map(|server| &server.name).collect();
+            let names: Vec<_> = alive.iter().map(|server| &server.name).collect();
             (
                 format!(
-                    "the servers wait for {expected} servers with the same `bootstrap_expect`, and know {}: {}",
+                    "`bootstrap_expect` is {expected}, but the servers know only {}: {}",
                     names.len(),
                     list(&names)
                 ),
-                format!("Start the other servers with that setting. To add one to this gossip pool, {join}."),
+                format!("Start the other servers. To add one to this gossip pool, {join}."),
             )
         }
     }

@@ -187,7 +187,11 @@ fn servers_that_form_no_cluster_say_why() {
     let three = ("expect", "3");
     for (third, part) in [
         (&[("expect", "5")][..], "but s3 has -bootstrap-expect=5"),
-        (&[], "and know 2: s1, s2."),
+        (
+            &[("port", "none")],
+            "is 3, but the servers know only 2: s1, s2.",
+        ),
+        (&[], "are forming a cluster"),
         (&[three, ("raft_id", "7")], "s2, s3 have the same Raft ID"),
         (&[three], "are forming a cluster"),
     ] {

@@ -11,10 +11,11 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::limits::quota::new_cluster_id;
+use crate::{Error, Server};
 use agent_config::{Bootstrap, Config};
 use agent_env::Env;
 use agent_gossip::{Gossip, Member};
-use agent_leader::bootstrap::{Decision, Reason, Situation, decide};
+use agent_leader::bootstrap::{Decision, Reason, Situation, check_promise, decide};
 use agent_leader::peers::server_addr;
 use agent_raft::transport::Pool;
 use agent_raft::{Consensus, PeerNode, RaftId};
@@ -22,6 +23,9 @@ use agent_rpc::{Promise, Request, Response};
 
 /// Timeout of a request for a promise.
 const PROMISE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a request for a promise waits for the end of this server's join. Shorter than [`PROMISE_TIMEOUT`].
+const JOIN_WAIT: Duration = Duration::from_secs(1);
 
 /// Interval of decisions when gossip has not changed, because a promise may be refused only temporarily.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -331,6 +335,31 @@ impl Formation {
         // A server that misses this request keeps its promise, and is released when it asks with [`Request::Confirm`].
         join_all(servers.map(|addr| request.send(&self.rpc_pool, addr, PROMISE_TIMEOUT))).await;
         Ok(())
+    }
+}
+
+impl Server {
+    /// Checks whether this server may promise to take part in a new cluster of `expected` servers.
+    pub(crate) async fn check_promise(&self, expected: u32) -> Result<(), Error> {
+        let mut join_attempted = self.membership.join_attempted.subscribe();
+        if self.config.bootstrap == Bootstrap::Never {
+            // The initiator asks as soon as this server has joined it, often just before the join has ended here.
+            let attempted = join_attempted.wait_for(|attempted| *attempted);
+            let _ = tokio::time::timeout(JOIN_WAIT, attempted).await;
+        }
+
+        // Read before the members, which then include all that the join has found.
+        let everybody_was_asked = *join_attempted.borrow();
+        let has_state = self.consensus.is_initialized().await?;
+        let situation = Situation {
+            own: self.membership.id,
+            datacenter: &self.config.datacenter,
+            has_state,
+            mode: self.config.bootstrap,
+            members: &self.membership.servers(),
+            everybody_was_asked,
+        };
+        check_promise(&situation, expected).map_err(|refusal| Error::Refused(refusal.to_string()))
     }
 }
 

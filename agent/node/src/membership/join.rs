@@ -4,7 +4,6 @@ use std::fmt;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::sync::watch;
 
 use crate::Membership;
 use agent_config::Bootstrap;
@@ -116,11 +115,7 @@ impl Membership {
     /// Contacts the known members and the `retry_join` addresses once, and continues with `retry_join` until one
     /// answers. Sets `join_attempted` when every address has been tried. A server that could form a cluster alone also
     /// needs the results of all providers for that. An error is the reason why the agent must exit.
-    pub(crate) async fn join_at_start(
-        &self,
-        join_attempted: watch::Sender<bool>,
-        has_cluster: impl Fn() -> bool,
-    ) -> Result<(), String> {
+    pub(crate) async fn join_at_start(&self, has_cluster: impl Fn() -> bool) -> Result<(), String> {
         let config = &self.config;
         let (remembered, joined) = tokio::join!(
             self.lan.rejoin(),
@@ -140,7 +135,7 @@ impl Membership {
         let report = |answers: Answers| {
             let has_answer = remembered > 0 || answers.others > 0 || answers.own;
             if !may_form_alone || (!answers.has_failed_search && (has_answer || !must_wait)) {
-                join_attempted.send_replace(true);
+                self.join_attempted.send_replace(true);
             }
         };
         report(joined);
@@ -151,7 +146,7 @@ impl Membership {
         };
         self.retry_join(Pool::Lan, retry, joined, &report).await?;
         // Whoever answered may not know the cluster that the failed search would have found.
-        while !*join_attempted.borrow() {
+        while !*self.join_attempted.borrow() {
             tokio::time::sleep(config.retry_interval).await;
             report(self.join_all(Pool::Lan, &config.retry_join).await);
         }
