@@ -107,6 +107,8 @@ const SCENARIOS: &[(&str, Scenario)] = &[
         "connections_go_silent",
         silent_servers::connections_go_silent,
     ),
+    ("leader_pauses", silent_servers::leader_pauses),
+    ("client_is_idle", silent_servers::client_is_idle),
     ("server_is_busy", silent_servers::server_is_busy),
     ("bootstrap_expect", scenarios::bootstrap_expect),
     ("restart_before_promise", formation::restart_before_promise),

@@ -49,6 +49,58 @@ pub(crate) fn server_loses_power(seed: u64) -> u64 {
     cluster.finish(&SERVERS)
 }
 
+/// The leader's process stops for 4 s. Watchers and new writes leave it within 3 s, and the writes in flight succeed.
+pub(crate) fn leader_pauses(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, CLIENT);
+    cluster.wait_for_writes(CLIENT);
+    let (leader, follower) = roles(&cluster);
+    let in_flight = Pending::default();
+    let later = Pending::default();
+    watch(&cluster, "key", "", &later);
+    cluster.run(seconds(1));
+
+    cluster.set_frozen(leader, true);
+    let end = cluster.now() + seconds(4);
+    write(&cluster, CLIENT, "of-client".to_owned(), &in_flight);
+    write(&cluster, follower, "of-follower".to_owned(), &in_flight);
+    cluster.run(Duration::from_millis(600));
+    change(&cluster, CLIENT, "key", &later);
+    wait_for_all(&mut cluster, Duration::from_millis(2400), &later);
+    cluster.run(end - cluster.now());
+    assert_eq!(in_flight.get(), 2, "a write has not met the pause");
+
+    cluster.set_frozen(leader, false);
+    wait_for_all(&mut cluster, seconds(3), &in_flight);
+    cluster.finish(&SERVERS)
+}
+
+/// An idle client sends a write at once, but not to a leader that gossip suspects.
+pub(crate) fn client_is_idle(seed: u64) -> u64 {
+    let mut cluster = formed_with_client(seed, CLIENT);
+    cluster.wait_for_writes(CLIENT);
+    cluster.check_timeline(&SERVERS);
+    cluster.run(seconds(5));
+    let (leader, follower) = roles(&cluster);
+    let watchers = Pending::default();
+    let writes = Pending::default();
+
+    // No response reaches the client, so a write that waited for a ping would not be applied.
+    watch_at(&cluster, follower, "direct", "", &watchers);
+    cluster.net.cut_oneway(ip(leader), ip(CLIENT));
+    change(&cluster, CLIENT, "direct", &writes);
+    wait_for_all(&mut cluster, seconds(1), &watchers);
+    cluster.net.heal_all();
+    wait_for_all(&mut cluster, seconds(5), &writes);
+    cluster.run(seconds(5));
+
+    let (leader, _) = roles(&cluster);
+    cluster.crash(leader, Keep::Nothing);
+    cluster.run(seconds(3));
+    write(&cluster, CLIENT, "later".to_owned(), &writes);
+    wait_for_all(&mut cluster, seconds(2), &writes);
+    cluster.digest()
+}
+
 /// The leader responds to Raft but not to a client, as a busy one does. The client keeps its writes there, and moves its
 /// stale queries gradually.
 pub(crate) fn server_is_busy(seed: u64) -> u64 {
@@ -99,10 +151,14 @@ fn roles(cluster: &Cluster) -> (u8, u8) {
 
 /// Starts blocking queries at the client for keys that [`change`] creates.
 fn watch(cluster: &Cluster, prefix: &str, mode: &'static str, pending: &Pending) {
+    watch_at(cluster, CLIENT, prefix, mode, pending);
+}
+
+fn watch_at(cluster: &Cluster, host: u8, prefix: &str, mode: &'static str, pending: &Pending) {
     for number in 0..WATCHERS {
-        let api = cluster.client(CLIENT).with_timeout(seconds(120));
+        let api = cluster.client(host).with_timeout(seconds(120));
         let path = format!("/v1/kv/{prefix}/{number}?wait=60s{mode}");
-        spawn(cluster, CLIENT, pending, async move {
+        spawn(cluster, host, pending, async move {
             let mut response = api.get(&path).await.expect("a response");
             while response.status == 404 {
                 let index = response.headers["x-consul-index"]

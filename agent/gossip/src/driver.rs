@@ -127,6 +127,11 @@ pub(crate) enum Command {
         /// The exchange that waits for it.
         waiting: Option<Box<Command>>,
     },
+    /// Returns whether a member is suspected of having failed.
+    IsSuspected {
+        id: Uuid,
+        reply: oneshot::Sender<bool>,
+    },
     /// Only replies, which shows that the driver runs.
     Probe { reply: oneshot::Sender<()> },
     /// Result of writing a snapshot.
@@ -445,6 +450,9 @@ impl Driver {
             }
             Command::Exchanged { purpose, result } => self.exchanged(purpose, result),
             Command::Probed { moves, waiting } => self.probed(moves, waiting.map(|boxed| *boxed)),
+            Command::IsSuspected { id, reply } => {
+                let _ = reply.send(self.is_suspected(id));
+            }
             Command::Probe { reply } => {
                 let _ = reply.send(());
             }

@@ -543,7 +543,7 @@ impl<'a> Route<'a> {
     ) -> Option<Response> {
         let can_repeat = remote_datacenter::is_repeatable(request);
         let monitor = self.router.monitor(server, request);
-        // Between datacenters, the ping would double the latency of a write.
+        // A server of another datacenter never counts as down, so holding a write back would gain nothing.
         let is_remote = matches!(
             request,
             Request::InDatacenter {
@@ -552,8 +552,8 @@ impl<'a> Route<'a> {
             }
         );
         if !can_repeat && !is_remote && !monitor.has_recent_response() {
-            // A write to a dead server would have an unknown outcome. Boxed, to keep the future of every request small.
-            match Box::pin(monitor.ping(&self.router.rpc_pool, server, deadline)).await? {
+            // Boxed, to keep the future of every request small.
+            match Box::pin(self.router.hold_write(&monitor, server, deadline)).await? {
                 // The request itself reports a full connection.
                 Ok(()) | Err(transport::Error::Busy(_)) => {}
                 Err(error) => {

@@ -7,6 +7,7 @@
 use std::io;
 
 use foca::{Incarnation, State};
+use uuid::Uuid;
 
 use super::super::JoinError;
 use super::super::codec::{Entry, FrameKind};
@@ -130,6 +131,13 @@ impl Driver {
                 && member.incarnation() == incarnation
                 && member.state() == State::Suspect
         })
+    }
+
+    /// Whether foca suspects the member with this ID, in any incarnation.
+    pub(super) fn is_suspected(&self, id: Uuid) -> bool {
+        self.swim
+            .iter_membership_state()
+            .any(|member| member.state() == State::Suspect && member.id().id == id)
     }
 
     /// Contacts members that are dead here but alive for another member, so that they start a new generation.

@@ -4,9 +4,11 @@
 //! requests wait is pinged when nothing has arrived from it for a while. It is *silent* while it does not respond. A silent
 //! server may only be busy, so it counts as *down* only if the leader gets no response to Raft's heartbeats either, which
 //! have a thread and a connection of their own.
+//!
+//! Reads and unsent writes leave a server that is down. A write that was sent cannot be repeated, and the server may only
+//! be paused, so the write waits for its response until gossip declares the server failed.
 
 use std::collections::BTreeMap;
-use std::future::pending;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -18,6 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::CALL_TIMEOUT;
 use crate::{Caller, Error, LimitedBy, Router, Scope, Server};
 use agent_env::for_all_requests;
+use agent_leader::peers::server_addr;
 use agent_raft::transport::{self, Pool};
 use agent_rpc::{Answer, Request};
 
@@ -31,7 +34,7 @@ const PING_DELAY: Duration = Duration::from_millis(250);
 /// Time without a response to a ping after which a server is silent. Several round trips between continents.
 const SILENCE_TIME: Duration = Duration::from_secs(1);
 
-/// Maximum age of the last response for a write to be sent without a ping.
+/// Age up to which the last response outweighs any sign that the server has died.
 const RESPONSE_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// Minimum interval at which the leader is asked about a silent server.
@@ -108,6 +111,33 @@ impl Router {
         }
     }
 
+    /// Holds a write back while there is a sign that its server has died, because its outcome would be unknown. Without
+    /// such a sign, the write costs no additional round trip. `None` if the server turns out to be down.
+    pub(super) async fn hold_write(
+        &self,
+        subscription: &Subscription,
+        server: SocketAddr,
+        deadline: Instant,
+    ) -> Option<Result<(), transport::Error>> {
+        if subscription.is_response_overdue() || self.is_suspected(server).await {
+            subscription.ping(&self.rpc_pool, server, deadline).await
+        } else {
+            Some(Ok(()))
+        }
+    }
+
+    /// Whether gossip suspects a server. An idle agent sends no pings, so it has no other evidence.
+    async fn is_suspected(&self, server: SocketAddr) -> bool {
+        for member in self.membership.servers().iter() {
+            if server_addr(member) == Some(server)
+                && self.membership.lan.is_suspected(member.id).await
+            {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Whether a leader with a quorum gets no response from `server`. A client also learns of a new leader this way.
     ///
     /// Boxed, because its requests start monitors in turn.
@@ -173,7 +203,7 @@ impl Subscription {
     }
 
     /// Pings the server at once, and waits for any response of it. `None` if it turns out to be down.
-    pub(super) async fn ping(
+    async fn ping(
         &self,
         pool: &Pool,
         server: SocketAddr,
@@ -191,6 +221,11 @@ impl Subscription {
     pub(super) fn has_recent_response(&self) -> bool {
         let last_response = lock(&self.monitor.times).last_response;
         last_response.is_some_and(|at| at.elapsed() <= RESPONSE_AGE_MAX)
+    }
+
+    /// Whether the server has sent nothing since its ping became due.
+    fn is_response_overdue(&self) -> bool {
+        lock(&self.monitor.times).next_ping <= Instant::now()
     }
 
     pub(super) fn record_response(&self) {
@@ -262,10 +297,22 @@ impl Pinger {
             tokio::select! {
                 biased;
                 () = self.monitor.responded.notified() => self.monitor.set(Liveness::Responding),
-                () = self.ping_until_unused() => return,
-                () = self.report_silence() => {}
+                () = self.follow_silence() => return,
             }
         }
+    }
+
+    /// Pings the server and lowers its liveness. Returns when the monitor has been removed.
+    async fn follow_silence(&self) {
+        tokio::select! {
+            biased;
+            () = self.ping_until_unused() => return,
+            () = self.report_silence() => {}
+        }
+
+        // After a partition, a new connection works sooner than TCP retransmits on the old one.
+        self.pool.retire_connection(self.server);
+        self.ping_until_unused().await;
     }
 
     /// Continues after the last request has left, so that the next ones need not detect the silence again.
@@ -282,7 +329,7 @@ impl Pinger {
         }
     }
 
-    /// Marks the server as silent, and as down once the leader confirms that. Never returns.
+    /// Marks the server as silent, and as down once the leader confirms that.
     async fn report_silence(&self) {
         sleep(SILENCE_TIME).await;
         self.monitor.set(Liveness::Silent);
@@ -296,12 +343,10 @@ impl Pinger {
             if timeout(SILENCE_TIME, router.is_silent_to_leader(self.server)).await == Ok(true) {
                 tracing::warn!(target: "rpc", "server responds neither to this agent nor to the leader, using the others: server={}", self.server);
                 self.monitor.set(Liveness::Down);
-                self.pool.abandon(self.server);
-                break;
+                return;
             }
             sleep_until(next_attempt).await;
         }
-        pending().await
     }
 
     /// Removes the monitor if no request waits, and none has begun for `time`.

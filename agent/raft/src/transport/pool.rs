@@ -189,7 +189,7 @@ impl Pool {
         self.reconnects.reset(address);
     }
 
-    /// Ends the calls that wait for a server, because gossip or the leader says that it is gone. Their connections may
+    /// Ends the calls that wait for a server, because gossip says that its process is gone. Their connections may
     /// stay open: a frozen machine closes none, and neither does a broken network.
     pub fn abandon(&self, address: SocketAddr) {
         let current = self.lock().remove(&address);
@@ -212,6 +212,14 @@ impl Pool {
                 caller.end();
             }
         });
+    }
+
+    /// Uses a new connection for further calls to a server that has stopped responding. Calls that wait continue to wait.
+    pub fn retire_connection(&self, address: SocketAddr) {
+        let current = self.lock().get(&address).cloned();
+        if let Some(connection) = current {
+            self.retire(address, &connection);
+        }
     }
 
     /// Uses new connections from now on, because those that are open were made under other settings. They end within
