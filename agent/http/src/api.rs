@@ -124,6 +124,7 @@ api_of_node! {
     fn sample_request(&self, secret: &str, now: Instant) -> Option<Box<Sample>>, in limiter;
     fn admits_client(&self, secret: &str, address: Option<IpAddr>) -> bool, in limiter;
     fn is_bad_news(&self, command: &Command) -> bool, in route;
+    fn are_all_servers_silent(&self) -> bool, in route;
     fn for_audit(&self, secret: &str) -> Self;
     fn as_agent(&self) -> Self;
     fn set_token(&self, of: TokenUse, secret: &str) -> Result<(), NodeError>, in tokens;

@@ -132,6 +132,8 @@ struct FakeNode {
     stuck: AtomicBool,
     /// Whether reads get no response.
     silent: AtomicBool,
+    /// How long each read takes.
+    read_time: Mutex<Duration>,
     /// Whether another server still runs release 0.1.0.
     upgrading: AtomicBool,
     local: Local,
@@ -156,6 +158,7 @@ impl FakeNode {
             leaderless: AtomicBool::new(false),
             stuck: AtomicBool::new(false),
             silent: AtomicBool::new(false),
+            read_time: Mutex::default(),
             upgrading: AtomicBool::new(false),
             local: Local::new(
                 Env::real(),

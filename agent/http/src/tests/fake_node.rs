@@ -83,6 +83,10 @@ impl Api for Arc<FakeNode> {
         None
     }
 
+    fn are_all_servers_silent(&self) -> bool {
+        self.silent.load(Ordering::Relaxed)
+    }
+
     fn has_acls(&self) -> bool {
         false
     }
@@ -133,6 +137,10 @@ impl Api for Arc<FakeNode> {
         self.led()?;
         if self.silent.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
+        }
+        let read_time = *self.read_time.lock().unwrap();
+        if !read_time.is_zero() {
+            tokio::time::sleep(read_time).await;
         }
         let permissions = self.permissions.lock().unwrap().clone()?;
         if options.min_index > 0 {

@@ -461,3 +461,20 @@ async fn the_agent_lists_its_proxies_while_the_servers_are_silent() {
     assert_eq!(all["web-sidecar-proxy"]["Kind"], "connect-proxy");
     assert!(start.elapsed() < Duration::from_millis(500));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_list_of_services_waits_for_the_defaults_of_a_slow_server() {
+    let bench = TestServer::new();
+    let defaults =
+        r#"{"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}"#;
+    bench.put("/v1/config", defaults).await;
+    let web = r#"{"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}"#;
+    bench.put("/v1/agent/service/register", web).await;
+    *bench.fake.read_time.lock().unwrap() = Duration::from_secs(1);
+
+    let all = bench.get("/v1/agent/services").await.json();
+    assert_eq!(
+        all["web-sidecar-proxy"]["Proxy"]["Config"]["protocol"],
+        "http"
+    );
+}

@@ -18,7 +18,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::CALL_TIMEOUT;
-use crate::{Caller, Error, LimitedBy, Router, Scope, Server};
+use crate::{Caller, Error, LimitedBy, Route, Router, Scope, Server};
 use agent_env::for_all_requests;
 use agent_leader::peers::server_addr;
 use agent_raft::transport::{self, Pool};
@@ -165,6 +165,15 @@ impl Router {
             };
             matches!(answer, Ok(Answer::SilentServers(silent)) if silent.contains(&server))
         })
+    }
+}
+
+impl Route<'_> {
+    /// Whether this agent is a client that gets no response from any server that gossip lists as alive.
+    pub fn are_all_servers_silent(self) -> bool {
+        let is_silent = |server| self.router.monitors.liveness(server) != Liveness::Responding;
+        let servers = self.router.membership.alive_servers();
+        self.server().is_none() && servers.into_iter().all(is_silent)
     }
 }
 

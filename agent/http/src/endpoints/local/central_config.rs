@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::{select_all, try_join_all};
 use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::{Api, Server};
 use agent_node::{CacheControl, Error, Found, ReadOptions};
@@ -18,9 +18,6 @@ use agent_state::{Answer, ConfigEntry, Query, Service};
 
 /// Longest wait for the servers. Without them, the registration is shown as it is.
 const READ_TIME_MAX: Duration = Duration::from_secs(2);
-
-/// The same for the list of services, which programs poll with short timeouts. The cache goes on loading after it.
-const LIST_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// Longest blocking query, and the pause before the servers are asked again.
 const WAIT_MAX: Duration = Duration::from_secs(300);
@@ -51,26 +48,31 @@ impl CentralConfig {
         names.insert(destination(service, &proxy));
         let queries = names.into_iter().map(|name| entry(SERVICE_DEFAULTS, name));
         let queries = queries.collect();
-        Self::read(server, queries, sleep(READ_TIME_MAX)).await
+        Self::read(server, queries, pending()).await
     }
 
-    /// Reads the entries of all proxies and gateways. Without a leader, it takes only what the agent has already.
+    /// Reads the entries of all proxies and gateways.
+    ///
+    /// Programs poll the list of services with short timeouts, so a known outage does not delay it: it then shows only
+    /// cached entries.
     pub(super) async fn of_all<A: Api>(server: &Server<A>) -> Self {
         let kind = SERVICE_DEFAULTS.to_owned();
-        let no_leader = async {
-            if !matches!(server.api().leader_address().await, Ok(None)) {
+        let until_outage = async {
+            let api = server.api();
+            let is_outage =
+                api.are_all_servers_silent() || matches!(api.leader_address().await, Ok(None));
+            if !is_outage {
                 pending::<()>().await;
             }
         };
-        let give_up = timeout(LIST_TIME_MAX, no_leader);
-        Self::read(server, vec![Query::Entries { kind }], give_up).await
+        Self::read(server, vec![Query::Entries { kind }], until_outage).await
     }
 
     /// Runs the queries and that for `proxy-defaults`. `give_up` is polled only if the agent must ask a server.
     async fn read<A: Api>(
         server: &Server<A>,
         mut queries: Vec<Query>,
-        give_up: impl Future,
+        give_up: impl Future<Output = ()>,
     ) -> Self {
         let mut central = Self::default();
         if !server.settings().central_config {
@@ -81,7 +83,8 @@ impl CentralConfig {
         let found = tokio::select! {
             biased;
             found = try_join_all(finds) => found.ok(),
-            _ = give_up => None,
+            () = give_up => None,
+            () = sleep(READ_TIME_MAX) => None,
         };
         central.has_failed = found.is_none();
         for (query, found) in queries.into_iter().zip(found.unwrap_or_default()) {
