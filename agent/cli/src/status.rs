@@ -145,8 +145,13 @@ pub(super) async fn fetch(
     const FAILED: &str = "Error querying the status";
     let params = datacenter.map(|name| ("dc", Some(name)));
     let path = format!("{}{}", diagnosis::PATH, query(params));
+    // A client that inherits the servers' policy reports a token that it cannot resolve as a server error.
+    let may_be_unresolved = |status: StatusCode| {
+        status == StatusCode::FORBIDDEN
+            || (status == StatusCode::INTERNAL_SERVER_ERROR && datacenter.is_none())
+    };
     let json: Value = client.get_json(&path).await.map_err(|error| match &error {
-        Error::Status { status, .. } if *status == StatusCode::FORBIDDEN => {
+        Error::Status { status, .. } if may_be_unresolved(*status) => {
             Failure::Message(format!("{FAILED}: {error}\n{WITHOUT_SERVERS}"))
         }
         _ => Failure::because(FAILED)(error),

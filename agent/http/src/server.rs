@@ -490,6 +490,7 @@ impl<A: Api> Server<A> {
                     Box::pin(self.authorize_host(&api, resource, access)).await?;
                     Permissions::Unresolved
                 }
+                Permission::Diagnosis => Box::pin(self.authorize_diagnosis(&api)).await?,
                 Permission::Report => Box::pin(api.permissions_of_report()).await?,
                 Permission::Agent(..) | Permission::CheckedByHandler => {
                     Box::pin(api.permissions()).await?

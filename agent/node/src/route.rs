@@ -512,6 +512,8 @@ impl<'a> Route<'a> {
                     fallback = Some(answered)
                 }
                 Err(Error::RateExceeded) => fallback = Some(answered),
+                // While ACLs are being turned on or off, another server may resolve the token.
+                Err(Error::AclDisabled) => fallback = Some(answered),
                 _ => return answered,
             }
             // Servers may have failed or moved during the attempt.

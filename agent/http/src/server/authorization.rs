@@ -20,8 +20,8 @@ use super::{ResponseFuture, Server};
 use crate::Api;
 use crate::error::Error;
 use crate::response::Response;
-use agent_acl::{Access, Resource};
-use agent_node::ReadOptions;
+use agent_acl::{Access, Permissions, Resource};
+use agent_node::{Error as NodeError, ReadOptions};
 use agent_state::{AclQuery, GLOBAL_MANAGEMENT, Query, RevisedTable};
 
 /// The permission that a route requires, and where it is checked.
@@ -39,10 +39,12 @@ pub(crate) enum Permission {
     CheckedByHandler,
     /// As [`Permission::CheckedByHandler`], for a TTL report, which must not wait for absent servers.
     Report,
+    /// `operator:read`, for the diagnosis, which must also explain an outage. See [`Server::authorize_diagnosis`].
+    Diagnosis,
 }
 
 use Access::{Read, Write};
-use Permission::{Agent, CheckedByHandler, CheckedByServer, Host, Public, Report};
+use Permission::{Agent, CheckedByHandler, CheckedByServer, Diagnosis, Host, Public, Report};
 
 /// The permission that a route requires for a method.
 pub(crate) fn required_permission(route: Route, method: &str) -> Permission {
@@ -81,7 +83,8 @@ pub(crate) fn required_permission(route: Route, method: &str) -> Permission {
             | Ui::GatewayIntentions,
         )
         | Route::Txn => CheckedByServer,
-        Route::Ui(Ui::Overview | Ui::Cluster) => Agent(Resource::Operator, Read),
+        Route::Ui(Ui::Overview) => Agent(Resource::Operator, Read),
+        Route::Ui(Ui::Cluster) => Diagnosis,
         Route::Ui(Ui::Syntax) => CheckedByHandler,
         // A snapshot holds every key and every token. Checked before a body of any size is read.
         Route::Snapshot => Agent(Resource::Acl, Write),
@@ -257,7 +260,7 @@ impl<A: Api> Server<A> {
         access: Access,
     ) -> Result<(), Error> {
         let checked = self.permissions().need(resource, name, access);
-        Ok(checked.map_err(agent_node::Error::from)?)
+        Ok(checked.map_err(NodeError::from)?)
     }
 
     /// Checks a [`Permission::Host`] for the token of `api`.
@@ -271,7 +274,26 @@ impl<A: Api> Server<A> {
             api.host_permissions()
                 .await?
                 .need(resource, &self.settings().node_name, access);
-        Ok(checked.map_err(agent_node::Error::from)?)
+        Ok(checked.map_err(NodeError::from)?)
+    }
+
+    /// Checks a [`Permission::Diagnosis`] for the token of `api`, and returns the token's permissions.
+    ///
+    /// While no server resolves tokens, a client without ACL settings shows its diagnosis to anybody, as it shows
+    /// `/v1/agent/self`. The caller then has no permissions, so the names of other clients and of services stay hidden.
+    pub(super) async fn authorize_diagnosis(&self, api: &A) -> Result<Permissions, Error> {
+        let permissions = match api.permissions().await {
+            Err(NodeError::NoLeader | NodeError::NoServers | NodeError::Unknown)
+                if !self.settings().acl =>
+            {
+                return Ok(Permissions::Unresolved);
+            }
+            resolved => resolved?,
+        };
+        permissions
+            .need(Resource::Operator, "", Read)
+            .map_err(NodeError::from)?;
+        Ok(permissions)
     }
 
     /// Lets the other datacenter check what the handler's own requests would not, by a read that needs that permission.

@@ -206,3 +206,21 @@ async fn responses_say_when_acls_have_shortened_them() {
     assert_eq!(usage.json()["ResultsFilteredByACLs"], true);
     assert!(usage.header("x-consul-usage-warning").contains("may read"));
 }
+
+#[tokio::test]
+async fn only_a_client_without_acls_shows_its_diagnosis_for_an_unresolved_token() {
+    let path = "/v1/internal/ui/cluster?token=any";
+    for (bench, in_outage) in [(TestServer::new(), 200), (TestServer::with_acls(), 500)] {
+        bench.grant("");
+        assert_eq!(bench.get(path).await.status, 403);
+        bench.revoke();
+        assert_eq!(bench.get(path).await.status, 403);
+
+        // Any caller can provoke a rate limit.
+        *bench.fake.permissions.lock().unwrap() = Err(NodeError::RateExceeded);
+        assert_eq!(bench.get(path).await.status, 429);
+
+        *bench.fake.permissions.lock().unwrap() = Err(NodeError::NoLeader);
+        assert_eq!(bench.get(path).await.status, in_outage);
+    }
+}

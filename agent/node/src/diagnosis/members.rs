@@ -5,6 +5,7 @@ use super::{NAMES_MAX, force_leave, list};
 use crate::ClusterObservations;
 use crate::membership::visible::HIDDEN_NAME;
 use crate::security::access::policy::Announced;
+use agent_acl::DefaultPolicy;
 use agent_gossip::Status;
 use agent_gossip::affiliation::CLUSTER;
 use agent_leader::autopilot::ServerHealth;
@@ -61,6 +62,8 @@ pub(super) fn acl_mismatch(observed: &ClusterObservations) -> Option<Problem> {
         (Announced::Enabled(own), Announced::Enabled(wanted)) => {
             own.zip(wanted).is_some_and(|(own, wanted)| own != wanted)
         }
+        // Such a client passes tokens on, and the servers' settings would not close its API either.
+        (Announced::Disabled, Announced::Enabled(Some(DefaultPolicy::Allow))) => false,
         (own, wanted) => own != wanted,
     };
     let names: Vec<&str> = observed

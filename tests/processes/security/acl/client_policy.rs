@@ -225,10 +225,32 @@ fn client_without_acls_resolves_no_token_while_the_servers_allow() {
     restart(&mut cluster, "D", "");
     wait_for(&cluster, "", "PUT kv/ready", 200);
     assert_eq!(status(&cluster, "unknown", "GET agent/services"), 200);
+    wait_for_problem(&cluster, ROOT, "acl-mismatch", false);
 
     cluster["A"].kill();
     restart(&mut cluster, "D", "");
     assert_eq!(status(&cluster, "unknown", "GET agent/services"), 200);
+}
+
+#[test]
+fn client_without_acls_resolves_tokens_while_one_server_has_acls_disabled() {
+    let mut server = AclServer::new();
+    let cluster = &mut server.cluster;
+    let join = format!("-retry-join={}", cluster.address("A"));
+    cluster["B"].start(&["-server", &join]);
+    restart(cluster, "D", "");
+    wait_for(cluster, "", "PUT event/fire/deploy", 403);
+    eventually("the client knows both servers", || {
+        let members = send(cluster, ROOT, "GET agent/members", &Value::Null).json();
+        let is_known = members.as_array().is_some_and(|list| list.len() == 3);
+        is_known.then_some(()).ok_or(members)
+    });
+
+    // The client picks a server at random for each token, and only a server with ACLs can refuse one.
+    for number in 0..20 {
+        let token = format!("unknown-{number}");
+        assert_eq!(status(cluster, &token, "GET agent/services"), 403);
+    }
 }
 
 #[test]
