@@ -9,6 +9,7 @@ use std::future::Future;
 use std::net::IpAddr;
 use tokio::time::Instant;
 
+use crate::node::prepared::AgentGrant;
 use crate::node::{CacheControl, Node};
 use crate::rpc::{Error, ReadOptions, Reply};
 use agent_rpc::traffic::Sample;
@@ -37,7 +38,7 @@ pub enum Reader {
     /// The DNS token's.
     Dns,
     /// The agent's own.
-    Agent,
+    Agent(AgentGrant),
     /// Those of the token with this secret id.
     Token(Secret),
 }
@@ -71,7 +72,7 @@ impl Api for Node {
                 self.limiter().admits_client(secret, Some(from)),
                 self.limiter().sample_request(secret, now),
             ),
-            Reader::Dns | Reader::Agent => (
+            Reader::Dns | Reader::Agent(_) => (
                 self.limiter().admits_dns_client(from),
                 self.limiter().sample_dns_query(now),
             ),
@@ -100,7 +101,7 @@ impl Api for Node {
             }
             // The token may change at a reload.
             Reader::Dns => self.with_dns_token(),
-            Reader::Agent => self.as_agent(),
+            Reader::Agent(grant) => self.as_agent(grant),
             Reader::Token(secret) => self.with_token(&secret.0),
         };
         Either::Right(async move {

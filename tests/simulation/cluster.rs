@@ -6,7 +6,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent::acl::Permissions;
 use agent::node::Node;
 use agent_env::{Keep, Random as _, SeededRandom};
 use tests::{Source, Violation};
@@ -417,7 +416,7 @@ impl Cluster {
             .map(|node| {
                 node.membership()
                     .pools()
-                    .wan(&Permissions::Unrestricted)
+                    .wan(&node.permissions_without_token())
                     .rows
             })
             .unwrap_or_default();
@@ -452,6 +451,6 @@ impl Cluster {
 pub(crate) fn lan_members(node: &Node) -> Vec<Arc<agent_gossip::Member>> {
     node.membership()
         .pools()
-        .lan(&Permissions::Unrestricted)
+        .lan(&node.permissions_without_token())
         .rows
 }

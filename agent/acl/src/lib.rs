@@ -3,6 +3,11 @@
 //! A *token* has *policies*, directly or through roles and identities. A policy is a list of [`Rules`]. The rules of a
 //! token and the default policy are combined in an [`Authorizer`]. Names, precedence and error texts are Consul's.
 
+#![allow(
+    clippy::disallowed_methods,
+    reason = "this crate implements permissions"
+)]
+
 mod authorizer;
 mod catalog_permissions;
 mod command_permissions;

@@ -13,6 +13,9 @@ use agent_state::{Answer, Outcome, Query, Store};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Permissions {
     /// Everything is allowed: ACLs are disabled, or a server acts for itself.
+    ///
+    /// Other crates can match this variant, but create it only with [`Permissions::unrestricted`].
+    #[non_exhaustive]
     Unrestricted,
     /// The rules of this token apply.
     Token(SharedResolvedToken),
@@ -33,6 +36,13 @@ pub struct Filtered<T> {
 pub struct UnfilteredOutcome(Outcome);
 
 impl Permissions {
+    /// Permissions that allow everything, for the code that authenticates callers.
+    ///
+    /// That code is in another crate, which visibility cannot single out, so `clippy.toml` forbids all other calls.
+    pub fn unrestricted() -> Self {
+        Self::Unrestricted
+    }
+
     /// The token that identifies the caller. Its absence grants nothing.
     pub fn token(&self) -> Option<&SharedResolvedToken> {
         match self {

@@ -15,6 +15,7 @@ use agent_ca::{SharedLeaf, Update};
 use agent_gossip::{JoinError, KeyringOp, Member, UserEvent};
 use agent_leader::autopilot::ClusterHealth;
 use agent_local::LocalView;
+use agent_node::prepared::AgentGrant;
 use agent_node::recent_events::Events;
 use agent_node::{
     CacheControl, ClusterObservations, Datacenter, Error as NodeError, Found, Gauge, Members, Node,
@@ -126,7 +127,8 @@ api_of_node! {
     fn is_bad_news(&self, command: &Command) -> bool, in route;
     fn are_all_servers_silent(&self) -> bool, in route;
     fn for_audit(&self, secret: &str) -> Self;
-    fn as_agent(&self) -> Self;
+    fn as_agent(&self, grant: AgentGrant) -> Self;
+    fn permissions_without_token(&self) -> Permissions;
     fn set_token(&self, of: TokenUse, secret: &str) -> Result<(), NodeError>, in tokens;
     fn secret(&self) -> String;
     fn initial_token(&self) -> Option<AclToken>;

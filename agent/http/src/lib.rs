@@ -15,6 +15,11 @@
 //! path, answers a wrong method with its own body and `Allow` header, and labels metrics with the endpoint's pattern.
 //! HTTP/1 is implemented in `server/http1.rs`, which explains why. Paths outside the API belong to the web interface, in `pages.rs`.
 
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests choose their permissions")
+)]
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -29,6 +29,7 @@ use agent_env::{Env, Listener, Random};
 use agent_local::LocalView;
 use agent_metrics::{Metrics, Timer};
 use agent_node as node;
+use agent_node::prepared::AgentGrant;
 use agent_state::{Command, Outcome};
 use agent_state::{Prefetch, prefetch};
 use audit::Auditor;
@@ -131,15 +132,16 @@ impl<A: Api> Server<A> {
             shutdown,
         } = parts;
         pages::check_folder(&settings.ui);
+        // Requests use these permissions only while `has_token` is false.
+        let permissions = if settings.acl {
+            Permissions::Unresolved
+        } else {
+            api.permissions_without_token()
+        };
         Arc::new(Self {
             api,
             remote_datacenter: None,
-            // Requests use these permissions only while `has_token` is false.
-            permissions: if settings.acl {
-                Permissions::Unresolved
-            } else {
-                Permissions::Unrestricted
-            },
+            permissions,
             context: Arc::new(ServerContext {
                 auditor: process
                     .audit_log()
@@ -206,9 +208,9 @@ impl<A: Api> Server<A> {
     }
 
     /// This API with the agent's own permissions, whatever the request's token allows.
-    pub(super) fn as_agent(&self) -> Self {
+    pub(super) fn as_agent(&self, grant: AgentGrant) -> Self {
         Self {
-            api: self.api.as_agent(),
+            api: self.api.as_agent(grant),
             remote_datacenter: self.remote_datacenter.clone(),
             permissions: Permissions::Unresolved,
             context: self.context.clone(),

@@ -174,7 +174,7 @@ mod tests {
     async fn a_body_is_built_once_for_its_version_and_goes_with_the_last_request() {
         let (questions, memory) = (Questions::default(), Memory::default());
         let (one, other) = (questions.join(b"a"), questions.join(b"a"));
-        let version = |index| Version::State(index, agent_acl::Permissions::Unrestricted);
+        let version = |index| Version::State(index, None);
         let mut place = one.lock(version(7)).await;
         assert!(other.lock(version(7)).now_or_never().is_none());
         *place = SharedBody::of(&Body::Whole("[]".into()), true, &memory);

@@ -184,7 +184,7 @@ impl FakeNode {
             others: Mutex::default(),
             broken: None,
             calls: Mutex::default(),
-            permissions: Mutex::new(Ok(Permissions::Unrestricted)),
+            permissions: Mutex::new(Ok(Permissions::unrestricted())),
         };
         // Index 1 is a configuration entry, as in a real log.
         fake.apply(Command::Noop);

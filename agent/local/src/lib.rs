@@ -4,6 +4,11 @@
 //! directory (`persistence.rs`), the tasks of the checks (`run.rs`), and the catalog (`sync.rs`). The agent is
 //! authoritative for its own node, so unknown rows are removed from the catalog.
 
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests choose their permissions")
+)]
+
 mod alias;
 mod anti_entropy;
 mod definitions;

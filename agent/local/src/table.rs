@@ -24,6 +24,7 @@ use agent_acl::Permissions;
 use agent_config::service_definition::{CheckDefinition, Kind, ServiceDefinition, sidecar_id};
 use agent_state::{Check, Node, Service};
 use agent_types::Secret;
+use aliases::Registrant;
 use exposed::{ExposeConfig, Exposure};
 
 /// The token for a request to the catalog.
@@ -70,8 +71,8 @@ pub struct LocalCheck {
     pub(super) token: Option<CatalogToken>,
     /// The token of the last TTL report, for the case that ACLs deny the check's own. It is never stored.
     lent_token: Option<CatalogToken>,
-    /// The permissions of its registration, which limit what an alias shows. They are never stored.
-    registrant: Permissions,
+    /// Who has registered it, which limits what an alias shows. It is never stored.
+    registrant: Registrant,
     /// Whether it has replaced a check of something else, so that its first run must not wait.
     pub(super) has_new_target: bool,
     /// Whether the agent has yet to run the check. Its status is the initial one, or that from before a restart until `expires`.
@@ -156,11 +157,9 @@ impl Table {
         for (definition, source) in definitions.checks.into_values() {
             let has_moved = moved.contains(&definition.service_id);
             let registrant = match &definitions.registrant {
-                Some(permissions) => permissions.clone(),
-                None if source == Source::File || !self.settings.acl_enabled => {
-                    Permissions::Unrestricted
-                }
-                None => Permissions::Unresolved,
+                Some(permissions) => Registrant::Caller(permissions.clone()),
+                None if source == Source::File || !self.settings.acl_enabled => Registrant::Agent,
+                None => Registrant::Caller(Permissions::Unresolved),
             };
             self.insert_check(definition, source, registrant, has_moved, now);
         }
@@ -301,7 +300,7 @@ impl Table {
         &mut self,
         definition: CheckDefinition,
         source: Source,
-        registrant: Permissions,
+        registrant: Registrant,
         has_moved: bool,
         now: Instant,
     ) {

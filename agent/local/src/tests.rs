@@ -83,7 +83,7 @@ fn ids(local: &Local) -> (Vec<String>, Vec<String>) {
 
 impl Local {
     fn open_view(&self) -> LocalView<'_> {
-        self.view(Permissions::Unrestricted)
+        self.view(Permissions::unrestricted())
     }
 }
 

@@ -1,5 +1,10 @@
 //! A running node: starts and stops its tasks, and is the handle that the HTTP API, DNS and the command line use.
 
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests choose their permissions")
+)]
+
 mod answer;
 pub mod diagnosis;
 pub mod events;

@@ -8,7 +8,7 @@ use regex_lite::Captures;
 use agent_state::filter::pattern;
 use agent_state::{CheckStatus, PreparedQuery, Query, QueryFailover, ServiceHealth};
 use agent_types::duration;
-pub use execute::{Authority, Outcome, Reader, definition, execute};
+pub use execute::{AgentGrant, Authority, Outcome, Reader, definition, execute};
 
 /// The only template type.
 const PREFIX_MATCH: &str = "name_prefix_match";

@@ -233,7 +233,7 @@ mod tests {
                 ..UserEvent::default()
             }));
         }
-        let events = events.list(None, &Permissions::Unrestricted).rows;
+        let events = events.list(None, &Permissions::unrestricted()).rows;
         assert_eq!((events.len(), events[0].ltime), (EVENTS_MAX, 2));
         assert!(watch.has_changed().unwrap());
         assert_eq!(*watch.borrow_and_update(), EVENTS_MAX as u64 + 2);

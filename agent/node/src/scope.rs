@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Node;
+use crate::prepared::AgentGrant;
 use agent_config::Config;
 use agent_state::ANONYMOUS_SECRET;
 
@@ -102,7 +103,7 @@ impl Node {
     /// A handle with the agent's own permissions: the local server allows everything, other servers treat it as
     /// anonymous.
     #[must_use]
-    pub fn as_agent(&self) -> Self {
+    pub fn as_agent(&self, _: AgentGrant) -> Self {
         self.with_caller(Caller::Agent)
     }
 

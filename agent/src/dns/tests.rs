@@ -94,7 +94,9 @@ impl Api for FakeNode {
         let store = self.store.lock().unwrap();
         let mut answer = store.query(&query);
         match (&mut answer, self.secret) {
-            (Answer::PreparedQuery(Some(query)), Some(_)) if reader != Reader::Agent => {
+            (Answer::PreparedQuery(Some(query)), Some(_))
+                if !matches!(reader, Reader::Agent(_)) =>
+            {
                 Arc::make_mut(query).token = agent_acl::HIDDEN_SECRET.to_owned();
             }
             (Answer::ServiceHealth(found), Some(secret))

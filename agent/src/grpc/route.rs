@@ -69,10 +69,12 @@ fn sample(server: &Server, token: &str, call: &Call) -> Option<Box<Sample>> {
 
 async fn respond_as_server(server: &Server, token: &str, call: Call) -> Response {
     let node = &services::caller(&server.node, token);
+    // The agent's own permissions, for the methods that read more than the caller's token allows.
+    let agent = &server.node;
     let streams = &server.usage.streams;
     match call.method() {
         "/hashicorp.consul.acl.ACLService/Login" => {
-            call.unary(|request| acl::login(node, request)).await
+            call.unary(|request| acl::login(node, agent, request)).await
         }
         "/hashicorp.consul.acl.ACLService/Logout" => {
             call.unary(|request| acl::logout(node, request)).await
@@ -81,19 +83,21 @@ async fn respond_as_server(server: &Server, token: &str, call: Call) -> Response
             call.unary(|request| ca::sign(node, request)).await
         }
         "/hashicorp.consul.connectca.ConnectCAService/WatchRoots" => {
-            call.server_streaming(streams.open(), |()| ca::watch_roots(node))
+            call.server_streaming(streams.open(), |()| ca::watch_roots(node, agent))
                 .await
         }
         "/hashicorp.consul.dataplane.DataplaneService/GetEnvoyBootstrapParams" => {
-            call.unary(|request| dataplane::bootstrap_params(node, request))
+            call.unary(|request| dataplane::bootstrap_params(node, agent, request))
                 .await
         }
         "/hashicorp.consul.dataplane.DataplaneService/GetSupportedDataplaneFeatures" => {
             call.unary(|()| dataplane::features(node)).await
         }
         "/hashicorp.consul.serverdiscovery.ServerDiscoveryService/WatchServers" => {
-            call.server_streaming(streams.open(), |request| servers::watch(node, request))
-                .await
+            call.server_streaming(streams.open(), |request| {
+                servers::watch(node, agent, request)
+            })
+            .await
         }
         other => Status::unimplemented(format!("unknown method {other}")).into_http(),
     }

@@ -45,7 +45,7 @@ fn check_scope(namespace: &str, partition: &str) -> Result<(), Status> {
 /// Requires a token that exists and is not the anonymous one, whatever its permissions are.
 async fn require_any_token(node: &Node) -> Result<(), Status> {
     match node.permissions().await.map_err(Status::from)? {
-        Permissions::Unrestricted => Ok(()),
+        Permissions::Unrestricted { .. } => Ok(()),
         Permissions::Token(token) if token.accessor() != ANONYMOUS_ACCESSOR => Ok(()),
         Permissions::Token(_) | Permissions::Unresolved => Err(Status::unauthenticated(
             "this method needs an ACL token: send one in the metadata field x-consul-token",
@@ -63,13 +63,14 @@ async fn read_stale(node: &Node, query: Query) -> Result<Answer, Status> {
 /// ends when the token is deleted or expires. Only its start counts against rate limits.
 async fn watch<View: Clone + PartialEq + Send + 'static>(
     node: &Node,
+    agent: &Node,
     query: Query,
     view: impl Fn(Answer) -> Result<View, Status> + Copy + Send + Sync + 'static,
 ) -> Result<Messages<View>, Status> {
     require_any_token(node).await?;
-    let first = view(read_stale(&node.as_agent(), query.clone()).await?)?;
+    let first = view(read_stale(agent, query.clone()).await?)?;
     let node = node.clone().without_rate_limits();
-    let start = (node.as_agent(), query, 0, first.clone());
+    let start = (agent.clone().without_rate_limits(), query, 0, first.clone());
     let changes = stream::try_unfold(start, move |(agent, query, mut index, sent)| async move {
         loop {
             let next = view(next_answer(&agent, &query, &mut index).await?)?;

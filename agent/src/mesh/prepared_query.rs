@@ -119,7 +119,7 @@ impl prepared::Reader for Recorder<'_> {
     ) -> Result<Reply, Error> {
         let mut node = match authority {
             Authority::Caller => self.node.clone(),
-            Authority::Agent => self.node.as_agent(),
+            Authority::Agent(grant) => self.node.as_agent(grant),
             Authority::Token(secret) => self.node.with_token(secret),
         };
         if let Some(datacenter) = failover {

@@ -314,7 +314,7 @@ impl<A: Api> prepared::Reader for RequestReader<'_, A> {
 fn with_authority<A: Api>(server: &Server<A>, authority: Authority<'_>) -> Option<Server<A>> {
     match authority {
         Authority::Caller => None,
-        Authority::Agent => Some(server.as_agent()),
+        Authority::Agent(grant) => Some(server.as_agent(grant)),
         Authority::Token(secret) => Some(server.with_token(secret)),
     }
 }

@@ -44,7 +44,7 @@ pub(crate) async fn set_agent_token<A: Api>(
     if token.is_empty() {
         unknown.refuse().map_err(json::undecodable)?;
     }
-    let api = server.api().as_agent();
+    let api = server.api().for_datacenter(server.datacenter());
     server
         .wait_for_disk(move || api.set_token(of, &token))
         .await??;

@@ -106,10 +106,13 @@ async fn every_family_is_forwarded_to_the_requested_datacenter() {
             bench
                 .fake
                 .events
-                .list(None, &Permissions::Unrestricted)
+                .list(None, &Permissions::unrestricted())
                 .rows
                 .len(),
-            dc2.events.list(None, &Permissions::Unrestricted).rows.len()
+            dc2.events
+                .list(None, &Permissions::unrestricted())
+                .rows
+                .len()
         ),
         (0, 1)
     );

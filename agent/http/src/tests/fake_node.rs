@@ -3,6 +3,7 @@
 use super::*;
 use agent_acl::{Access, Resource};
 use agent_local::LocalView;
+use agent_node::prepared::AgentGrant;
 use agent_node::{CacheControl, Found, Members};
 
 impl Api for Arc<FakeNode> {
@@ -14,8 +15,12 @@ impl Api for Arc<FakeNode> {
         self.clone()
     }
 
-    fn as_agent(&self) -> Self {
+    fn as_agent(&self, _: AgentGrant) -> Self {
         self.clone()
+    }
+
+    fn permissions_without_token(&self) -> Permissions {
+        Permissions::unrestricted()
     }
 
     async fn keyring(&self, op: KeyringOp, _: bool) -> Result<Vec<PoolKeys>, NodeError> {

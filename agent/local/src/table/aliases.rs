@@ -5,9 +5,18 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::{LocalCheck, Table, owner_of};
-use agent_acl::Access;
+use agent_acl::{Access, Permissions};
 use agent_config::service_definition::{CheckDefinition, Kind};
 use agent_state::{Check, CheckStatus};
+
+/// Who has registered a check.
+#[derive(Debug, Clone)]
+pub(super) enum Registrant {
+    /// The agent itself, which may read every check.
+    Agent,
+    /// A caller of the API, with these permissions.
+    Caller(Permissions),
+}
 
 /// Output of a failing alias whose registration may not read the cause.
 pub(crate) const WITHOUT_DETAILS: &str =
@@ -75,8 +84,12 @@ impl Table {
     /// Whether the output of an alias may repeat the name and output of another check.
     fn may_quote(&self, alias: &LocalCheck, other: &LocalCheck) -> bool {
         let (resource, name) = owner_of(&other.row);
+        let may_read = match &alias.registrant {
+            Registrant::Agent => true,
+            Registrant::Caller(permissions) => permissions.may(resource, name, Access::Read),
+        };
         // After a restart, only a common token shows that the registration may read the check.
-        alias.registrant.may(resource, name, Access::Read)
+        may_read
             || self.token_of_check(&alias.row.check_id) == self.token_of_check(&other.row.check_id)
     }
 

@@ -12,10 +12,16 @@ pub enum Authority<'a> {
     /// Those of whoever executes the query.
     Caller,
     /// The agent's own.
-    Agent,
+    Agent(AgentGrant),
     /// Those of the token with this secret ID.
     Token(&'a str),
 }
+
+/// The argument that [`Node::as_agent`](crate::Node::as_agent) requires.
+///
+/// Only [`execute`] creates one, to read the hidden token of a query that the caller may execute.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AgentGrant(());
 
 impl<'a> Authority<'a> {
     /// The permissions with which a query searches. A client agent is not told the token of a query.
@@ -131,7 +137,7 @@ pub async fn execute<R: Reader>(
     let mut query = definition(reader, Authority::Caller, name).await?;
     if query.as_ref().is_some_and(has_hidden_token) {
         // Whoever executes a query need not know its token.
-        query = definition(reader, Authority::Agent, name).await?;
+        query = definition(reader, Authority::Agent(AgentGrant(())), name).await?;
     }
     let Some(query) = query else {
         return Ok(Outcome::NoSuchQuery);

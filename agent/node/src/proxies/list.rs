@@ -191,7 +191,7 @@ mod tests {
         let proxies = join(
             registered.into_iter(),
             reports.iter(),
-            &Permissions::Unrestricted,
+            &Permissions::unrestricted(),
         )
         .proxies;
         assert_eq!([proxies[0].state, proxies[1].state], [Unknown, InSync]);

@@ -40,8 +40,8 @@ enum Source {
 /// Identifies an answer: reads of the same query with equal versions have the same.
 #[derive(Clone)]
 pub enum Version {
-    /// The index of the answer's last change, and the token unless it makes no difference.
-    State(u64, Permissions),
+    /// The index of the answer's last change, and the permissions unless they make no difference.
+    State(u64, Option<Permissions>),
     /// One reply of another agent.
     Reply(Weak<Reply>),
 }
@@ -50,7 +50,11 @@ impl PartialEq for Version {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::State(index, own), Self::State(other, theirs)) => {
-                index == other && own.are_same_as(theirs)
+                let have_same_permissions = match (own, theirs) {
+                    (Some(own), Some(theirs)) => own.are_same_as(theirs),
+                    _ => own.is_none() && theirs.is_none(),
+                };
+                index == other && have_same_permissions
             }
             (Self::Reply(reply), Self::Reply(other)) => reply.ptr_eq(other),
             _ => false,
@@ -140,9 +144,9 @@ impl Found {
         match &self.source {
             Source::State(store, permissions) => {
                 let relevant = if query.is_of_catalog() && permissions.sees_catalog() {
-                    Permissions::Unrestricted
+                    None
                 } else {
-                    permissions.clone()
+                    Some(permissions.clone())
                 };
                 Version::State(store.changed_index(query), relevant)
             }

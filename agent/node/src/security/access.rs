@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use crate::{Caller, Error, Found, Server};
+use crate::{Caller, Error, Found, Node, Server};
 use agent_acl::login::{AuthMethodConfig, check_binding_rule};
 use agent_acl::replication::is_of_primary;
 use agent_acl::{
@@ -220,11 +220,23 @@ fn allow_all_rules() -> TokenRules {
     }
 }
 
+impl Node {
+    /// The permissions of this handle on the agent's own data, if it has no token.
+    ///
+    /// They are unrestricted for the handle that [`start`](crate::start) returns, and deny everything for a handle with a token.
+    pub fn permissions_without_token(&self) -> Permissions {
+        match self.scope.caller {
+            Caller::Agent => Permissions::unrestricted(),
+            Caller::Token(_) => Permissions::Unresolved,
+        }
+    }
+}
+
 impl Server {
     /// Resolves the caller's token.
     pub(crate) fn permissions(&self, store: &Store, caller: &Caller) -> Result<Permissions, Error> {
         let (Some(authorizer), Caller::Token(secret)) = (&self.authorizer, caller) else {
-            return Ok(Permissions::Unrestricted);
+            return Ok(Permissions::unrestricted());
         };
         self.resolve(authorizer, store, secret, authorizer.env.clock.unix_ms())
     }
@@ -232,7 +244,7 @@ impl Server {
     /// As [`Server::permissions`], and records the duration. Further checks of the same request use [`Server::permissions`].
     fn timed_permissions(&self, store: &Store, caller: &Caller) -> Result<Permissions, Error> {
         let (Some(authorizer), Caller::Token(secret)) = (&self.authorizer, caller) else {
-            return Ok(Permissions::Unrestricted);
+            return Ok(Permissions::unrestricted());
         };
         let now_ms = authorizer.env.clock.unix_ms();
         let started = Instant::now();
@@ -417,7 +429,7 @@ impl Server {
         }
         let store = self.shared.load();
         let permissions = self.permissions(&store, caller)?;
-        if matches!(permissions, Permissions::Unrestricted) {
+        if matches!(permissions, Permissions::Unrestricted { .. }) {
             return Ok(());
         }
         let need = |resource, name: &str, access| Ok(permissions.need(resource, name, access)?);

@@ -98,7 +98,7 @@ async fn former_federation(fixture: &Fixture) -> (Store, Store) {
 async fn until_paused(secondary: &Node, paused: &[Replicated]) {
     until("the new primary is reported", async || {
         let problems = secondary
-            .observe_cluster(&agent_acl::Permissions::Unrestricted)
+            .observe_cluster(&agent_acl::Permissions::unrestricted())
             .await
             .unwrap()
             .replication;

@@ -50,7 +50,7 @@ impl<A: Api> Lookup<A> {
     fn reader_with(&self, authority: Authority<'_>) -> Reader {
         match authority {
             Authority::Caller => self.reader.clone(),
-            Authority::Agent => Reader::Agent,
+            Authority::Agent(grant) => Reader::Agent(grant),
             Authority::Token(secret) => Reader::Token(Secret(secret.to_owned())),
         }
     }

@@ -54,7 +54,11 @@ pub(crate) struct LogoutRequest {
 }
 
 /// `Login`: exchanges a bearer token for an ACL token.
-pub(crate) async fn login(node: &Node, request: LoginRequest) -> Result<LoginResponse, Status> {
+pub(crate) async fn login(
+    node: &Node,
+    agent: &Node,
+    request: LoginRequest,
+) -> Result<LoginResponse, Status> {
     let target = in_datacenter(node, &request.datacenter)?;
     check_scope(&request.namespace, &request.partition)?;
     let login = Login {
@@ -69,7 +73,7 @@ pub(crate) async fn login(node: &Node, request: LoginRequest) -> Result<LoginRes
     let done = target.login(login).await;
     let token = done.map_err(|error| login_status(error, &method))?.token;
     if request.datacenter.is_empty() || request.datacenter == node.config().datacenter {
-        wait_until_applied(node, &token).await;
+        wait_until_applied(agent, &token).await;
     }
     Ok(LoginResponse {
         token: Some(LoginToken {
@@ -110,10 +114,10 @@ fn login_status(error: Error, method: &str) -> Status {
 }
 
 /// A dataplane uses its token at once, on the same server, which may be a follower.
-async fn wait_until_applied(node: &Node, token: &AclToken) {
+async fn wait_until_applied(agent: &Node, token: &AclToken) {
     let options =
         ReadOptions::stale_after(token.create_index.saturating_sub(1), REPLICATION_TIMEOUT);
-    let agent = node.as_agent().without_rate_limits();
+    let agent = agent.clone().without_rate_limits();
     // The token exists, whatever the result is.
     let _ = agent
         .read(Query::Acl(AclQuery::Token(token.accessor)), options)

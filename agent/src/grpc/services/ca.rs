@@ -57,9 +57,12 @@ pub(crate) struct SignResponse {
 }
 
 /// `WatchRoots`: the trusted roots, now and after each rotation.
-pub(crate) async fn watch_roots(node: &Node) -> Result<Messages<WatchRootsResponse>, Status> {
+pub(crate) async fn watch_roots(
+    node: &Node,
+    agent: &Node,
+) -> Result<Messages<WatchRootsResponse>, Status> {
     require_connect(node)?;
-    watch(node, Query::CaRoots, roots).await
+    watch(node, agent, Query::CaRoots, roots).await
 }
 
 /// `Sign`: signs a certificate request. Needs write access to the service or node that the request names.

@@ -101,12 +101,12 @@ pub(crate) async fn features(node: &Node) -> Result<FeaturesResponse, Status> {
 /// `GetEnvoyBootstrapParams`: describes a proxy of the catalog. Needs `service:read` on it, and nothing on its node.
 pub(crate) async fn bootstrap_params(
     node: &Node,
+    agent: &Node,
     request: BootstrapRequest,
 ) -> Result<BootstrapResponse, Status> {
     check_scope(&request.namespace, &request.partition)?;
     let permissions = node.permissions().await?;
-    let agent = node.as_agent();
-    let found = services_of_node(&agent, &request).await?;
+    let found = services_of_node(agent, &request).await?;
     let mut services = found.services.iter();
     let service = services.find(|service| service.id.eq_ignore_ascii_case(&request.service_id));
     let service = service.ok_or_else(|| Status::not_found("Service not found"))?;
@@ -121,7 +121,7 @@ pub(crate) async fn bootstrap_params(
         Some(destination) if service.kind == "connect-proxy" => destination,
         _ => &service.service,
     };
-    let defaults = Defaults::read(&agent.without_rate_limits(), name).await?;
+    let defaults = Defaults::read(&agent.clone().without_rate_limits(), name).await?;
     let merged = central_config::merged(name, &proxy, &defaults);
     let log = envoy_admin_log::logger(&merged["AccessLogs"], None);
     let log = log.map_err(Status::failed_precondition)?;

@@ -33,6 +33,7 @@ struct Server {
 /// `WatchServers`: the live servers of this datacenter, now and after each change.
 pub(crate) async fn watch(
     node: &Node,
+    agent: &Node,
     WatchServersRequest { wan }: WatchServersRequest,
 ) -> Result<Messages<WatchServersResponse>, Status> {
     let query = Query::ServiceHealth {
@@ -48,7 +49,7 @@ pub(crate) async fn watch(
         let servers = live.map(|instance| server(instance, wan)).collect();
         Ok(WatchServersResponse { servers })
     };
-    super::watch(node, query, view).await
+    super::watch(node, agent, query, view).await
 }
 
 /// Only gossip's check counts: other checks of the node say nothing about the server.

@@ -64,7 +64,7 @@ impl Identities {
             Ok(Permissions::Token(token)) => {
                 Identity::Found(self.describe(api, token.accessor()).await)
             }
-            Ok(Permissions::Unrestricted) => Identity::Unchecked,
+            Ok(Permissions::Unrestricted { .. }) => Identity::Unchecked,
             Err(Error::Denied(_)) => Identity::Missing,
             Ok(Permissions::Unresolved) | Err(_) => Identity::Unknown,
         }

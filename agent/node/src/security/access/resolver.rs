@@ -72,7 +72,7 @@ impl TokenResolver {
     ) -> Result<Permissions, Error> {
         match self.policy.get() {
             Some(policy) => Ok(self.resolve(route).await?.limited_to(policy)),
-            None => Ok(Permissions::Unrestricted),
+            None => Ok(Permissions::unrestricted()),
         }
     }
 
@@ -84,7 +84,7 @@ impl TokenResolver {
         if self.config.acl.enabled {
             self.resolve(route).await
         } else {
-            Ok(Permissions::Unrestricted)
+            Ok(Permissions::unrestricted())
         }
     }
 
@@ -92,7 +92,7 @@ impl TokenResolver {
     async fn resolve(self: &Arc<Self>, route: Route<'_>) -> Result<Permissions, Error> {
         let secret = match &route.scope.caller {
             Caller::Token(secret) => secret,
-            Caller::Agent if self.config.server => return Ok(Permissions::Unrestricted),
+            Caller::Agent if self.config.server => return Ok(Permissions::unrestricted()),
             // The servers treat a client without a token as anonymous, too.
             Caller::Agent => &Arc::from(""),
         };
@@ -133,7 +133,7 @@ impl TokenResolver {
                 Ok(self.with_effective_policy(Arc::new(resolver.compile(&granted)?)))
             }
             Ok(_) => Err(Error::Unknown),
-            Err(Error::AclDisabled) => Ok(Permissions::Unrestricted),
+            Err(Error::AclDisabled) => Ok(Permissions::unrestricted()),
             // Servers of 0.4.0 do not tell another datacenter.
             Err(Error::Refused(_)) => self.permissions(route).await,
             Err(error) => Err(error),

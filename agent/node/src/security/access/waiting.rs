@@ -15,7 +15,9 @@ impl Server {
         let store = self.shared.load();
         let before = match self.permissions(&store, caller) {
             Ok(Permissions::Token(before)) => before,
-            Ok(Permissions::Unrestricted) => return self.shared.changed(query, beyond).await,
+            Ok(Permissions::Unrestricted { .. }) => {
+                return self.shared.changed(query, beyond).await;
+            }
             // The token was deleted since the request was checked.
             Ok(Permissions::Unresolved) | Err(_) => return,
         };
