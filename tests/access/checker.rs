@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use tests::Random;
 
-use crate::model::{CHECKED_BY_CLIENT, FIRST_TEAM, Markers, SECOND_TEAM, Token};
+use crate::model::{
+    ALIAS_WITHOUT_DETAILS, CHECKED_BY_CLIENT, FIRST_TEAM, MARKED_STATUS, Markers, SECOND_TEAM,
+    Token,
+};
 use crate::table::Line;
 use crate::wire::{Request, Response};
 use crate::world::{FAILED, FOLLOWER, GOSSIP_KEY, LAX_CLIENTS, LEADER, REMOTE, World, datacenter};
@@ -68,6 +71,7 @@ impl Checker {
         let world = World::start(&mut random, &tokens);
         let mut markers = Markers::new();
         markers.add("member", FAILED, "node:read");
+        markers.add("Status", MARKED_STATUS, "service:read");
 
         let pair =
             rcgen::generate_simple_self_signed(["example.test".to_owned()]).expect("a certificate");
@@ -280,6 +284,9 @@ impl Checker {
         let sent = self.markers.find(&request.text);
         if !line.is_read() && response.status == 200 {
             self.known.extend(sent.keys().cloned());
+            if request.text.starts_with("/v1/agent/check/warn/") {
+                self.known.insert(MARKED_STATUS.to_owned());
+            }
             self.writes.push(self.describe(request, token));
         }
 
@@ -288,8 +295,7 @@ impl Checker {
             let is_allowed = sent.contains_key(&value)
                 || token.may_see(&self.markers.all[&value], &request.text)
                 || (self.known.contains(&value) && text.contains(SECOND_TEAM))
-                // As in Consul, a refusal names the rule that the token lacks.
-                || (response.is_refusal() && text[..at].trim_end_matches(['"', '\\']).ends_with("' on "));
+                || (value == MARKED_STATUS && text.contains(ALIAS_WITHOUT_DETAILS));
             if !is_allowed {
                 let context = format!(
                     "{:.200}",

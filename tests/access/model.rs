@@ -10,6 +10,12 @@ pub(crate) const FIRST_TEAM: &str = "ruby";
 /// The prefix of the second team's names.
 pub(crate) const SECOND_TEAM: &str = "jade";
 
+/// A check's status as a marker, in JSON: only checks of the first team's services have it.
+pub(crate) const MARKED_STATUS: &str = r#""warning""#;
+
+/// The output of an alias check whose registration may not read its target. As in Consul, it still has the target's status.
+pub(crate) const ALIAS_WITHOUT_DETAILS: &str = "The aliased node or service is failing or missing";
+
 /// Resources whose rules have a name.
 const NAMED: [&str; 7] = [
     "key", "node", "service", "session", "query", "event", "agent",
@@ -17,13 +23,11 @@ const NAMED: [&str; 7] = [
 const GLOBAL: [&str; 5] = ["acl", "operator", "mesh", "keyring", "peering"];
 
 /// What a route shows beyond the permission of an object, as in Consul: a part of the request, the permission that
-/// suffices, and the name or usual permission of the markers.
+/// suffices, and the name of the markers.
 const DISCLOSURES: &[(&str, &str, &str)] = &[
     // Whoever knows the name of a prepared query may execute it, and learns its service and its DNS TTL.
     ("/execute", "any", "db"),
     ("/execute", "any", "dnstime"),
-    // The health of an instance includes the checks of its agent.
-    ("/v1/agent/health/", "any", "agent-check:read"),
     ("/GetEnvoyBootstrapParams", "service:read", "nodeuuid"),
     // The counters of queries have the name of the service as a label.
     ("/v1/agent/metrics", "agent:read", "db"),
@@ -107,7 +111,6 @@ impl Token {
             "public" => true,
             "any" => !matches!(self.name, "unknown" | "revoked"),
             "mesh:read" | "peering:read" if self.has("operator:read") => true,
-            "agent-check:read" => self.has("node:read"),
             // Every sidecar needs the JWT providers.
             "jwt:read" => self.is_of_team() || self.has("mesh:read"),
             _ => permission
@@ -118,9 +121,7 @@ impl Token {
 
     pub(crate) fn may_see(&self, marker: &Marker, request: &str) -> bool {
         let is_disclosed = |(part, permission, name): &(&str, &str, &str)| {
-            (marker.name == *name || marker.permissions.contains(*name))
-                && request.contains(part)
-                && self.has(permission)
+            marker.name == *name && request.contains(part) && self.has(permission)
         };
         marker
             .permissions

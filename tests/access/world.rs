@@ -299,8 +299,8 @@ impl World {
                         }
                         _ => {}
                     }
-                    // The leader keeps the status of members, gateways and routes up to date.
-                    if row["CheckID"] == "serfHealth" || row["Status"].is_object() {
+                    // The leader keeps the status of members up to date.
+                    if row["CheckID"] == "serfHealth" {
                         for field in ["Status", "Output", "ModifyIndex"] {
                             row.as_object_mut().expect("an object").remove(field);
                         }
