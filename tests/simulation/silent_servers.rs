@@ -95,7 +95,8 @@ pub(crate) fn client_is_idle(seed: u64) -> u64 {
 
     let (leader, _) = roles(&cluster);
     cluster.crash(leader, Keep::Nothing);
-    cluster.run(seconds(3));
+    // Probes have a random order, so a suspicion may take longer than the usual 3 s. A failure takes at least 5 s.
+    cluster.run(Duration::from_millis(4800));
     write(&cluster, CLIENT, "later".to_owned(), &writes);
     wait_for_all(&mut cluster, seconds(2), &writes);
     cluster.digest()
