@@ -4,35 +4,46 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::{MemberList, Status};
 
 /// Only the latest addresses are kept. An agent that still runs tries again every 30 seconds.
 const ADDRESSES_MAX: usize = 64;
 
+/// Each address with the time of its last contact.
 #[derive(Default)]
-pub(super) struct ConsulAgents(Mutex<VecDeque<IpAddr>>);
+pub(super) struct ConsulAgents(Mutex<VecDeque<(IpAddr, Instant)>>);
 
 impl ConsulAgents {
     pub(super) fn note(&self, address: IpAddr) {
         let address = address.to_canonical();
         let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        addresses.retain(|known| *known != address);
-        addresses.push_front(address);
+        addresses.retain(|(known, _)| *known != address);
+        addresses.push_front((address, Instant::now()));
         addresses.truncate(ADDRESSES_MAX);
     }
 
     /// The addresses that no living member has, separated by spaces; `None` if there are none.
     pub(super) fn describe(&self, members: &MemberList) -> Option<String> {
+        let addresses = self.list(members, Duration::MAX);
+        let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+        (!addresses.is_empty()).then(|| addresses.join(" "))
+    }
+
+    /// The addresses that no living member has, and whose last contact is at most `age_max` old.
+    pub(super) fn list(&self, members: &MemberList, age_max: Duration) -> Vec<IpAddr> {
         let mut addresses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !addresses.is_empty() {
             let living = members
                 .iter()
                 .filter(|member| member.status == Status::Alive);
             let living: BTreeSet<_> = living.map(|member| member.addr.ip()).collect();
-            addresses.retain(|address| !living.contains(address));
+            addresses.retain(|(address, _)| !living.contains(address));
         }
-        let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
-        (!addresses.is_empty()).then(|| addresses.join(" "))
+        let recent = addresses.iter().filter(|(_, at)| at.elapsed() <= age_max);
+        recent.map(|(address, _)| *address).collect()
     }
 }

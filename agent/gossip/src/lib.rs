@@ -25,7 +25,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -99,6 +99,8 @@ const REJOIN_LIMIT: Duration = Duration::from_secs(3);
 const REJOIN_PARALLEL: usize = 16;
 /// Members of a large pool whose answer ends the search for it.
 const REJOIN_ANSWERS: usize = 3;
+/// How long an agent of Consul counts as running after its last contact: three times its default `retry_interval`.
+const CONSUL_CONTACT_AGE_MAX: Duration = Duration::from_secs(90);
 /// Most addresses of one host name that are contacted.
 const ADDRESSES_MAX: usize = 64;
 
@@ -336,6 +338,14 @@ impl Gossip {
     /// id and address means that others have refused this node.
     pub fn conflicts(&self) -> Vec<Conflict> {
         self.shared.conflicts.list()
+    }
+
+    /// The addresses from which agents of Consul have contacted this node a short time ago.
+    pub fn consul_agents(&self) -> Vec<IpAddr> {
+        let members = self.member_list();
+        self.shared
+            .consul_agents
+            .list(&members, CONSUL_CONTACT_AGE_MAX)
     }
 
     /// The servers that this node has refused a short time ago, and whose name another live member still has.

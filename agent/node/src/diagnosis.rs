@@ -66,6 +66,7 @@ pub fn problems(
             found.extend(members::failed(observed, servers));
             found.extend(members::acl_mismatch(observed));
             found.extend(takeover::missing_agents(observed));
+            found.extend(takeover::consul_agents(observed));
             found.extend(unusable_first_root(observed, unix_ms));
             found.extend(damaged_root(observed));
             found.extend(expiring_root(observed, unix_ms));

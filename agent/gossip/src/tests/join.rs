@@ -199,6 +199,19 @@ async fn statistics_name_agents_of_consul_unless_their_host_is_a_member() {
 }
 
 #[tokio::test]
+async fn silent_agent_of_consul_remains_only_in_the_statistics() {
+    let a = Peer::new("A").await;
+    let other = std::net::IpAddr::from([127, 0, 0, 9]);
+    tokio::time::pause();
+    a.gossip.shared.consul_agents.note(other);
+    assert_eq!(a.gossip.consul_agents(), [other]);
+
+    tokio::time::advance(crate::CONSUL_CONTACT_AGE_MAX * 2).await;
+    assert!(a.gossip.consul_agents().is_empty());
+    assert!(a.gossip.stats().contains_key("consul_agents"));
+}
+
+#[tokio::test]
 async fn join_to_an_invalid_address_is_a_resolve_error() {
     let a = Peer::new("A").await;
     for address in ["name.invalid", "", "127.0.0.1:port"] {

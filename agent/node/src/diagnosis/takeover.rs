@@ -45,3 +45,20 @@ pub(super) fn missing_agents(observed: &ClusterObservations) -> Option<Problem> 
     )];
     (!names.is_empty()).then(|| Problem::new(Kind::Takeover, Severity::Warning, what, steps))
 }
+
+/// The problem of all hosts that run Consul and try to join, such as those that start from an old image.
+pub(super) fn consul_agents(observed: &ClusterObservations) -> Option<Problem> {
+    if observed.consul_agents.is_empty() {
+        return None;
+    }
+
+    let addresses = observed.consul_agents.iter().map(ToString::to_string);
+    let what = format!(
+        "These hosts seem to run Consul, which cannot join this cluster: {}.",
+        list(&addresses.collect::<Vec<_>>())
+    );
+    let steps = vec![Step::manual(
+        "Run `agent takeover swap -force` on each client, or stop its agent. If it has started from an old image, replace the image. This warning ends 90 seconds after the last contact.",
+    )];
+    Some(Problem::new(Kind::Takeover, Severity::Warning, what, steps))
+}

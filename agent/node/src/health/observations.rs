@@ -77,6 +77,8 @@ pub struct ClusterObservations {
     pub awaited: Vec<Arc<agent_state::Node>>,
     /// Name of Consul's leader, while this server waits for its data.
     pub awaited_leader: Option<String>,
+    /// The addresses from which agents of Consul try to join this agent.
+    pub consul_agents: Vec<std::net::IpAddr>,
     /// The history of the servers, oldest entry first.
     pub history: Vec<Arc<HistoryEntry>>,
     /// The root certificates of the service mesh, newest first.
@@ -183,6 +185,7 @@ impl Node {
             observations.damaged_files = node.local().damaged_files();
             observations.has_acls = node.has_acls();
             observations.refused_servers = node.membership().lan.refused_servers();
+            observations.consul_agents = node.membership().lan.consul_agents();
             observations.unreachable = node.membership().unreachable_datacenters();
             let tls = node.tls();
             observations.certificates = tls.certificate_files();
