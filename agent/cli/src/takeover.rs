@@ -27,6 +27,7 @@ mod fallback;
 mod host;
 mod invocation;
 mod manual;
+mod prepare;
 mod rehearsal;
 mod scratch;
 mod swap;
@@ -67,7 +68,8 @@ struct SaveFlags {
 }
 
 /// Checks that this agent can replace the Consul agent on this host. On the leader, it also converts a snapshot, and compares
-/// the result with Consul's responses. Run this as Consul's user or as root; a server needs a management token.
+/// the result with Consul's responses. A failure disarms the host. Run this as Consul's user or as root; a server needs a
+/// management token.
 #[derive(Parser)]
 struct PrepareFlags {
     #[command(flatten)]
@@ -94,7 +96,7 @@ struct SwapFlags {
     /// On a server: proceed although some clients are not armed
     #[arg(long)]
     ignore_clients: Option<bool>,
-    /// On a client: swap without checking the servers
+    /// Swap without checking this host again, and on a client without checking the servers
     #[arg(long)]
     force: Option<bool>,
 }
@@ -184,8 +186,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let result = match command {
         Command::Prepare => {
             let flags: PrepareFlags = flags::parse("takeover prepare", args)?;
-            let consul = flags.consul.connect(io).await?;
-            return manual::prepare(&env, &consul, flags::on(flags.force), io).await;
+            prepare::prepare(&env, flags, io).await
         }
         Command::Save => {
             let flags: SaveFlags = flags::parse("takeover save", args)?;
@@ -274,6 +275,11 @@ fn with_next(next: &str) -> impl FnOnce(Failure) -> Failure {
         }
         other => other,
     }
+}
+
+/// The result of a step on a host that runs this agent.
+fn swapped(node: &str) -> String {
+    format!("{node} is swapped.\nNext: run 'agent status'.")
 }
 
 fn names(hosts: &[String]) -> String {

@@ -1,27 +1,29 @@
-//! `agent takeover back` in a federation, and after Consul or the new cluster has lost data.
+//! `agent takeover back` in a federation, beside a client that was not swapped, and after Consul or the new cluster has lost data.
 
 use std::fs;
 
-use tests::eventually;
+use tests::{eventually, in_own_network};
 
 use super::guide::assert_refused;
-use super::hosts::{Hosts, Product};
+use super::hosts::{FIRST_CLIENT, Hosts, Product};
 
 const PRIMARY: u8 = 1;
 const SECONDARY: u8 = 9;
 
-const ARM: &str = "agent takeover prepare && agent takeover arm";
+pub(super) const ARM: &str = "agent takeover prepare && agent takeover arm";
 
 fn swap(hosts: &Hosts) {
     for host in hosts.all() {
-        hosts.on(host, ARM).success();
+        succeed(hosts, host, ARM);
     }
-    hosts.on(PRIMARY, "agent takeover swap").success();
+    hosts
+        .run("ansible servers -a 'agent takeover swap'")
+        .success();
 }
 
 /// Repeats a script on a host until it succeeds, and returns its output.
 #[track_caller]
-fn succeed(hosts: &Hosts, host: u8, script: &str) -> String {
+pub(super) fn succeed(hosts: &Hosts, host: u8, script: &str) -> String {
     eventually(script, || {
         let output = hosts.on(host, script);
         (output.code == Some(0))
@@ -64,6 +66,55 @@ fn a_federation_goes_back_one_datacenter_at_a_time() {
 
 #[test]
 #[ignore = "make test-all"]
+fn a_client_that_was_not_swapped_cannot_write_until_the_copy_has_finished() {
+    if !in_own_network(
+        "from_consul::back::a_client_that_was_not_swapped_cannot_write_until_the_copy_has_finished",
+    ) {
+        return;
+    }
+    let mut hosts = Hosts::start(1, 1);
+    hosts.variables += "export ENFORCE_FILTER=1 PATH=$PATH:/usr/sbin:/sbin\n";
+    // On loopback, Consul's gossip connections have the source address 127.0.0.1 instead of their host's.
+    for (from, to) in [(FIRST_CLIENT, PRIMARY), (PRIMARY, FIRST_CLIENT)] {
+        let (from, to) = (hosts.address(from), hosts.address(to));
+        let rule = format!("-d {to} -p tcp --dport 8301 -j SNAT --to-source {from}");
+        hosts
+            .run(&format!("iptables -t nat -A POSTROUTING {rule}"))
+            .success();
+    }
+    let allow_all = "echo IPAddressAllow=127.0.0.0/8 >>$ROOT/lib/systemd/system/consul.service";
+    hosts.on(PRIMARY, allow_all).success();
+    hosts.on(FIRST_CLIENT, "systemctl poweroff").success();
+    succeed(&hosts, PRIMARY, ARM);
+    hosts
+        .on(PRIMARY, "agent takeover swap -ignore-clients")
+        .success();
+    succeed(&hosts, PRIMARY, "agent kv put app/after 1");
+
+    // The way back stops just before the copy, because it cannot store Consul's snapshot.
+    let obstacle = hosts.path(PRIMARY, "opt/consul/before-takeover/consul.snap.tmp");
+    fs::create_dir(&obstacle).unwrap();
+    assert_refused(hosts.on(PRIMARY, "agent takeover back"), "consul.snap");
+    hosts.on(FIRST_CLIENT, "systemctl boot").success();
+    eventually("the client's connection to the server times out", || {
+        let log = fs::read_to_string(hosts.path(FIRST_CLIENT, "consul.log")).unwrap();
+        let timeout = format!("{}:8301: i/o timeout", hosts.address(PRIMARY));
+        log.contains(&timeout).then_some(()).ok_or(log)
+    });
+    let write = "agent kv put app/late 2";
+    assert_refused(hosts.on(FIRST_CLIENT, write), "No known Consul servers");
+
+    fs::remove_dir(obstacle).unwrap();
+    hosts.on(PRIMARY, "agent takeover back").success();
+    succeed(&hosts, FIRST_CLIENT, write);
+    assert_eq!(
+        succeed(&hosts, FIRST_CLIENT, "agent kv get -recurse app/"),
+        "app/after:1\napp/late:2\n"
+    );
+}
+
+#[test]
+#[ignore = "make test-all"]
 fn a_consul_that_has_lost_its_log_gets_all_data() {
     let hosts = Hosts::start(1, 1);
     succeed(&hosts, PRIMARY, "agent kv put app/before 1");
@@ -92,12 +143,7 @@ fn a_consul_that_has_lost_its_log_gets_all_data() {
 fn a_cluster_that_has_lost_its_quorum_goes_back_only_with_a_confirmation() {
     let (emptied, lost) = (2, 3);
     let mut hosts = Hosts::start(3, 1);
-    for host in hosts.all() {
-        succeed(&hosts, host, ARM);
-    }
-    hosts
-        .run("ansible servers -a 'agent takeover swap'")
-        .success();
+    swap(&hosts);
     succeed(&hosts, PRIMARY, "agent kv put app/after 1");
     succeed(&hosts, PRIMARY, "agent kv get -stale app/after");
 

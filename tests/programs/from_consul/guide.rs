@@ -166,7 +166,7 @@ fn snapshot_and_swap_keeps_writes_and_locks_and_has_a_way_back() {
     });
     let status = hosts.run(check).stdout;
     assert!(
-        status.contains("host1") && !status.contains("Consul"),
+        status.contains("host1") && !status.contains("Nodes of Consul"),
         "{status}"
     );
     assert_has(secure, &data);
@@ -245,6 +245,10 @@ fn cancel_works_when_the_leader_is_lost_after_the_followers_were_swapped() {
     assert_eq!(hosts.product(FIRST_CLIENT), Ok(Product::Consul));
 
     hosts.run(cancel).success();
+    for server in &hosts.servers {
+        let blocked = fs::read_to_string(hosts.path(*server, "consul.blocked"));
+        assert_eq!(blocked.unwrap(), "", "Consul deregisters a blocked client");
+    }
     hosts.wait_for_product(Product::Consul);
     writer.stop().assert_in(&hosts.secure);
 }

@@ -44,6 +44,11 @@ fn prepare_reports_only_what_the_swap_would_change() {
     let own = json!({"Name": "own", "TTL": "1h", "Status": "passing"});
     secure.write("PUT", "/v1/agent/check/register", &own);
     secure.write("PUT", "/v1/session/create", &json!({"Checks": ["own"]}));
+    for (name, service) in [("plain-", "${name.suffix}"), ("", "web-${1 + 1}")] {
+        let template = json!({"Type": "name_prefix_match"});
+        let query = json!({"Name": name, "Template": template, "Service": {"Service": service}});
+        secure.write("POST", "/v1/query", &query);
+    }
 
     let mut warnings = String::new();
     for name in SERVERS.into_iter().chain([CLIENT]) {
@@ -54,6 +59,10 @@ fn prepare_reports_only_what_the_swap_would_change() {
     // Only the comparison on the leader finds this.
     assert!(
         warnings.contains("'warning': \"external/odd\""),
+        "{warnings}"
+    );
+    assert!(
+        warnings.contains(r#"will fail after the swap: ""."#),
         "{warnings}"
     );
     assert_eq!(warnings.matches("After the swap").count(), 1, "{warnings}");

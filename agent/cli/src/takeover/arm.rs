@@ -7,11 +7,12 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::board::Board;
+use super::consul::Consul;
 use super::fallback::{self, Baseline};
 use super::host::{Host, Mode, POLL_INTERVAL, Phase, Record, retry};
 use super::invocation::consul_pid;
 use super::unit::Unit;
-use super::{Step, ensure};
+use super::{Step, ensure, swapped};
 use crate::{Failure, Io};
 use agent_data_dir::takeover::progress::{self, Greeting, Seen};
 use agent_data_dir::takeover::{self, plan};
@@ -29,20 +30,12 @@ pub(super) async fn arm(step: &Step, io: &mut Io<'_>) -> Result<String, Failure>
     match Record::read(unit)?.map(|record| record.phase) {
         None | Some(Phase::Disarmed | Phase::Armed) => {}
         Some(Phase::Swapping) => return Ok(format!("{node} is armed.\n{next}")),
-        Some(Phase::Swapped) => {
-            return Ok(format!("{node} is swapped.\nNext: run 'agent status'."));
-        }
+        Some(Phase::Swapped) => return Ok(swapped(&node)),
         Some(Phase::Returning | Phase::Resuming) => return Err(super::back::unfinished(&node)),
     }
 
     let consul = host.find_consul(step.client.clone()).await?;
-    ensure(consul.node == node, || {
-        format!(
-            "Consul runs as {}, but its next start would be as {node}. Restore the node name, or restart Consul.",
-            consul.node
-        )
-    })?;
-    check(&host)?;
+    check(&host, &consul)?;
     host.record.servers = consul.servers().await?;
     let seen = host.see_servers().await;
     ensure(seen.contains(&Seen::Consul), || {
@@ -66,10 +59,17 @@ pub(super) async fn arm(step: &Step, io: &mut Io<'_>) -> Result<String, Failure>
     Ok(format!("{node} is armed.\n{next}"))
 }
 
-fn check(host: &Host<'_>) -> Result<(), Failure> {
+/// Checks that the unit can switch from the running Consul to this binary, and back.
+pub(super) fn check(host: &Host<'_>, consul: &Consul) -> Result<(), Failure> {
     let Record {
         node, directory, ..
     } = &host.record;
+    ensure(consul.node == host.config.node_name, || {
+        format!(
+            "Consul runs as {}, but its next start would be as {}. Restore the node name, or restart Consul.",
+            consul.node, host.config.node_name
+        )
+    })?;
     ensure(plan::is_rehearsed(directory), || {
         format!("{node} is not prepared: run 'agent takeover prepare' there first.")
     })?;
@@ -81,15 +81,32 @@ fn check(host: &Host<'_>) -> Result<(), Failure> {
         )
     })?;
 
-    let agent = &host.record.agent;
+    let configured = &host.config.data_dir;
     ensure(
-        Path::new(&format!("/proc/{pid}/root{agent}")).exists(),
+        configured.canonicalize().ok() == directory.canonicalize().ok(),
         || {
             format!(
-                "The sandbox of Consul's unit on {node} hides {agent}. Install this binary in /usr/local/bin."
+                "Consul on {node} uses {}, but its next start would use {}. Restore data_dir.",
+                directory.display(),
+                configured.display()
             )
         },
     )?;
+
+    // A link below /proc/PID/root is resolved outside of the sandbox, so its target needs a check of its own.
+    let link = Path::new(&host.record.agent);
+    for path in [link, &link.canonicalize().unwrap_or_default()] {
+        let path = path.display();
+        ensure(
+            Path::new(&format!("/proc/{pid}/root{path}")).exists(),
+            || {
+                format!(
+                    "The sandbox of Consul's unit on {node} hides {path}. Install this binary in /usr/local/bin."
+                )
+            },
+        )?;
+    }
+    fallback::check_command(host)?;
     fallback::check_socket(host)
 }
 
@@ -106,7 +123,7 @@ pub(super) async fn watch(unit: &Unit, wait: Duration, io: &mut Io<'_>) -> Resul
             break;
         };
         let greeting = progress::greeting(&env, server.address).await.ok();
-        if greeting == Some(Greeting::Serving) {
+        if greeting == Some(Greeting::Serving) && !record.has_failed_prepare() {
             // This reads the configuration again: certificates and keys may have been replaced since `arm`.
             let host = Host::open(unit, wait).await?;
             let Some(mut host) = host.filter(|host| is_armed(&host.record)) else {
@@ -140,6 +157,12 @@ pub(super) async fn swap_client(host: &mut Host<'_>, step: &Step) -> Result<Stri
     let seen = host.see_servers().await;
     let cluster = seen.iter().find_map(Seen::serving_cluster);
     if host.record.phase != Phase::Swapped && !step.is_forced {
+        ensure(!host.record.has_failed_prepare(), || {
+            format!(
+                "{} was not swapped, because its last 'agent takeover prepare' has failed.\nNext: correct those errors, and repeat that command, or add -force here.",
+                host.record.node
+            )
+        })?;
         ensure(cluster.is_some(), || {
             format!(
                 "{} was not swapped, because no new server has a leader ({}).\nNext: run 'agent takeover swap' on all servers at once.",
@@ -177,5 +200,5 @@ async fn switch(host: &mut Host<'_>, cluster: Option<Uuid>) -> Result<String, Fa
 
     host.enter(Phase::Swapped)?;
     unit.remove_watcher()?;
-    Ok(format!("{node} is swapped.\nNext: run 'agent status'."))
+    Ok(swapped(&node))
 }

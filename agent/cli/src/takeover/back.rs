@@ -1,4 +1,4 @@
-//! `agent takeover cancel` and `back`: return a host to Consul. They differ in one point: only `back` copies data.
+//! `agent takeover cancel` and `back`: return a host to Consul. Only `back` copies data, and blocks other agents meanwhile.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,7 +8,8 @@ use tokio::time::timeout;
 
 use super::board::Board;
 use super::decide::Report;
-use super::host::{Host, Mode, Phase, retry};
+use super::host::{Host, Mode, Phase, Record, retry};
+use super::unit::Unit;
 use super::{Step, copy, ensure, fallback, names, with_next};
 use crate::{Failure, Io};
 use agent_client::archive::{self, About};
@@ -34,16 +35,7 @@ pub(super) enum Verb {
 
 pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<String, Failure> {
     let Some(mut host) = Host::open(&step.unit, step.wait).await? else {
-        let text = format!(
-            "The unit {} was never armed on this host, so nothing was changed.",
-            step.unit.name
-        );
-        return match verb {
-            Verb::Cancel => Ok(text),
-            Verb::Back => Err(Failure::Message(format!(
-                "{text} To undo a swap by hand, see docs/start/migration.md."
-            ))),
-        };
+        return without_record(verb, &step.unit);
     };
     let name = match verb {
         Verb::Cancel => "cancel",
@@ -53,8 +45,11 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
         "run 'agent takeover {name}' on all servers that are up, at once, and then repeat it here."
     );
 
-    // An interrupted `swap` has not recorded that the new cluster serves.
     let phase = host.record.phase;
+    if !matches!(phase, Phase::Disarmed | Phase::Armed) {
+        fallback::check_command(&host)?;
+    }
+    // An interrupted `swap` has not recorded that the new cluster serves.
     if phase == Phase::Swapped || (phase == Phase::Swapping && verb == Verb::Back) {
         fallback::check(&host, step).await?;
     }
@@ -64,6 +59,11 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
         leave_as_client(&mut host, verb).await?;
     }
     if host.record.phase == Phase::Returning {
+        // Consul deregisters a blocked client, so only a copy justifies the block. An earlier `back` may have begun one.
+        let report = host.record.report.as_ref();
+        if verb == Verb::Back || report.is_some_and(|report| report.may_copy) {
+            host.block_possible_writers();
+        }
         copy::complete(&host, step, &repeat, io).await?;
         host.enter(Phase::Resuming)?;
     }
@@ -86,6 +86,27 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
     Ok(format!(
         "{node} runs Consul, and is not armed.\nNext: {next}."
     ))
+}
+
+fn without_record(verb: Verb, unit: &Unit) -> Result<String, Failure> {
+    let text = format!(
+        "The unit {} was never armed on this host, so nothing was changed.",
+        unit.name
+    );
+    let others = Record::active_units(unit);
+    ensure(others.is_empty(), || {
+        format!(
+            "{text}\nNext: repeat this command with -unit={}.",
+            others.join(" or -unit=")
+        )
+    })?;
+
+    match verb {
+        Verb::Cancel => Ok(text),
+        Verb::Back => Err(Failure::Message(format!(
+            "{text} To undo a swap by hand, see docs/start/migration.md."
+        ))),
+    }
 }
 
 pub(super) fn unfinished(node: &str) -> Failure {

@@ -83,8 +83,7 @@ impl Consul {
         let own: Value = get(&client, "/v1/agent/self").await?;
         let text = |block: &str, key: &str| own[block][key].as_str().unwrap_or_default();
         let (node, id) = (text("Config", "NodeName"), text("Config", "NodeID"));
-        let ready = client.get("/v1/agent/ready").await;
-        if ready.is_ok_and(|response| response.status != StatusCode::NOT_FOUND) {
+        if is_this_agent(&client).await {
             let text = format!("{node} does not run Consul any more: see 'agent status'.");
             return Err(Failure::Message(text));
         }
@@ -217,10 +216,9 @@ impl Consul {
             }
         }
 
-        let config = &self.about["DebugConfig"];
+        let attempts_max = self.about["DebugConfig"]["RetryJoinMaxAttemptsWAN"].as_u64();
         Ok(Outsiders {
-            must_join_wan: config["StartJoinAddrsWAN"][0].is_string()
-                || config["RetryJoinMaxAttemptsWAN"].as_u64() > Some(0),
+            must_join_wan: has_start_join(&self.about, "WAN") || attempts_max > Some(0),
             datacenters,
             clients,
         })
@@ -267,6 +265,24 @@ impl Consul {
             .map_err(Failure::because("Error converting Consul's snapshot"))?;
         Ok((archive, snapshot))
     }
+}
+
+/// The name of the local node, if it runs this agent instead of Consul.
+pub(super) async fn swapped_node(client: &Client) -> Result<Option<String>, Failure> {
+    let own: Value = get(client, "/v1/agent/self").await?;
+    let node = own["Config"]["NodeName"].as_str().unwrap_or_default();
+    Ok(is_this_agent(client).await.then(|| node.to_owned()))
+}
+
+/// Whether an agent that has responded to `/v1/agent/self` has an endpoint that Consul lacks.
+async fn is_this_agent(client: &Client) -> bool {
+    let ready = client.get("/v1/agent/ready").await;
+    ready.is_ok_and(|response| response.status != StatusCode::NOT_FOUND)
+}
+
+/// Whether Consul exits if its first join of the pool `LAN` or `WAN` fails. Versions that retry do not have this field.
+pub(super) fn has_start_join(about: &Value, pool: &str) -> bool {
+    about["DebugConfig"][format!("StartJoinAddrs{pool}")][0].is_string()
 }
 
 pub(super) async fn download_snapshot(client: &Client) -> Result<Bytes, Failure> {

@@ -1,8 +1,9 @@
-//! Checks that Consul could run on this host again, before `back` stops an agent that works.
+//! Checks that Consul could run on this host again, before a step stops an agent that works.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
+use std::path::Path;
 use std::process::Command;
 
 use jiff::Timestamp;
@@ -15,6 +16,7 @@ use super::{Step, ensure};
 use crate::Failure;
 use agent_data_dir::takeover::consul_raft::ConsulRaft;
 use agent_data_dir::takeover::{self, FORMER};
+use agent_types::version::PRODUCT;
 
 /// Linux allows 107 bytes in the path of a socket, and that of HTTPS is one byte longer.
 const SOCKET_PATH_MAX_BYTES: usize = 106;
@@ -63,7 +65,28 @@ pub(super) fn check_socket(host: &Host<'_>) -> Result<(), Failure> {
     )
 }
 
-/// Checks Consul's data, binary and configuration, and the token.
+/// Checks that the unit still has Consul's command line, and that its binary is still Consul.
+pub(super) fn check_command(host: &Host<'_>) -> Result<(), Failure> {
+    let Record { node, consul, .. } = &host.record;
+    host.unit.arguments()?;
+
+    let program = Path::new(&consul.program);
+    let version = consul_command(&host.record).arg("version").output();
+    let problem = if program.is_absolute() && !program.exists() {
+        "is missing"
+    } else if version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains(PRODUCT))
+    {
+        "is this agent, and not Consul"
+    } else {
+        return Ok(());
+    };
+    Err(Failure::Message(format!(
+        "Consul could not start again on {node}, because {} {problem}.\nNext: install Consul's binary there, and repeat this command.",
+        program.display()
+    )))
+}
+
+/// Checks Consul's data and configuration, and the token.
 pub(super) async fn check(host: &Host<'_>, step: &Step) -> Result<(), Failure> {
     let Record {
         node,
@@ -131,22 +154,22 @@ fn token_digest(step: &Step) -> Vec<u8> {
 
 /// Why `consul validate` fails.
 fn validation_error(record: &Record) -> Option<String> {
-    let program = &record.consul.program;
-    let mut command = Command::new(program);
-    command
-        .arg("validate")
-        .args(record.consul.options().ok()?.paths);
-    // Neither as root nor with root's token, because Consul's user may own the binary.
+    let paths = record.consul.options().ok()?.paths;
+    match consul_command(record).arg("validate").args(paths).output() {
+        Ok(output) if output.status.success() => None,
+        Ok(output) => Some(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
+        Err(error) => Some(format!("cannot run {}: {error}", record.consul.program)),
+    }
+}
+
+/// Runs neither as root nor with root's token, because Consul's user may own the binary.
+fn consul_command(record: &Record) -> Command {
+    let mut command = Command::new(&record.consul.program);
     command
         .env_clear()
         .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
     if let Ok(owner) = fs::symlink_metadata(record.directory.join("serf")) {
         command.uid(owner.uid()).gid(owner.gid());
     }
-
-    match command.output() {
-        Ok(output) if output.status.success() => None,
-        Ok(output) => Some(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
-        Err(error) => Some(format!("cannot run {program}: {error}")),
-    }
+    command
 }

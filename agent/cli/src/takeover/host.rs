@@ -17,13 +17,13 @@ use tokio::time::{Instant, sleep};
 use super::consul::{Consul, Outsiders};
 use super::decide::Report;
 use super::fallback::Baseline;
-use super::invocation::Invocation;
+use super::invocation::{Invocation, own_binary};
 use super::manual::give_to_owner;
 use super::unit::{Start, Unit};
 use crate::Failure;
 use agent_client::Client;
 use agent_config::Config;
-use agent_data_dir::takeover::plan::{Plan, Server};
+use agent_data_dir::takeover::plan::{self, Plan, Server};
 use agent_data_dir::takeover::progress::{self, Seen};
 use agent_env::{Env, FileLock, RealDisk, bounded_file, write_atomic};
 
@@ -55,7 +55,7 @@ pub(super) enum Phase {
 pub(super) enum Mode {
     Agent,
     Consul,
-    /// Consul without DNS, and with its HTTP API only on [`SOCKET`]. systemd blocks the agents that could write through it.
+    /// Consul without DNS, and with its HTTP API only on [`SOCKET`].
     Isolated,
     /// An isolated Consul that also drops the connections of other agents.
     Sealed,
@@ -90,6 +90,8 @@ pub(super) struct Host<'a> {
     pub(super) config: Config,
     /// Longest wait for each piece of evidence.
     pub(super) wait: Duration,
+    /// The addresses that systemd blocks while Consul is isolated.
+    blocked: BTreeSet<IpAddr>,
     _lock: FileLock,
 }
 
@@ -100,6 +102,20 @@ impl Record {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             read => read.map_err(Failure::because(&format!("Cannot read {}", path.display()))),
         }
+    }
+
+    /// The units on this host that are armed or swapped.
+    pub(super) fn active_units(unit: &Unit) -> Vec<String> {
+        let mut units = unit.with_state_file("json");
+        units.retain(
+            |unit| matches!(Self::read(unit), Ok(Some(record)) if record.phase != Phase::Disarmed),
+        );
+        units.into_iter().map(|unit| unit.name).collect()
+    }
+
+    /// Whether `prepare` has failed since `arm`. It cannot change the phase, because it may run as Consul's user.
+    pub(super) fn has_failed_prepare(&self) -> bool {
+        self.phase == Phase::Armed && !plan::is_rehearsed(&self.directory)
     }
 
     /// Reads Consul's command line again, because its unit may have changed since `arm`.
@@ -148,13 +164,14 @@ impl<'a> Host<'a> {
         })?;
         unit.arguments()?;
 
+        let agent = own_binary()?;
         let config = consul.load()?.config;
         let record = Record {
             phase: Phase::Disarmed,
             node: config.node_name.clone(),
             directory: consul.working_directory.join(&config.data_dir),
             consul,
-            agent: own_binary()?,
+            agent,
             servers: Vec::new(),
             baseline: None,
             plan: None,
@@ -172,6 +189,7 @@ impl<'a> Host<'a> {
             record,
             config,
             wait,
+            blocked: BTreeSet::new(),
             _lock: lock,
         }
     }
@@ -221,7 +239,7 @@ impl<'a> Host<'a> {
         self.unit.select(&match mode {
             Mode::Agent => program(&self.record.agent, BTreeSet::new()),
             Mode::Consul => Start::Original,
-            Mode::Isolated => program(&self.record.consul.program, self.possible_writers()),
+            Mode::Isolated => program(&self.record.consul.program, self.blocked.clone()),
             Mode::Sealed => program(&self.record.consul.program, BTreeSet::new()),
         })
     }
@@ -290,8 +308,8 @@ impl<'a> Host<'a> {
         }
     }
 
-    /// The hosts that may run a Consul agent with an open API, and that an isolated server does not need.
-    fn possible_writers(&self) -> BTreeSet<IpAddr> {
+    /// Makes [`Mode::Isolated`] block the hosts that may run a Consul agent with an open API, unless this server needs them.
+    pub(super) fn block_possible_writers(&mut self) {
         let Record {
             servers, outsiders, ..
         } = &self.record;
@@ -306,7 +324,7 @@ impl<'a> Host<'a> {
         }
 
         addresses.retain(|ip| servers.iter().all(|server| server.address.ip() != *ip));
-        addresses
+        self.blocked = addresses;
     }
 
     fn socket_address(&self) -> String {
@@ -331,11 +349,6 @@ impl<'a> Host<'a> {
             Mode::Sealed => [&isolated[..], &[sealed.to_owned()]].concat(),
         }
     }
-}
-
-pub(super) fn own_binary() -> Result<String, Failure> {
-    let path = std::env::current_exe().map_err(Failure::because("Cannot find this binary"))?;
-    Ok(path.display().to_string())
 }
 
 /// Repeats an attempt until it succeeds. After `wait`, returns the failure of the last one.

@@ -1,5 +1,7 @@
 //! The command line of a running agent, and the configuration that this agent would get from it.
 
+use std::env;
+use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -33,7 +35,7 @@ impl Invocation {
 
     /// Loads the configuration. Enters the working directory first, because the configuration may have relative paths.
     pub(super) fn load(&self) -> Result<Loaded, Failure> {
-        std::env::set_current_dir(&self.working_directory)
+        env::set_current_dir(&self.working_directory)
             .map_err(Failure::because("Cannot enter Consul's working directory"))?;
 
         let options = self.options()?;
@@ -52,6 +54,30 @@ impl Invocation {
     }
 }
 
+/// The path by which this binary was started, which may be a link that an upgrade changes.
+///
+/// Call this before [`Invocation::load`] changes the working directory.
+pub(super) fn own_binary() -> Result<String, Failure> {
+    let target = env::current_exe().map_err(Failure::because("Cannot find this binary"))?;
+    let name = env::args_os().next().unwrap_or_default();
+    let search_path = env::var_os("PATH").unwrap_or_default();
+    let path = find_link(Path::new(&name), &search_path, &target).unwrap_or(target);
+    Ok(path.display().to_string())
+}
+
+/// The absolute path that a shell finds for the command `name`, if it leads to `target`.
+fn find_link(name: &Path, search_path: &OsStr, target: &Path) -> Option<PathBuf> {
+    let is_bare = name.parent() == Some(Path::new(""));
+    let candidates = if is_bare {
+        let directories = env::split_paths(search_path);
+        directories.map(|directory| directory.join(name)).collect()
+    } else {
+        vec![name.to_owned()]
+    };
+    let leads_to_target = |path: &PathBuf| path.canonicalize().is_ok_and(|found| found == target);
+    std::path::absolute(candidates.into_iter().find(leads_to_target)?).ok()
+}
+
 /// The process that has Consul's gossip snapshot in this data directory open. A process in another container is not found.
 pub(super) fn consul_pid(directory: &Path) -> Option<u32> {
     let snapshot = directory.join("serf/local.snapshot").canonicalize().ok()?;
@@ -66,4 +92,24 @@ pub(super) fn consul_pid(directory: &Path) -> Option<u32> {
         .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
         .find(has_snapshot)
         .filter(|pid| identity(&format!("/proc/{pid}/root")) == identity("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn own_path_is_the_link_that_leads_to_this_binary() {
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path().canonicalize().unwrap();
+        let (target, link) = (directory.join("agent-1"), directory.join("agent"));
+        fs::write(&target, "").unwrap();
+        std::os::unix::fs::symlink(&target, &link).unwrap();
+
+        let search_path = env::join_paths([&directory.join("missing"), &directory]).unwrap();
+        for name in [Path::new("agent"), &link] {
+            assert_eq!(find_link(name, &search_path, &target), Some(link.clone()));
+            assert_eq!(find_link(name, &search_path, &directory), None);
+        }
+    }
 }

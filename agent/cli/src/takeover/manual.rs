@@ -1,4 +1,4 @@
-//! The steps that work on a data directory and need no service manager: `prepare`, `save` and `undo`.
+//! The steps that work on a data directory and need no service manager: `save` and `undo`.
 
 use std::fs;
 use std::io;
@@ -6,79 +6,16 @@ use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::Path;
 
 use super::consul::Consul;
-use super::{UndoFlags, ensure, rehearsal, with_next};
+use super::{UndoFlags, with_next};
 use crate::{CommandResult, Failure, Io, flags};
 use agent_data_dir as data_dir;
 use agent_data_dir::takeover::consul_raft::ConsulRaft;
 use agent_data_dir::takeover::plan::{self, Fence, Plan};
 use agent_data_dir::takeover::{self, CANCEL, FORMER, probe};
 use agent_env::Env;
-use agent_local::consul_files::Registrations;
-use agent_types::escape;
 
 /// Most snapshots that are taken until one has everything. Writes may still be on their way at the first.
 const ATTEMPTS_MAX: usize = 5;
-
-pub(super) async fn prepare(
-    env: &Env,
-    consul: &Consul,
-    is_forced: bool,
-    io: &mut Io<'_>,
-) -> CommandResult {
-    let (node, directory) = (&consul.node, &consul.directory);
-    plan::forget_rehearsal(env, directory)?;
-    let registrations =
-        Registrations::read(directory).map_err(Failure::because(&format!("Error on {node}")))?;
-    let plan = if consul.is_server {
-        Some(consul.plan().await?)
-    } else {
-        None
-    };
-
-    let mut findings = rehearsal::run(consul, plan.as_ref().is_some_and(Plan::is_leader)).await?;
-    findings
-        .warnings
-        .extend_from_slice(registrations.left_out());
-    for (kind, findings) in [("Warning", &findings.warnings), ("Error", &findings.errors)] {
-        for finding in findings {
-            io.warn(escape::lines(&format!("{kind} on {node}: {finding}")));
-        }
-    }
-    ensure(findings.errors.is_empty() || is_forced, || {
-        format!(
-            "{node} is not ready.\nNext: correct the errors and repeat this command, or accept them with -force."
-        )
-    })?;
-
-    let role = if let Some(plan) = plan {
-        plan.write(env, directory)?;
-        let role = if plan.is_leader() {
-            "the leader"
-        } else {
-            "a follower"
-        };
-        format!("{role} in term {}", plan.term)
-    } else {
-        let servers: Vec<_> = consul
-            .servers()
-            .await?
-            .iter()
-            .map(|server| server.gossip)
-            .collect();
-        if servers.is_empty() {
-            io.warn(format!("{node} shows no server to this token: it needs retry_join to find them after the swap."));
-        }
-        plan::write_servers(env, directory, &servers)?;
-        "a client".to_owned()
-    };
-    plan::note_rehearsal(env, directory)?;
-    give_to_owner(directory)?;
-    writeln!(
-        io.out,
-        "{node} is {role}, and ready with {registrations}.\nNext: when all hosts are ready, run 'agent takeover arm' on each of them."
-    )?;
-    Ok(0)
-}
 
 pub(super) async fn save(env: &Env, consul: &Consul, io: &mut Io<'_>) -> CommandResult {
     let node = &consul.node;

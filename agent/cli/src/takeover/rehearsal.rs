@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::consul::Consul;
+use super::consul::{Consul, has_start_join};
 use super::invocation::{Invocation, consul_pid};
 use crate::{Failure, validate};
 use agent_acl::DefaultPolicy;
@@ -39,24 +39,29 @@ impl Findings {
     }
 }
 
-/// Checks this host, and on the leader also the data. Enters Consul's working directory.
-pub(super) async fn run(consul: &Consul, is_leader: bool) -> Result<Findings, Failure> {
+/// Checks that `binary` can replace Consul on this host. Enters Consul's working directory.
+pub(super) async fn check_host(consul: &Consul, binary: &str) -> Result<Findings, Failure> {
     let mut findings = Findings::default();
     findings.errors.extend(separate_raft(&consul.directory));
-    match check_host(consul, &mut findings).await {
+    match check_process(consul, Path::new(binary), &mut findings).await {
         Err(Failure::Message(why)) => findings.errors.push(why),
         other => other?,
-    }
-
-    if is_leader {
-        let warnings = cluster_warnings(&consul.about, consul.primary.as_deref());
-        findings.warnings.extend(warnings);
-        data::check(consul, &mut findings).await?;
     }
     Ok(findings)
 }
 
-async fn check_host(consul: &Consul, findings: &mut Findings) -> Result<(), Failure> {
+/// Checks the data and the other datacenters, on the leader.
+pub(super) async fn check_cluster(consul: &Consul, findings: &mut Findings) -> Result<(), Failure> {
+    let warnings = cluster_warnings(&consul.about, consul.primary.as_deref());
+    findings.warnings.extend(warnings);
+    data::check(consul, findings).await
+}
+
+async fn check_process(
+    consul: &Consul,
+    binary: &Path,
+    findings: &mut Findings,
+) -> Result<(), Failure> {
     let found = consul_pid(&consul.directory)
         .and_then(|pid| Invocation::of(pid).ok().zip(Process::read(pid)));
     let Some((invocation, process)) = found else {
@@ -65,8 +70,7 @@ async fn check_host(consul: &Consul, findings: &mut Findings) -> Result<(), Fail
         );
         return Ok(());
     };
-    let binary = std::env::current_exe().map_err(Failure::because("Cannot find this binary"))?;
-    findings.errors.extend(process.execution_error(&binary));
+    findings.errors.extend(process.execution_error(binary));
 
     let loaded = invocation.load()?;
     let config = &loaded.config;
@@ -87,7 +91,7 @@ async fn check_host(consul: &Consul, findings: &mut Findings) -> Result<(), Fail
     let lowest_port = listeners::lowest_port(&ours);
     findings
         .errors
-        .extend(lowest_port.and_then(|port| process.capability_error(&binary, port)));
+        .extend(lowest_port.and_then(|port| process.capability_error(binary, port)));
 
     let tls = Arc::new(validate::check(config)?);
     findings
@@ -113,9 +117,7 @@ fn restart_warnings(config: &Config, about: &Value) -> Vec<String> {
         );
     }
 
-    // Consul versions that retry such a join do not have this field.
-    let must_join = about["DebugConfig"]["StartJoinAddrsLAN"][0].is_string();
-    if config.server && config.join_before_bootstrap && must_join {
+    if config.server && config.join_before_bootstrap && has_start_join(about, "LAN") {
         warnings.push(
             "This Consul version exits if start_join or -join reaches no other agent, so a cancel or the way back could fail. Use retry_join instead.".to_owned(),
         );

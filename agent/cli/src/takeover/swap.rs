@@ -5,14 +5,18 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::board::Board;
+use super::consul::Consul;
 use super::fallback::Baseline;
-use super::host::{Host, Mode, POLL_INTERVAL, Phase, own_binary, retry};
-use super::{Step, arm, back, ensure, manual, names, with_next};
+use super::host::{Host, Mode, POLL_INTERVAL, Phase, retry};
+use super::invocation::own_binary;
+use super::{Step, arm, back, ensure, manual, names, rehearsal, with_next};
 use crate::Failure;
 use agent_client::Client;
-use agent_data_dir::takeover::plan::{Fence, Plan};
+use agent_data_dir::takeover::plan::{self, Fence, Plan};
 use agent_data_dir::takeover::progress::{self, Greeting, Seen};
 use agent_data_dir::takeover::{self, probe};
+use agent_local::consul_files::Registrations;
+use agent_types::escape;
 
 /// How long the command waits for the armed clients, before it names those that are late.
 const CLIENTS_TIME_MAX: Duration = Duration::from_secs(15);
@@ -20,13 +24,14 @@ const CLIENTS_TIME_MAX: Duration = Duration::from_secs(15);
 const REPEAT_OR_CANCEL: &str = "repeat 'agent takeover swap' on all servers at once, or run 'agent takeover cancel' on all of them.";
 
 pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
+    let binary = own_binary()?;
     let mut host = match Host::open(&step.unit, step.wait).await? {
         Some(host) => host,
         None => Host::discover(&step.unit, step.wait).await?,
     };
-    if host.mode()?.is_none() {
-        // The recorded binary may be the reason why the unit does not start.
-        host.record.agent = own_binary()?;
+    if !host.unit.is_switched() || host.mode()?.is_none() {
+        // The recorded binary may be outdated, or the reason why the unit does not start.
+        host.record.agent = binary;
     }
 
     let node = host.record.node.clone();
@@ -103,7 +108,7 @@ async fn meet(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
     met.map(|()| plan).map_err(with_next(REPEAT_OR_CANCEL))
 }
 
-/// Checks that all hosts are armed, and records the plan.
+/// Checks that all hosts are armed and that this server is still ready, and records the plan.
 async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
     let seen = host.see_servers().await;
     ensure(
@@ -143,6 +148,10 @@ async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
         )
     })?;
 
+    if !step.is_forced {
+        check_again(host, &consul, &plan).await?;
+    }
+
     board
         .begin(plan.cluster())
         .await
@@ -155,6 +164,32 @@ async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
     host.record.baseline = Some(Baseline::take(host, step));
     host.enter(Phase::Swapping)?;
     Ok(plan)
+}
+
+/// Repeats the checks of `arm` and `prepare`, which may be days old. No server stops Consul before all have passed them.
+async fn check_again(host: &Host<'_>, consul: &Consul, plan: &Plan) -> Result<(), Failure> {
+    let node = &host.record.node;
+    arm::check(host, consul)?;
+    Registrations::read(&consul.directory)
+        .map_err(Failure::because(&format!("Error on {node}")))?;
+
+    let accepted = plan::accepted_errors(&consul.directory);
+    let mut errors = rehearsal::check_host(consul, &host.record.agent)
+        .await?
+        .errors;
+    errors.retain(|error| !accepted.contains(error));
+    ensure(errors.is_empty(), || {
+        format!(
+            "Consul keeps running, because {node} is no longer ready:\n{}\nNext: correct the errors, or accept them with -force, and repeat 'agent takeover swap' on all servers at once.",
+            escape::lines(&errors.join("\n"))
+        )
+    })?;
+
+    if plan.is_leader() {
+        // Only the conversion: the comparison of `prepare` could outlast the wait of the other servers.
+        consul.snapshot().await?;
+    }
+    Ok(())
 }
 
 /// Checks that the new agent can start. On the leader, that needs the last snapshot.

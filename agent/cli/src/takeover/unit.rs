@@ -10,6 +10,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use ipnet::IpNet;
+
 use super::invocation::Invocation;
 use crate::Failure;
 use agent_env::{RealDisk, write_atomic};
@@ -18,13 +20,16 @@ use agent_env::{RealDisk, write_atomic};
 const COMMAND_FILE: &str = "zz-takeover.conf";
 const KILL_FILE: &str = "zz-takeover-kill.conf";
 
+const STATE_DIRECTORY: &str = "var/lib/consulcluster-takeover";
+
 /// Extension of the file that lists the units which systemd has stopped together with Consul.
 const BOUND: &str = "bound";
 
 const HEADER: &str = "# Written by 'agent takeover'.";
 
-/// A graceful leave would end the node's sessions, and remove a server from the Raft configuration.
-const KILL: &str = "[Service]\nExecStop=\nKillSignal=SIGKILL\n";
+/// A graceful leave would end the node's sessions, and remove a server from the Raft configuration. The signal counts as
+/// success, so that systemd does not start the units in `OnFailure=`.
+const KILL: &str = "[Service]\nExecStop=\nKillSignal=SIGKILL\nSuccessExitStatus=SIGKILL\n";
 
 /// Without it, systemd would also stop every unit that requires Consul.
 const ONLY_THIS_UNIT: &str = "--job-mode=ignore-requirements";
@@ -67,8 +72,19 @@ impl Unit {
 
     /// A file of this unit in the state directory, which only root can change.
     pub(super) fn state_file(&self, extension: &str) -> PathBuf {
-        let name = format!("var/lib/consulcluster-takeover/{}.{extension}", self.name);
+        let name = format!("{STATE_DIRECTORY}/{}.{extension}", self.name);
         self.root.join(name)
+    }
+
+    /// All units of this host that have a state file with this extension.
+    pub(super) fn with_state_file(&self, extension: &str) -> Vec<Self> {
+        let entries = fs::read_dir(self.root.join(STATE_DIRECTORY));
+        let units = entries.into_iter().flatten().filter_map(|entry| {
+            let file = entry.ok()?.file_name();
+            let name = file.to_str()?.strip_suffix(&format!(".{extension}"))?;
+            Self::new(name, self.root.clone()).ok()
+        });
+        units.collect()
     }
 
     pub(super) fn main_pid(&self) -> Result<Option<u32>, Failure> {
@@ -116,7 +132,10 @@ impl Unit {
                 let command = words.join(" ");
 
                 let mut text = format!("[Service]\nExecStart=\nExecStart={command}\n");
-                text.extend(blocked.iter().map(|ip| format!("IPAddressDeny={ip}\n")));
+                if !blocked.is_empty() {
+                    let allowed = property(&self.service(), "IPAddressAllow")?;
+                    text += &address_filter(&allowed, blocked);
+                }
                 write(&path, &text)
             }
         }
@@ -241,6 +260,28 @@ fn original_arguments(files: &str) -> Option<String> {
     is_plain.then(|| arguments.trim().to_owned())
 }
 
+/// The settings that block these addresses. `IPAddressAllow=` takes precedence, so they are cut out of the `allowed` networks.
+fn address_filter(allowed: &str, blocked: &BTreeSet<IpAddr>) -> String {
+    let mut text = String::new();
+    text.extend(blocked.iter().map(|ip| format!("IPAddressDeny={ip}\n")));
+
+    // An old systemd does not print the list, which then stays as it is.
+    let networks: Result<Vec<IpNet>, _> = allowed.split_whitespace().map(str::parse).collect();
+    let mut networks = networks.unwrap_or_default();
+    if !networks.is_empty() {
+        text += "IPAddressAllow=\n";
+    }
+    while let Some(network) = networks.pop() {
+        let mut inside = blocked.range(network.network()..=network.broadcast());
+        if inside.next().is_none() {
+            text += &format!("IPAddressAllow={network}\n");
+        } else if let Ok(halves) = network.subnets(network.prefix_len() + 1) {
+            networks.extend(halves);
+        }
+    }
+    text
+}
+
 /// A word of a command line in a unit file (`man systemd.service`).
 fn quote(word: &str) -> String {
     let word = word.replace('\\', "\\\\").replace('"', "\\\"");
@@ -322,6 +363,22 @@ mod tests {
         for command in ["/bin/sh -c 'consul agent'", "/start.sh", "+/a agent", ""] {
             assert_eq!(original_arguments(&format!("ExecStart={command}")), None);
         }
+    }
+
+    #[test]
+    fn blocked_addresses_are_cut_out_of_the_allowed_networks() {
+        let blocked = BTreeSet::from([IpAddr::from([10, 0, 0, 2])]);
+        for unchanged in ["", "[unprintable]"] {
+            assert_eq!(
+                address_filter(unchanged, &blocked),
+                "IPAddressDeny=10.0.0.2\n"
+            );
+        }
+        assert_eq!(
+            address_filter("10.0.0.0/30 ::/0", &blocked),
+            "IPAddressDeny=10.0.0.2\nIPAddressAllow=\nIPAddressAllow=::/0\n\
+             IPAddressAllow=10.0.0.3/32\nIPAddressAllow=10.0.0.0/31\n"
+        );
     }
 
     #[test]

@@ -118,9 +118,16 @@ pub fn blocks_quorum(count: usize, voters: usize) -> bool {
     count >= voters.div_ceil(2)
 }
 
-/// Records that `agent takeover prepare` has succeeded.
-pub fn note_rehearsal(env: &Env, directory: &Path) -> Result<(), Error> {
-    write(env, directory, REHEARSED, b"")
+/// Records that `agent takeover prepare` has succeeded, with the errors that `-force` has accepted.
+pub fn note_rehearsal(env: &Env, directory: &Path, accepted: &[String]) -> Result<(), Error> {
+    let text = serde_json::json!(accepted).to_string();
+    write(env, directory, REHEARSED, text.as_bytes())
+}
+
+/// The errors that [`note_rehearsal`] has recorded. Release 0.6.0 wrote an empty file.
+pub fn accepted_errors(directory: &Path) -> Vec<String> {
+    let bytes = bounded_file::read(directory.join(FORMER).join(REHEARSED)).unwrap_or_default();
+    serde_json::from_slice(&bytes).unwrap_or_default()
 }
 
 /// Undoes [`note_rehearsal`].

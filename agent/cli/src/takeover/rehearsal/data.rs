@@ -172,7 +172,7 @@ impl Comparison<'_> {
         // Sessions and their keys come first, because nobody renews sessions on the temporary server.
         self.compare(&SESSIONS, SESSION_LIST).await;
         self.keys().await;
-        self.compare(&QUERIES, "/v1/query").await;
+        self.queries().await;
         self.catalog().await;
 
         // A secondary datacenter may forward the remaining queries to the primary, whose indexes are unrelated.
@@ -200,6 +200,30 @@ impl Comparison<'_> {
         for entry in store.kv_entries().step_by(step) {
             self.compare(&KEYS, &format!("/v1/kv/{}", escape_path(entry.key())))
                 .await;
+        }
+    }
+
+    /// Also renders each template, because Consul's templates have operators and conditions that this agent lacks.
+    async fn queries(&mut self) {
+        let mut failing = BTreeSet::new();
+        for query in self.compare(&QUERIES, "/v1/query").await {
+            if text(&query["Template"], "Type").is_empty() {
+                continue;
+            }
+            // With a suffix, because the template that matches all names has an empty name.
+            let name = text(&query, "Name");
+            let path = format!("/v1/query/{}~/explain", escape_path(name));
+            let explained = self.ours.get(&path).await;
+            if explained.is_ok_and(|response| is_invalid(response.status)) {
+                failing.insert(name.to_owned());
+            }
+        }
+
+        if !failing.is_empty() {
+            self.warnings.push(format!(
+                "Not supported: these query templates will fail after the swap: {}. Rewrite them without operators and conditions.",
+                list(&failing)
+            ));
         }
     }
 
@@ -343,6 +367,11 @@ async fn read(client: &Client, kind: &Kind, path: &str) -> Result<Vec<Value>, ag
 /// Whether the object was deleted, or has a name such as `a//b` that Consul redirects.
 fn is_absent(status: StatusCode, body: &str) -> bool {
     status == StatusCode::NOT_FOUND || status.is_redirection() || body.contains("ACL not found")
+}
+
+/// Whether a template could not be rendered. One that was created after the snapshot is not found.
+fn is_invalid(status: StatusCode) -> bool {
+    !status.is_success() && status != StatusCode::NOT_FOUND
 }
 
 fn encode(store: &Store, unix_ms: u64) -> bytes::Bytes {
