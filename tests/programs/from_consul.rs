@@ -1,6 +1,7 @@
 //! The data of a real Consul cluster moves to this agent: what is written there, and the check that it has arrived.
 
 mod back;
+mod checks;
 mod guide;
 mod hosts;
 mod migrate;

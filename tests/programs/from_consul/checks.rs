@@ -1,0 +1,105 @@
+//! Each step of `agent takeover` checks the host as it is now, before it stops anything.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+
+use tests::{binary, eventually};
+
+use super::back::{ARM, succeed};
+use super::guide::assert_refused;
+use super::hosts::{FIRST_CLIENT, Hosts, Product, blocks};
+use crate::consul;
+
+const SERVER: u8 = 1;
+const SWAP: &str = "agent takeover swap";
+
+/// A configuration file that Consul does not read until its next start, and that `prepare` reports as an error.
+const CHANGE: &str = "echo 'ports { dns = 8653 }' >/etc/consul.d/change.hcl";
+const REVERT: &str = "rm /etc/consul.d/change.hcl";
+
+#[test]
+#[ignore = "make test-all"]
+fn swap_does_not_trust_an_outdated_arming() {
+    let hosts = Hosts::start(1, 1);
+    for host in hosts.all() {
+        succeed(&hosts, host, ARM);
+    }
+    assert_refused(
+        hosts.on(SERVER, "agent takeover cancel -unit=other"),
+        "with -unit=consul.",
+    );
+
+    hosts.on(FIRST_CLIENT, CHANGE).success();
+    assert_refused(
+        hosts.on(FIRST_CLIENT, "agent takeover prepare"),
+        "is now disarmed",
+    );
+    assert_refused(hosts.on(SERVER, SWAP), "not armed: host4.");
+
+    let swap_server = "agent takeover swap -ignore-clients";
+    hosts.on(SERVER, CHANGE).success();
+    assert_refused(hosts.on(SERVER, swap_server), "(ports.dns)");
+    hosts.wait_for_product(Product::Consul);
+    hosts.on(SERVER, "agent takeover prepare -force").success();
+    hosts.on(SERVER, swap_server).success();
+
+    eventually("the status reports the client", || {
+        let status = hosts.run("agent status").stdout;
+        status
+            .contains("seem to run Consul")
+            .then_some(())
+            .ok_or(status)
+    });
+    assert_refused(hosts.on(FIRST_CLIENT, SWAP), "prepare' has failed");
+    hosts.on(FIRST_CLIENT, REVERT).success();
+    hosts
+        .on(FIRST_CLIENT, "agent takeover swap -force")
+        .success();
+    hosts.wait_for_product(Product::Agent);
+
+    // A playbook can be repeated.
+    for host in hosts.all() {
+        hosts.on(host, &format!("{ARM} && {SWAP}")).success();
+    }
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn links_are_kept_and_checked_until_consul_is_removed() {
+    let hosts = Hosts::start(1, 1);
+    let (agent_link, consul_link) = (hosts.path(SERVER, "agent"), hosts.path(SERVER, "consul"));
+    symlink(binary("agent"), &agent_link).unwrap();
+    symlink(consul(), &consul_link).unwrap();
+    let use_link = r#"sed -i "s#=[^ ]* agent#=$ROOT/consul agent#" $ROOT/lib/systemd/system/consul.service && systemctl poweroff && systemctl boot"#;
+    hosts.on(SERVER, use_link).success();
+    hosts.wait_for_product(Product::Consul);
+    for host in hosts.all() {
+        succeed(&hosts, host, ARM);
+    }
+    hosts.on(SERVER, "$ROOT/agent takeover swap").success();
+    let unit = hosts.on(SERVER, "systemctl cat consul").success();
+    assert!(
+        unit.contains(&format!("ExecStart={agent_link:?}")),
+        "{unit}"
+    );
+
+    fs::remove_file(&consul_link).unwrap();
+    assert_refused(hosts.on(SERVER, "agent takeover back"), "is missing");
+    symlink(&agent_link, &consul_link).unwrap();
+    assert_refused(hosts.on(SERVER, "agent takeover back"), "is this agent");
+    hosts.wait_for_product(Product::Agent);
+
+    // These commands stand in for the package's removal script and files.
+    let removal = "systemctl disable consul; systemctl stop consul; rm $ROOT/consul $ROOT/lib/systemd/system/consul.service";
+    let (before, after) = blocks("Remove Consul")[0]
+        .split_once("apt remove consul")
+        .expect("the guide removes the package");
+    hosts.on(SERVER, "ln -s . $ROOT/usr").success();
+    hosts
+        .on(SERVER, &format!("set -e\n{before}{removal}{after}"))
+        .success();
+    hosts
+        .on(SERVER, "systemctl poweroff; systemctl boot")
+        .success();
+    hosts.wait_for_product(Product::Agent);
+}
