@@ -28,7 +28,7 @@ pub(super) fn extract(root: &mut Node) -> Result<Vec<ConfigEntry>, TreeError> {
             Value::Object(keys) => keys,
             _ => return Err(error(at, format!("{BLOCK}: expected a block"))),
         };
-        for key in keys {
+        for key in keys.into_iter().filter(document::Entry::is_set) {
             if !key.key.eq_ignore_ascii_case(KEY) {
                 let text = format!("invalid config key {BLOCK}.{}", key.key);
                 return Err(error(key.at, text));

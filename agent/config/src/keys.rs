@@ -223,7 +223,7 @@ pub fn unknown(node: &Node, prefix: &str) -> Vec<(Position, String)> {
     let of_entry = |entry: &Entry| {
         let path = format!("{prefix}{}", entry.key.to_ascii_lowercase());
         let block = format!("{path}.");
-        if effect(&path).is_some() {
+        if !entry.is_set() || effect(&path).is_some() {
             Vec::new()
         } else if KEYS.iter().any(|(key, _)| key.starts_with(&block)) {
             unknown(&entry.node, &block)

@@ -6,12 +6,24 @@ mod json;
 mod locate;
 mod tree;
 
+use std::borrow::Borrow;
 use std::collections::HashMap;
 
 pub use hcl::parse;
 pub use json::parse as parse_json;
 pub use locate::normalize_key;
 pub use tree::{Entry, Node, Position, TreeError, Value};
+
+/// The fields of a JSON object that are set. As in Go, a field that is `null` counts as missing.
+///
+/// Newer clients send `null` for the fields that their user has not set. So a decoder that refuses unknown fields reads
+/// an object through this function, or a tree through [`Entry::is_set`].
+pub fn set_fields<K, V: Borrow<serde_json::Value>>(
+    fields: impl IntoIterator<Item = (K, V)>,
+) -> impl Iterator<Item = (K, V)> {
+    let fields = fields.into_iter();
+    fields.filter(|(_, value)| !value.borrow().is_null())
+}
 
 /// Removes the entries that set a key again to the value that it has, as generated files do. Repeated blocks stay: they
 /// form a list.

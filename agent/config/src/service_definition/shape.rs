@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use agent_state::entries::central_config::is_empty;
-use agent_types::document::normalize_key;
+use agent_types::document::{normalize_key, set_fields};
 use agent_types::duration;
 
 /// The type of a field's value.
@@ -128,7 +128,7 @@ pub(super) fn normalize(
         other => return Err(format!("expected an object, found {}", kind(&other))),
     };
     let mut result = Map::new();
-    for (key, value) in object {
+    for (key, value) in set_fields(object) {
         let name = normalize_key(&key);
         let Ok(at) = fields.binary_search_by(|(field, _)| (*field).cmp(&name)) else {
             match unknown {
@@ -148,10 +148,6 @@ pub(super) fn normalize(
                 }
             }
         };
-        // As in Go, null leaves a field unset.
-        if value.is_null() {
-            continue;
-        }
         // Programs send `"Check": {}` for none. A check with only misspelt fields is not blank: it must be refused.
         if matches!(unknown, UnknownKeys::Collect(_)) && name == "check" && is_blank(&value) {
             continue;

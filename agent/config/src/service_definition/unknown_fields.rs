@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::mesh::is_known;
+use agent_types::document::set_fields;
 
 /// Path of the first unknown field in `connect` and `proxy` of a service, such as `proxy.Upstreams[0].destnation_name`.
 pub fn first_in_mesh(service: &Value) -> Option<String> {
@@ -12,7 +13,7 @@ pub fn first_in_mesh(service: &Value) -> Option<String> {
 
 fn first(value: &Value, path: &str) -> Option<String> {
     match value {
-        Value::Object(fields) => fields.iter().find_map(|(name, value)| {
+        Value::Object(fields) => set_fields(fields).find_map(|(name, value)| {
             let path = format!("{path}.{name}");
             match name.as_str() {
                 // The user chooses the names inside.
@@ -40,7 +41,7 @@ mod tests {
     #[test]
     fn only_names_that_the_user_does_not_choose_are_unknown() {
         let extension = json!({"Name": "builtin/lua", "Arguments": {"ProxyType": "x", "a_b": 1}});
-        let proxy = json!({"Config": {"a": 1}, "EnvoyExtensions": [extension], "Upstreams": [{}, {"prot": 1}]});
+        let proxy = json!({"Config": {"a": 1}, "EnvoyExtensions": [extension], "Upstreams": [{"newer": null}, {"prot": 1}]});
         let known = json!({"proxy": {"Config": {"a": 1}, "EnvoyExtensions": [extension]}, "zz": 1});
         assert_eq!(first_in_mesh(&known), None);
         let sidecar = json!({"connect": {"SidecarService": {"proxy": proxy}}});

@@ -62,3 +62,24 @@ fn secrets_are_never_repeated() {
         assert!(found.starts_with("a.hcl:2:"), "{text}: {found}");
     }
 }
+
+#[test]
+fn unknown_key_is_refused_unless_it_is_null() {
+    for template in [
+        r#""newer": VALUE"#,
+        r#""ports": {"newer": VALUE}"#,
+        r#""watches": [{"type": "nodes", "handler": "true", "newer": VALUE}]"#,
+        r#""service": {"name": "a", "newer": VALUE}"#,
+        r#""service": {"name": "a", "connect": {"sidecar_service": {"newer": VALUE}}}"#,
+        r#""check": {"name": "a", "ttl": "1m", "newer": VALUE}"#,
+        r#""config_entries": {"newer": VALUE}"#,
+        r#""config_entries": {"bootstrap": [{"kind": "mesh", "newer": VALUE}]}"#,
+    ] {
+        let load = |value| load_with(&format!(", {}", template.replace("VALUE", value)));
+        assert!(load("null").is_ok(), "{template}: {:?}", load("null"));
+        assert!(error(load("false")).contains("newer"), "{template}");
+    }
+
+    assert!(load_with(r#", "ports": null, "node_meta": null"#).is_ok());
+    assert!(!error(load_with(r#", "wrong": 1, "newer": null"#)).contains("newer"));
+}

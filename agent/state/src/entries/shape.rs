@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Map, Number, Value};
 
 use super::central_config::is_empty;
-use agent_types::document::normalize_key;
+use agent_types::document::{normalize_key, set_fields};
 use agent_types::duration;
 
 /// The type of a value.
@@ -288,7 +288,7 @@ fn object(
             read.insert(field.name.to_owned(), value);
         }
     }
-    unknown.extend(fields.keys().map(|key| join(path, key)));
+    unknown.extend(set_fields(&fields).map(|(key, _)| join(path, key)));
     Ok(read)
 }
 

@@ -59,6 +59,13 @@ pub struct Entry {
     pub node: Node,
 }
 
+impl Entry {
+    /// Whether it has a value other than `null`. See [`set_fields`](super::set_fields).
+    pub fn is_set(&self) -> bool {
+        self.node.value != Value::Null
+    }
+}
+
 /// An error with its position, from the parsers and the deserializer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TreeError {
@@ -342,6 +349,10 @@ impl<'de> MapAccess<'de> for Entries<'de> {
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, TreeError> {
+        let is_unset_setting = |entry: &Entry| self.case == Case::Folded && !entry.is_set();
+        let rest = self.all[self.next..].iter();
+        self.next += rest.take_while(|entry| is_unset_setting(entry)).count();
+
         let Some(entry) = self.all.get(self.next) else {
             return Ok(None);
         };

@@ -235,3 +235,16 @@ fn the_case_of_headers_can_only_be_ignored_where_a_text_is_compared() {
         ),
     ]);
 }
+
+#[test]
+fn unknown_field_is_refused_unless_it_is_null() {
+    let route = |filters: Value| json!({"Kind": "http-route", "Name": "r", "Newer": null, "Rules": [{"Filters": filters}]});
+    assert_eq!(
+        stored(route(json!({"Newest": null}))),
+        stored(route(json!({})))
+    );
+    assert_refused([(
+        route(json!({"Newest": false})),
+        "1 error occurred:\n\t* invalid config key \"Rules[0].Filters.Newest\"",
+    )]);
+}
