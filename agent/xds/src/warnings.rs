@@ -23,6 +23,8 @@ const PEER_TARGET: &str = "leads to no instances, because cluster peering is not
 const ENTERPRISE: &str = "has no effect, because it is a feature of Consul Enterprise";
 const NO_JWT: &str =
     "denies all requests that it applies to, because JWT providers are not supported";
+const NO_EXTENSIONS: &str = "has no effect, because Envoy extensions are not supported";
+const ONLY_API_GATEWAYS: &str = "has no effect outside API gateways: move it out of Limits";
 const NOT_BOUND: &str = "keeps the route from being bound, because namespaces and partitions are features of Consul Enterprise";
 
 /// Kind, path and effect of fields. In a path, `*` is each item of a list or map, and `A|B` is either field.
@@ -33,6 +35,8 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("service-defaults", "UpstreamConfig.Overrides.*.Peer", NO_PEERING),
     ("service-defaults", "UpstreamConfig.Defaults.Namespace|Partition", ENTERPRISE),
     ("service-defaults", "UpstreamConfig.Overrides.*.Namespace|Partition", ENTERPRISE),
+    ("service-defaults", "UpstreamConfig.Defaults.Limits.PassiveHealthCheck", ONLY_API_GATEWAYS),
+    ("service-defaults", "UpstreamConfig.Overrides.*.Limits.PassiveHealthCheck", ONLY_API_GATEWAYS),
     ("proxy-defaults", "FailoverPolicy.Mode|Regions", ENTERPRISE),
     ("proxy-defaults", "PrioritizeByLocality.Mode", ENTERPRISE),
     ("service-router", "Routes.*.Destination.Namespace|Partition", ENTERPRISE),
@@ -53,9 +57,12 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("jwt-provider", "JSONWebKeySet", "has no effect, because JWT providers are not supported: what refers to this entry denies"),
     ("ingress-gateway", "Listeners.*.Services.*.Namespace|Partition", ENTERPRISE),
     ("terminating-gateway", "Services.*.Namespace", ENTERPRISE),
+    ("api-gateway", "ExtAuthz", NO_EXTENSIONS),
     ("api-gateway", "Listeners.*.Default|Override.JWT.Providers", NO_JWT),
     ("api-gateway", "Listeners.*.TLS.Certificates.*.Namespace|Partition", "keeps the listener from being served, because namespaces and partitions are features of Consul Enterprise"),
     ("http-route", "Parents.*.Namespace|Partition", NOT_BOUND),
+    ("http-route", "Rules.*.Filters.ExtAuthz|ExtProc", NO_EXTENSIONS),
+    ("http-route", "Rules.*.Services.*.Filters.ExtAuthz|ExtProc", NO_EXTENSIONS),
     ("http-route", "Rules.*.Filters.JWT.Providers", NO_JWT),
     ("http-route", "Rules.*.Services.*.Filters.JWT.Providers", NO_JWT),
     ("http-route", "Rules.*.Services.*.Namespace|Partition", NOT_BOUND),
@@ -163,7 +170,7 @@ fn of_ingress(gateway: &IngressGateway) -> Vec<String> {
         let mut owners = BTreeMap::new();
         for (number, service) in listener.services.iter().enumerate() {
             let place = format!("Listeners[{at}].Services[{number}]");
-            let own: &crate::model::IngressLimits = &service.limits;
+            let own: &crate::model::GatewayLimits = &service.limits;
             if *limits.entry(&service.name).or_insert(own) != own && service.name != "*" {
                 warnings.push(format!("{place} gets the limits and health check of the first listener with that service: give both the same"));
             }
@@ -368,23 +375,16 @@ mod tests {
 
     #[test]
     fn every_path_is_in_the_schema_of_its_kind() {
+        let schema = entries::field_paths();
         for (kind, path, _) in FIELDS {
             for choice in 0..3 {
-                let steps = path.split('.').rev();
-                let mut entry = steps.fold(Value::Null, |inner, step| {
-                    match step.split('|').cycle().nth(choice).unwrap() {
-                        "*" if path.starts_with("Failover.") => json!({"*": inner}),
-                        "*" => json!([inner]),
-                        "Targets" => json!({"Targets": [inner["*"]]}),
-                        name => json!({name: inner}),
-                    }
-                });
-                entry["Kind"] = (*kind).into();
-                let error = entries::read(entry).err();
-                assert!(
-                    !matches!(error, Some(entries::Error::Malformed(_))),
-                    "{path}: {error:?}"
-                );
+                let steps = path.split('.');
+                let steps = steps.map(|step| step.split('|').cycle().nth(choice).unwrap());
+                let prefix = steps.collect::<Vec<_>>().join(".") + ".";
+                let is_known = schema
+                    .iter()
+                    .any(|(of, field)| of == kind && format!("{field}.").starts_with(&prefix));
+                assert!(is_known, "{prefix}");
             }
         }
     }

@@ -11,12 +11,13 @@ mod tests;
 
 use serde_json::Value;
 
+use super::chain::is_http;
 use super::gateways::API;
 use super::validation::{list, text};
 
 pub use routes::services;
 
-/// Kind of the routes of `http` listeners.
+/// Kind of the routes of `http`, `http2` and `grpc` listeners.
 pub const HTTP_ROUTE: &str = "http-route";
 /// Kind of the routes of `tcp` listeners.
 pub const TCP_ROUTE: &str = "tcp-route";
@@ -167,7 +168,8 @@ fn attach<'a>(
     });
     for listener in listeners {
         let name = text(listener.settings, "Name");
-        if text(listener.settings, "Protocol") == protocol && ["", name].contains(&section) {
+        let has_protocol = is_http(text(listener.settings, "Protocol")) == is_http(protocol);
+        if has_protocol && ["", name].contains(&section) {
             let added = listener.add(route);
             result = result.or(added.map_err(|why| format!("listener {name:?} {why}")));
         }

@@ -59,6 +59,7 @@ const LIMITS: Shape = Object(&[
     given("MaxConnections", Optional(&Int)),
     given("MaxPendingRequests", Optional(&Int)),
     given("MaxConcurrentRequests", Optional(&Int)),
+    given("PassiveHealthCheck", PASSIVE_HEALTH_CHECK),
 ]);
 
 const PASSIVE_HEALTH_CHECK: Shape = Object(&[

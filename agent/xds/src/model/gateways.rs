@@ -29,7 +29,7 @@ records! {
     pub(crate) struct IngressGateway {
         tls: Tls,
         listeners: Vec<IngressListener>,
-        defaults: IngressLimits,
+        defaults: GatewayLimits,
     }
 
     pub(crate) struct IngressListener {
@@ -44,10 +44,11 @@ records! {
         hosts: Vec<String>,
         tls: ServiceTls,
         headers: Flat<Headers>,
-        limits: Flat<IngressLimits>,
+        limits: Flat<GatewayLimits>,
     }
 
-    pub(crate) struct IngressLimits {
+    /// Limits and health check of the services behind an ingress gateway or an API gateway.
+    pub(crate) struct GatewayLimits {
         limits: Flat<Limits>,
         passive_health_check: PassiveHealthCheck,
     }
@@ -67,7 +68,7 @@ records! {
     pub(crate) struct ApiGateway {
         tls: Tls,
         listeners: Vec<ApiListener>,
-        defaults: Limits,
+        defaults: GatewayLimits,
     }
 
     pub(crate) struct ApiListener {
@@ -124,11 +125,12 @@ records! {
         query: Vec<Comparison>,
     }
 
-    /// That of a path has no name.
+    /// That of a path has no name, and only that of a header can be inverted.
     pub(crate) struct Comparison {
         r#match: String,
         name: String,
         value: String,
+        invert: bool,
     }
 
     pub(crate) struct RoutedService {
@@ -136,7 +138,7 @@ records! {
         weight: u32,
         filtering: Flat<Filtering>,
         tls: ServiceTls,
-        limits: Limits,
+        limits: GatewayLimits,
     }
 
     /// The filters of a rule or of one of its services.

@@ -16,7 +16,8 @@ use crate::encode::{Kind, chain_name};
 use crate::facts::Need;
 use crate::fields::{Fields as _, extend};
 use crate::model::{
-    ApiGateway, ApiListener, Chain, GatewayRoute, Limits, Read as _, Upstream, UpstreamSettings,
+    ApiGateway, ApiListener, Chain, GatewayLimits, GatewayRoute, Limits, PassiveHealthCheck,
+    Read as _, Upstream, UpstreamSettings,
 };
 use crate::parts::listener::{self, Direction};
 use crate::parts::tls::OWN_CERTIFICATE;
@@ -107,13 +108,13 @@ impl References for Builder<'_> {
     }
 }
 
-/// Adds the clusters of all bound routes. A service has one set of clusters, so the lowest limit of its routes applies.
+/// Adds the clusters of all bound routes.
 fn add_clusters<'a: 'b, 'b>(
     builder: &mut Builder<'a>,
     gateway: &ApiGateway,
     listeners: &'b [Listener<'_>],
 ) -> Chains<'b> {
-    let mut limits: BTreeMap<&str, Vec<&Limits>> = BTreeMap::new();
+    let mut limits: BTreeMap<&str, Vec<&GatewayLimits>> = BTreeMap::new();
     let routes = listeners.iter().flat_map(|one| &one.routes);
     for service in routes.flat_map(|(route, _)| route.all_services()) {
         limits
@@ -126,14 +127,37 @@ fn add_clusters<'a: 'b, 'b>(
         let Some(chain) = builder.chain_of(&Upstream::to(service)) else {
             continue;
         };
-        let settings = UpstreamSettings {
-            limits: Limits::lowest(&limits, &gateway.defaults),
-            ..UpstreamSettings::default()
-        };
+        let settings = upstream_settings(builder, service, &limits, &gateway.defaults);
         builder.add_clusters(chain, &settings);
         chains.insert(service, chain);
     }
     chains
+}
+
+/// Combines the `Limits` that routes give a service, which has only one set of clusters. The lowest limit and the first
+/// health check apply.
+fn upstream_settings(
+    builder: &Builder<'_>,
+    service: &str,
+    of_routes: &[&GatewayLimits],
+    defaults: &GatewayLimits,
+) -> UpstreamSettings {
+    let unset = PassiveHealthCheck::default();
+    let checks = of_routes.iter().map(|route| &route.passive_health_check);
+    let mut checks = checks.filter(|check| **check != unset);
+    let first = checks.next().unwrap_or(&unset);
+    if checks.any(|check| check != first) {
+        builder.view.warn(format!(
+            "routes give the service {service:?} different values of PassiveHealthCheck, and only the first applies: make them equal"
+        ));
+    }
+
+    let limits: Vec<&Limits> = of_routes.iter().map(|route| &*route.limits).collect();
+    UpstreamSettings {
+        limits: Limits::lowest(&limits, &defaults.limits),
+        passive_health_check: Some(first.or(&defaults.passive_health_check)),
+        ..UpstreamSettings::default()
+    }
 }
 
 /// A listener that has routes.
@@ -148,7 +172,10 @@ struct Served<'a> {
 
 impl Served<'_> {
     fn add(&self, builder: &mut Builder<'_>) {
-        let chains = match Protocol::parse(&self.listener.settings.protocol) {
+        if self.protocol().is_http2() {
+            self.warn_of_http1_services(builder);
+        }
+        let chains = match self.protocol() {
             Protocol::Tcp => self.tcp_chain(builder).into_iter().collect(),
             _ => self.http_chains(builder),
         };
@@ -167,6 +194,25 @@ impl Served<'_> {
             let filters = reads_sni.then(|| [listener::tls_inspector()]);
             extend(&mut listener, json!({"listener_filters": filters}));
             builder.add(Kind::Listener, listener);
+        }
+    }
+
+    fn protocol(&self) -> Protocol {
+        Protocol::parse(&self.listener.settings.protocol)
+    }
+
+    /// Listeners share the clusters of a service, so the service's own protocol decides how requests reach it.
+    fn warn_of_http1_services(&self, builder: &Builder<'_>) {
+        let routes = self.listener.routes.iter();
+        for service in routes.flat_map(|(route, _)| route.all_services()) {
+            let chain = self.chains.get(&*service.name);
+            if chain.is_some_and(|chain| !Protocol::parse(&chain.protocol).is_http2()) {
+                let ApiListener { name, protocol, .. } = self.listener.settings;
+                builder.view.warn(format!(
+                    "the listener {name:?} reaches the service {:?} with HTTP/1.1: set Protocol = {protocol:?} in its service-defaults",
+                    service.name
+                ));
+            }
         }
     }
 
@@ -228,7 +274,7 @@ impl Served<'_> {
         config["ignore_port_in_host_matching"] = true.into();
         builder.add_shared_routes(config);
         let stat_prefix = format!("ingress_upstream_{}", self.port);
-        let mut filter = builder.http_proxy(&stat_prefix, name, Protocol::Http);
+        let mut filter = builder.http_proxy(&stat_prefix, name, self.protocol());
         let manager = &mut filter["typed_config"];
         builder.normalize_requests(manager);
         let size = self.listener.settings.max_request_headers_kb;

@@ -8,7 +8,7 @@ use crate::config::Builder;
 use crate::encode::Kind;
 use crate::fields::extend;
 use crate::model::{
-    Chain, IngressGateway, IngressLimits, IngressListener, IngressService, Limits, Tls, Upstream,
+    Chain, GatewayLimits, IngressGateway, IngressListener, IngressService, Limits, Tls, Upstream,
     UpstreamSettings,
 };
 use crate::parts::listener::{self, Direction};
@@ -150,7 +150,7 @@ fn backends<'a: 'b, 'b>(
 }
 
 /// The limits of a service, as an upstream has them.
-fn limits(own: &IngressLimits, defaults: &IngressLimits) -> UpstreamSettings {
+fn limits(own: &GatewayLimits, defaults: &GatewayLimits) -> UpstreamSettings {
     UpstreamSettings {
         limits: Limits::lowest(&[&own.limits], &defaults.limits),
         passive_health_check: Some(own.passive_health_check.or(&defaults.passive_health_check)),

@@ -275,7 +275,12 @@ entries:
 - {Kind: proxy-defaults, Name: global, Config: {protocol: http}}
 - Kind: api-gateway
   Name: web
-  Defaults: {MaxConnections: 1, MaxPendingRequests: 2, MaxConcurrentRequests: 3}
+  Defaults:
+    MaxConnections: 1
+    MaxPendingRequests: 2
+    MaxConcurrentRequests: 3
+    PassiveHealthCheck: &check
+      {Interval: 1s, EnforcingConsecutive5xx: 3, EnforcingConsecutiveGatewayFailure: 4, Consecutive5xx: 5, ConsecutiveGatewayFailure: 6, MaxEjectionPercent: 7, BaseEjectionTime: 8s}
   Listeners: [{Name: a, Hostname: "*.example", Port: 1, Protocol: http, MaxRequestHeadersKB: 1}]
 - Kind: http-route
   Name: a
@@ -285,7 +290,7 @@ entries:
   - Matches:
     - Method: GET
       Path: {Match: prefix, Value: /a}
-      Headers: [{Match: exact, Name: a, Value: a}]
+      Headers: [{Match: exact, Name: a, Value: a, Invert: true}]
       Query: [{Match: exact, Name: b, Value: b}]
     Filters: &filters
       Headers: &changes [{Add: {a: a}, Set: {b: b}, Remove: [c]}]
@@ -298,7 +303,7 @@ entries:
     - Name: db
       Filters: *filters
       ResponseFilters: {Headers: *changes}
-      Limits: {MaxConnections: 4, MaxPendingRequests: 5, MaxConcurrentRequests: 6}
+      Limits: {MaxConnections: 4, MaxPendingRequests: 5, MaxConcurrentRequests: 6, PassiveHealthCheck: *check}
       TLS: {SDS: {ClusterName: sds, CertResource: db}}
 ---
 kind: api-gateway
@@ -322,3 +327,23 @@ proxy: {}
 entries:
 - {Kind: api-gateway, Name: web, TLS: {Enabled: true}, Listeners: [{Name: a, Port: 1, Protocol: tcp}]}
 - {Kind: tcp-route, Name: a, Parents: [{Name: web}], Services: [{Name: db}]}
+---
+kind: api-gateway
+proxy: {}
+entries:
+- {Kind: service-defaults, Name: shop, Protocol: grpc}
+- Kind: api-gateway
+  Name: web
+  Defaults: {PassiveHealthCheck: {MaxFailures: 1}}
+  Listeners: [{Name: a, Port: 1, Protocol: tcp}, {Name: b, Port: 2, Protocol: tcp}, {Name: c, Port: 3, Protocol: tcp}, {Name: d, Port: 4, Protocol: grpc}]
+- {Kind: http-route, Name: a, Parents: [{Name: web}], Rules: [{Services: [{Name: shop, Limits: {PassiveHealthCheck: {MaxFailures: 2}}}]}]}
+- {Kind: tcp-route, Name: a, Parents: [{Name: web, SectionName: a}], Services: [{Name: billing}]}
+- {Kind: tcp-route, Name: b, Parents: [{Name: web, SectionName: b}], Services: [{Name: db, Limits: {PassiveHealthCheck: {MaxFailures: 2}}}]}
+- Kind: tcp-route
+  Name: c
+  Parents: [{Name: web, SectionName: c}]
+  Services:
+  - Name: api
+    Limits:
+      PassiveHealthCheck:
+        {Interval: 1s, EnforcingConsecutive5xx: 3, EnforcingConsecutiveGatewayFailure: 4, Consecutive5xx: 5, ConsecutiveGatewayFailure: 6, MaxEjectionPercent: 7, BaseEjectionTime: 8s}

@@ -65,14 +65,33 @@ const FILTERS: Shape = Object(&[
         ]),
     ),
     given("JWT", JWT),
+    given("ExtProc", List(&EXT_PROC)),
+    given("ExtAuthz", EXT_AUTHZ),
+]);
+
+/// Turns the Envoy extension `builtin/ext-authz` on or off.
+const EXT_AUTHZ: Shape = Object(&[always("Enabled", Bool)]);
+
+/// Settings of a route for the Envoy extension `builtin/ext-proc`.
+const EXT_PROC: Shape = Object(&[
+    given("StatPrefix", Text),
+    given("Mode", Text),
+    given("Overrides", Any),
 ]);
 
 const RESPONSE_FILTERS: Shape = Object(&[always("Headers", FILTER_HEADERS)]);
 
-const MATCH_VALUE: &[Field] = &[
+const QUERY_MATCH: &[Field] = &[
     always("Match", Text),
     always("Name", Text),
     always("Value", Text),
+];
+
+const HEADER_MATCH: &[Field] = &[
+    always("Match", Text),
+    always("Name", Text),
+    always("Value", Text),
+    given("Invert", Bool),
 ];
 
 const INGRESS_SERVICE: Shape = Object(&[
@@ -160,6 +179,7 @@ pub(super) const API_GATEWAY: &[Field] = &[
         ])),
     ),
     given("Defaults", LIMITS),
+    given("ExtAuthz", EXT_AUTHZ),
     always("Status", STATUS),
     META,
 ];
@@ -183,13 +203,13 @@ pub(super) const HTTP_ROUTE: &[Field] = &[
             always(
                 "Matches",
                 List(&Object(&[
-                    always("Headers", List(&Object(MATCH_VALUE))),
+                    always("Headers", List(&Object(HEADER_MATCH))),
                     always("Method", Text),
                     always(
                         "Path",
                         Object(&[always("Match", Text), always("Value", Text)]),
                     ),
-                    always("Query", List(&Object(MATCH_VALUE))),
+                    always("Query", List(&Object(QUERY_MATCH))),
                 ])),
             ),
             always(

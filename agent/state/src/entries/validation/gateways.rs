@@ -92,9 +92,9 @@ pub(super) fn api_gateway(fields: &Value) -> Checked {
             return Err(format!("multiple listeners with the name {name:?}"));
         }
         let protocol = text(listener, "Protocol");
-        if !matches!(protocol, "http" | "tcp") {
+        if !matches!(protocol, "http" | "http2" | "grpc" | "tcp") {
             return Err(format!(
-                "unsupported listener protocol {protocol:?}, must be one of http, tcp"
+                "unsupported listener protocol {protocol:?}, must be one of http, http2, grpc, tcp"
             ));
         }
         port(&format!("listener {name:?}"), number(listener, "Port"))?;

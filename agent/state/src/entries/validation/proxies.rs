@@ -54,7 +54,7 @@ pub(super) fn upstream_limits(what: &str, limits: Option<&Value>) -> Checked {
             return Err(format!("{what}.{name} cannot be negative"));
         }
     }
-    Ok(())
+    passive_health_check(limits.and_then(|limits| limits.get("PassiveHealthCheck")))
 }
 
 /// Envoy refuses a listener with another value.

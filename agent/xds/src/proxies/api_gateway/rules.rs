@@ -95,15 +95,6 @@ fn prefix(condition: &Condition) -> &str {
 }
 
 fn matcher(condition: &Condition) -> Value {
-    let comparison = |Comparison {
-                          r#match,
-                          name,
-                          value,
-                      }: &Comparison| match r#match.as_str() {
-        "present" => json!({"name": name, "present_match": true}),
-        "regex" => json!({"name": name, "string_match": {"safe_regex": route::regex(value)}}),
-        how => json!({"name": name, "string_match": {how: value}}),
-    };
     let path = &condition.path;
     let mut matcher = match path.r#match.as_str() {
         "exact" => json!({"path": path.value}),
@@ -119,6 +110,20 @@ fn matcher(condition: &Condition) -> Value {
         .chain(method)
         .collect();
     matcher["query_parameters"] = condition.query.iter().map(comparison).collect();
+    matcher
+}
+
+/// The matcher of a header or a query parameter.
+fn comparison(comparison: &Comparison) -> Value {
+    let Comparison { name, value, .. } = comparison;
+    let mut matcher = match comparison.r#match.as_str() {
+        "present" => json!({"name": name, "present_match": true}),
+        "regex" => json!({"name": name, "string_match": {"safe_regex": route::regex(value)}}),
+        how => json!({"name": name, "string_match": {how: value}}),
+    };
+    if comparison.invert {
+        matcher["invert_match"] = true.into();
+    }
     matcher
 }
 

@@ -275,3 +275,44 @@ fn a_rewrite_leaves_one_slash_between_the_new_prefix_and_the_rest() {
         assert_eq!(pattern.replace(request, substitution), wanted);
     }
 }
+
+#[test]
+fn only_an_inverted_header_match_is_inverted() {
+    let headers = json!([{"Match": "exact", "Name": "a", "Value": "1", "Invert": true}, {"Match": "present", "Name": "b"}]);
+    let rules = json!([{"Matches": [{"Headers": headers}], "Services": [{"Name": "web"}]}]);
+    let served = serve(&world(json!({}), rules));
+
+    let matchers = routes(&served)[0]["match"].list("headers");
+    assert_eq!(matchers[0]["invert_match"], true);
+    assert_ne!(matchers[1]["invert_match"], true);
+}
+
+#[test]
+fn grpc_and_http2_listeners_serve_http_routes() {
+    for protocol in ["grpc", "http2"] {
+        let listener = json!({"Name": "l", "Port": 80, "Protocol": protocol});
+        let mut world = World::default();
+        world
+            .http()
+            .entry(json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [listener]}))
+            .entry(json!({"Kind": "http-route", "Name": "r", "Parents": [{"Name": "edge"}], "Rules": to_web()}));
+        serve(&world).assert_warns("reaches the service \"web\" with HTTP/1.1");
+
+        world.entry(json!({"Kind": "service-defaults", "Name": "web", "Protocol": protocol}));
+        let served = serve(&world);
+        assert_eq!(routes(&served).len(), 1);
+        assert!(served.warnings.is_empty(), "{:?}", served.warnings);
+    }
+}
+
+#[test]
+fn the_first_passive_health_check_of_a_service_applies() {
+    let rule = |limits: Value| json!({"Services": [{"Name": "web", "Limits": limits}]});
+    let checked = |failures: u32| rule(json!({"PassiveHealthCheck": {"MaxFailures": failures}}));
+    let rules = json!([rule(json!({})), checked(3), checked(2)]);
+    let served = serve(&world(json!({}), rules));
+
+    let detection = &served.get(Kind::Cluster, "web")["outlier_detection"];
+    assert_eq!(detection["consecutive_5xx"], 3);
+    served.assert_warns("different values of PassiveHealthCheck");
+}
