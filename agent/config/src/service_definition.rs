@@ -45,6 +45,11 @@ pub enum Error {
     /// An unknown status.
     #[error("Bad check status")]
     BadStatus,
+    /// A check with the ID of the node's own check, which the leader would overwrite.
+    #[error(
+        "The check ID \"serfHealth\" belongs to the node's gossip check, which would hide the failures of this check: choose another ID"
+    )]
+    ReservedCheckId,
     /// Invalid or contradictory settings of a check.
     #[error("Invalid check: {0}")]
     Check(String),

@@ -13,8 +13,8 @@ use super::sync::Row;
 use super::table::{LastResult, NoHeartbeat, Table};
 use super::{Error, Local, LocalView, lock, maintenance};
 use agent_acl::{Access, Permissions};
-use agent_config::service_definition::{Kind, RawDefinition};
-use agent_state::CheckStatus;
+use agent_config::service_definition::{self, Kind, RawDefinition};
+use agent_state::{CheckStatus, SERF_HEALTH};
 use agent_types::Secret;
 
 /// How long a TTL report waits for the disk. Its sender may have a failure to report next.
@@ -59,6 +59,9 @@ impl LocalView<'_> {
         self.local
             .table()
             .authorize_registration(&permissions, &all)?;
+        if all.checks.contains_key(SERF_HEALTH) {
+            return Err(service_definition::Error::ReservedCheckId.into());
+        }
         if all.runs_programs() && !self.local.inner.settings.scripts_from_api {
             return Err(Error::NoScripts);
         }

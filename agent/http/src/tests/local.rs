@@ -326,3 +326,22 @@ async fn a_gateway_has_a_proxy() {
         assert_eq!(shown["Proxy"].is_object(), has_proxy, "{shown}");
     }
 }
+
+#[tokio::test]
+async fn check_cannot_have_the_id_of_the_gossip_check() {
+    let bench = TestServer::new();
+    for (path, body) in [
+        (
+            "/v1/agent/service/register",
+            r#"{"Name":"web","Check":{"CheckID":"serfHealth","TTL":"1h"}}"#,
+        ),
+        (
+            "/v1/agent/check/register",
+            r#"{"Name":"serfHealth","TTL":"1h"}"#,
+        ),
+    ] {
+        let refusal = agent_config::service_definition::Error::ReservedCheckId.to_string();
+        bench.put(path, body).await.is(400, &refusal);
+    }
+    bench.get("/v1/agent/services").await.is(200, "{}");
+}

@@ -187,10 +187,12 @@ impl Table {
             return is_first || check.deregister_at() != deregister_at;
         }
         let same_status = check.row.status == status;
+        // A new check is critical, so its first failure changes only the output.
+        let explains_failure = status != CheckStatus::Passing && check.row.output.is_empty();
         let row = Arc::make_mut(&mut check.row);
         row.status = status;
         row.output = output;
-        if same_status && !settings.update_interval.is_zero() {
+        if same_status && !explains_failure && !settings.update_interval.is_zero() {
             // Outputs change often and matter to few clients, so they are written with a delay.
             let nanoseconds = settings.update_interval.as_nanos() as u64;
             let wait = nanoseconds / 2 + bounded(nanoseconds, random);

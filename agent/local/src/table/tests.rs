@@ -435,6 +435,21 @@ fn changed_output_is_delayed_and_changed_status_is_not() {
 }
 
 #[test]
+fn first_output_of_a_failing_check_is_not_delayed() {
+    let mut test = TestTable::new();
+    test.check(json!({"Name": "c", "TTL": "1h"}));
+    test.sync();
+
+    for output in ["first", "second"] {
+        test.table
+            .heartbeat("c", Critical, output, test.now, 0)
+            .expect("a TTL check");
+        test.push();
+        assert_eq!(test.in_catalog("c"), Some((Critical, "first".into())));
+    }
+}
+
+#[test]
 fn missed_ttl_makes_a_check_critical() {
     let mut test = TestTable::new();
     test.check(json!({"Name": "c", "TTL": "10s"}));
