@@ -50,6 +50,8 @@ pub struct Watched {
     params: Vec<(&'static str, Option<String>)>,
     /// Whether the response is a list with one element, which is the watched data.
     is_single: bool,
+    /// Whether the response is a list of keys.
+    has_keys: bool,
     /// Whether the response is a list of events, of which only new ones count.
     has_events: bool,
 }
@@ -84,6 +86,7 @@ impl Target<'_> {
             path: String::new(),
             params: Vec::new(),
             is_single: self.kind == "key",
+            has_keys: matches!(self.kind, "key" | "keyprefix"),
             has_events: self.kind == "event",
         };
         watched.path = match self.kind {
@@ -186,7 +189,14 @@ impl Watched {
     }
 
     /// The part of a response that is passed on.
-    fn selected(&self, value: Value, seen: &Seen) -> Value {
+    fn selected(&self, mut value: Value, seen: &Seen) -> Value {
+        if self.has_keys {
+            // The API omits an empty session, but handlers get it from Consul.
+            let keys = value.as_array_mut().into_iter().flatten();
+            for key in keys.filter_map(Value::as_object_mut) {
+                key.entry("Session").or_insert_with(|| "".into());
+            }
+        }
         match value {
             Value::Array(mut list) if self.is_single => list.pop().unwrap_or(Value::Null),
             Value::Array(mut list) if self.has_events => {
@@ -264,5 +274,24 @@ mod tests {
             watched.reset(&mut after_error);
             assert_eq!(after_error == seen(0), wanted);
         }
+    }
+
+    #[test]
+    fn watched_keys_always_have_a_session() {
+        let select = |kind, response| {
+            let target = Target {
+                kind,
+                key: "a",
+                prefix: "a",
+                ..Target::default()
+            };
+            target.query().unwrap().selected(response, &Seen::default())
+        };
+        assert_eq!(select("key", json!([{}])), json!({"Session": ""}));
+        assert_eq!(
+            select("keyprefix", json!([{}, {"Session": "s"}])),
+            json!([{"Session": ""}, {"Session": "s"}])
+        );
+        assert_eq!(select("nodes", json!([{}])), json!([{}]));
     }
 }
