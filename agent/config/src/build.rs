@@ -176,13 +176,14 @@ pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) const HOUR: Duration = Duration::from_secs(3600);
 
 fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<Config, Error> {
-    let layer = super::templates::expand(layer, &machine.network, warnings)?;
+    let mut layer = super::templates::expand(layer, &machine.network, warnings)?;
+    super::fallbacks::apply(&mut layer, warnings);
     let dev = layer.dev == Some(true);
     let server = layer.server.unwrap_or(dev);
     let bootstrap = check_bootstrap(&layer, dev, server, warnings)?;
     let mut ports = check_ports(&layer)?;
     let (bind_addr, serf_lan_bind, advertise_addr) = check_addresses(&layer, dev, machine)?;
-    let (default_query_time, max_query_time) = check_query_times(&layer)?;
+    let (default_query_time, max_query_time) = check_query_times(&layer, warnings);
     let (data_dir, data_dir_is_temporary) = check_data_dir(&layer, dev, machine)?;
     let (leave_drain_time, rpc_hold_timeout, raft_multiplier) = check_performance(&layer, dev)?;
     let reconnect = layer.reconnect_timeout;
@@ -258,7 +259,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         raft_set_aside: check_raft_set_aside(&layer)?,
         raft_clone: check_raft_clone(&layer)?,
         autopilot: check_autopilot(&layer)?,
-        gossip_lan: GossipTimes::LAN.with("gossip_lan", &layer.gossip_lan)?,
+        gossip_lan: GossipTimes::LAN.with("gossip_lan", &layer.gossip_lan, warnings)?,
         serf_lan_allowed_cidrs: super::http::networks(
             "serf_lan_allowed_cidrs",
             &layer.serf_lan_allowed_cidrs,
@@ -280,8 +281,8 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
         audit: super::audit::check(&layer, warnings),
         pid_file: path(layer.pid_file.as_deref()),
         tagged_addresses: layer.tagged_addresses.clone(),
-        services: services::services(&layer)?,
-        checks: services::checks(&layer)?,
+        services: services::services(&layer, warnings)?,
+        checks: services::checks(&layer, warnings)?,
         check_settings: services::settings(&layer)?,
         config_entries: layer.config_entries.clone(),
         watches: super::watches::check(&layer, warnings)?,
@@ -335,10 +336,13 @@ fn check_performance(layer: &Layer, dev: bool) -> Result<(Duration, Duration, u3
 /// Consul's default for the size of a request body, in bytes.
 const DEFAULT_BODY_SIZE: usize = 512 << 10;
 
+/// Highest limit for the size of a request body or a KV value, in bytes.
+pub(super) const REQUEST_BYTES_MAX: i64 = 16 << 20;
+
 fn check_limits(layer: &Layer) -> Result<Limits, Error> {
     let connections = layer.limits.http_max_conns_per_client;
     let max = i64::from(u32::MAX);
-    let size = |key: &str, value, default: usize| within(key, value, default, 1, 16 << 20);
+    let size = |key: &str, value, default: usize| within(key, value, default, 1, REQUEST_BYTES_MAX);
     let value_size = size(
         "limits.kv_max_value_size",
         layer.limits.kv_max_value_size,
@@ -519,10 +523,13 @@ pub(super) fn check_join(
     addresses: &[String],
     warnings: &mut Vec<String>,
 ) -> Result<Vec<String>, Error> {
+    let mut usable = Vec::new();
     for address in addresses {
         if address.trim().is_empty() {
-            return invalid(format!("{key} has an empty address"));
+            warnings.push(format!("{key} has an empty address, which is skipped"));
+            continue;
         }
+        usable.push(address.clone());
         if !discovery::has_provider(address) {
             continue;
         }
@@ -535,27 +542,18 @@ pub(super) fn check_join(
                 .map(|why| format!("{key}: {why}")),
         );
     }
-    Ok(addresses.to_vec())
+    Ok(usable)
 }
 
-fn check_query_times(layer: &Layer) -> Result<(Duration, Duration), Error> {
-    let max = at_least(
-        "max_query_time",
-        layer.max_query_time,
-        SECOND * 600,
-        MILLISECOND,
-    )?;
-    let default = (SECOND * 300).min(max);
-    let default = at_least(
-        "default_query_time",
-        layer.default_query_time,
-        default,
-        MILLISECOND,
-    )?;
-    if default > max {
-        return invalid("default_query_time must not be longer than max_query_time");
+/// The default and the maximum duration of blocking queries.
+fn check_query_times(layer: &Layer, warnings: &mut Vec<String>) -> (Duration, Duration) {
+    let max = layer.max_query_time.map_or(SECOND * 600, |time| time.0);
+    let default = layer.default_query_time.map(|time| time.0);
+    if default.is_some_and(|default| default > max) {
+        warnings
+            .push("default_query_time is longer than max_query_time, which is used instead".into());
     }
-    Ok((default, max))
+    (default.unwrap_or(SECOND * 300).min(max), max)
 }
 
 fn check_autopilot(layer: &Layer) -> Result<Autopilot, Error> {

@@ -234,7 +234,7 @@ mod tests {
     fn invalid_settings_are_refused() {
         for text in [
             "recursors = [\"here\"]",
-            "dns_config { udp_answer_limit = 0 }",
+            "dns_config { udp_answer_limit = -1 }",
             "dns_config { recursor_strategy = \"best\" }",
             "alt_domain = \"a b\"",
             "addresses { dns = \"unix:///x\" }",

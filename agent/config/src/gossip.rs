@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Error;
-use super::build::{MILLISECOND, at_least, invalid, within};
+use super::build::{MILLISECOND, at_least, within};
 use super::layer::GossipLayer;
 use agent_types::duration::GoDuration;
 
@@ -39,7 +39,12 @@ impl GossipTimes {
     };
 
     /// Applies the block `name` to these defaults.
-    pub(super) fn with(self, name: &str, block: &GossipLayer) -> Result<Self, Error> {
+    pub(super) fn with(
+        self,
+        name: &str,
+        block: &GossipLayer,
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, Error> {
         let time = |key: &str, value, default| {
             at_least(&format!("{name}.{key}"), value, default, MILLISECOND)
         };
@@ -53,10 +58,12 @@ impl GossipTimes {
             true => self.probe_timeout,
             false => timeout,
         };
-        let timeout = block.probe_timeout.map_or(default, |GoDuration(d)| d);
-        if timeout >= interval || timeout.is_zero() {
-            return invalid(format!(
-                "{name}.probe_timeout must be above zero and below {name}.probe_interval"
+        let mut timeout = block.probe_timeout.map_or(default, |GoDuration(d)| d);
+        if timeout >= interval {
+            timeout = default;
+            warnings.push(format!(
+                "{name}.probe_timeout must be below {name}.probe_interval, so {} is used",
+                GoDuration(timeout)
             ));
         }
         let mult = block.suspicion_mult;

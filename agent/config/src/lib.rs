@@ -28,6 +28,7 @@ pub mod discovery;
 mod dns;
 mod encrypt;
 mod entries;
+mod fallbacks;
 pub mod files;
 mod gossip;
 mod grpc;

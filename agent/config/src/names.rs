@@ -13,18 +13,20 @@ pub(super) fn node_name(
     machine: &Machine,
     warnings: &mut Vec<String>,
 ) -> Result<String, Error> {
-    let name = layer
-        .node_name
-        .as_deref()
-        .unwrap_or(&machine.hostname)
-        .trim();
+    let name = match layer.node_name.as_deref() {
+        Some("") => {
+            warnings.push("node_name is empty, so the hostname is used".to_owned());
+            machine.hostname.trim()
+        }
+        name => name.unwrap_or(&machine.hostname).trim(),
+    };
     if name.is_empty() {
         return invalid("node_name cannot be empty");
     }
     // No request path could name the node.
-    if name.len() > 512 || name.contains(' ') || !is_printable(name) {
+    if name.len() > 512 || !is_printable(name) {
         return invalid(format!(
-            "node_name {name:?} cannot contain spaces or characters that are not printable, or be longer than 512 bytes"
+            "node_name {name:?} cannot contain characters that are not printable, or be longer than 512 bytes"
         ));
     }
     if !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {

@@ -1,29 +1,47 @@
 //! Services and checks in configuration files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+use std::fmt::Display;
 use std::time::Duration;
 
 use serde_json::Value;
 
-use super::build::{at_least, invalid, within};
+use super::build::{REQUEST_BYTES_MAX, at_least, invalid, within};
 use super::layer::{CheckDefinition, Layer, Number, ServiceDefinition};
 use super::places::Place;
 use super::{CheckSettings, Error};
-use crate::service_definition::{self, RawDefinition};
+use crate::service_definition::Error::ReservedCheckId;
+use crate::service_definition::RawDefinition;
+use agent_state::SERF_HEALTH;
+
+/// The warning about a definition that equals an earlier one, as when a file is loaded twice.
+const REPEATED: &str = "it repeats an earlier definition, and is skipped";
 
 /// The services, in the order of the files. Ids must be unique.
-pub(super) fn services(layer: &Layer) -> Result<Vec<RawDefinition>, Error> {
+pub(super) fn services(
+    layer: &Layer,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<RawDefinition>, Error> {
     let mut ids = Ids::default();
-    let all = layer.service.iter().chain(&layer.services);
-    let all = all.map(|ServiceDefinition { raw, place }| {
+    let mut seen = HashSet::new();
+    let mut services = Vec::new();
+    for ServiceDefinition { raw, place } in layer.service.iter().chain(&layer.services) {
+        if !seen.insert(&raw.0) {
+            warnings.push(invalid_definition("service", raw, place, &REPEATED).to_string());
+            continue;
+        }
         let own = raw.services();
         let own = own.map_err(|error| invalid_definition("service", raw, place, &error))?;
         for own in own {
+            if own.checks.iter().any(|check| check.id == SERF_HEALTH) {
+                warnings
+                    .push(invalid_definition("service", raw, place, &ReservedCheckId).to_string());
+            }
             ids.insert("service", own.service.id, place)?;
         }
-        Ok(raw.clone())
-    });
-    all.collect()
+        services.push(raw.clone());
+    }
+    Ok(services)
 }
 
 /// The ids of definitions of one kind, each with the place of its definition.
@@ -46,7 +64,7 @@ fn invalid_definition(
     kind: &str,
     definition: &RawDefinition,
     place: &Option<Place>,
-    error: &service_definition::Error,
+    error: &dyn Display,
 ) -> Error {
     let name = definition.0.get("name").and_then(Value::as_str);
     let name = name.filter(|name| !name.is_empty());
@@ -108,16 +126,27 @@ pub(super) fn sidecar_ports(layer: &Layer) -> Result<Option<(u16, u16)>, Error> 
 }
 
 /// The checks outside service definitions.
-pub(super) fn checks(layer: &Layer) -> Result<Vec<RawDefinition>, Error> {
+pub(super) fn checks(
+    layer: &Layer,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<RawDefinition>, Error> {
     let mut ids = Ids::default();
-    let all = layer.check.iter().chain(&layer.checks);
-    let all = all.map(|CheckDefinition { raw, place }| {
+    let mut seen = HashSet::new();
+    let mut checks = Vec::new();
+    for CheckDefinition { raw, place } in layer.check.iter().chain(&layer.checks) {
+        if !seen.insert(&raw.0) {
+            warnings.push(invalid_definition("check", raw, place, &REPEATED).to_string());
+            continue;
+        }
         let check = raw.to_check();
         let check = check.map_err(|error| invalid_definition("check", raw, place, &error))?;
+        if check.id == SERF_HEALTH {
+            warnings.push(invalid_definition("check", raw, place, &ReservedCheckId).to_string());
+        }
         ids.insert("check", check.id, place)?;
-        Ok(raw.clone())
-    });
-    all.collect()
+        checks.push(raw.clone());
+    }
+    Ok(checks)
 }
 
 pub(super) fn settings(layer: &Layer) -> Result<CheckSettings, Error> {
@@ -127,7 +156,7 @@ pub(super) fn settings(layer: &Layer) -> Result<CheckSettings, Error> {
             layer.check_output_max_size,
             4096,
             1,
-            16 << 20,
+            REQUEST_BYTES_MAX,
         )?,
         update_interval: at_least(
             "check_update_interval",

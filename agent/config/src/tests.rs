@@ -329,10 +329,10 @@ fn invalid_settings_are_refused_with_consuls_texts() {
             r#", "advertise_addr": "0.0.0.0""#,
             "advertise_addr: Advertise address cannot be 0.0.0.0, :: or [::]",
         ),
-        (r#", "node_name": """#, "node_name cannot be empty"),
+        (r#", "node_name": " ""#, "node_name cannot be empty"),
         (
             r#", "node_name": "a\u200bb""#,
-            "node_name \"a\\u{200b}b\" cannot contain spaces or characters that are not printable, or be longer than 512 bytes",
+            "node_name \"a\\u{200b}b\" cannot contain characters that are not printable, or be longer than 512 bytes",
         ),
         (r#", "datacenter": """#, "datacenter cannot be empty"),
         (r#", "node_id": "x""#, "node_id must be a UUID, not \"x\""),
@@ -357,10 +357,6 @@ fn invalid_settings_are_refused_with_consuls_texts() {
             "raft_set_aside.token must be 1 to 64 of A-Z a-z 0-9 . _ -, not \"a/b\"",
         ),
         (
-            r#", "reconnect_timeout": "1h""#,
-            "reconnect_timeout must be >= 8h0m0s",
-        ),
-        (
             r#", "log_level": "loud""#,
             "log_level: Invalid log level: loud. Valid log levels are: [TRACE DEBUG INFO WARN ERROR]",
         ),
@@ -375,14 +371,6 @@ fn invalid_settings_are_refused_with_consuls_texts() {
         (
             r#", "node_meta": {"a b": "c"}"#,
             "Couldn't load metadata pair (\"a b\", \"c\"): Key contains invalid characters",
-        ),
-        (
-            r#", "gossip_lan": {"probe_interval": "1s", "probe_timeout": "1s"}"#,
-            "gossip_lan.probe_timeout must be above zero and below gossip_lan.probe_interval",
-        ),
-        (
-            r#", "default_query_time": "11m""#,
-            "default_query_time must not be longer than max_query_time",
         ),
         (
             r#", "encrypt": "abc""#,

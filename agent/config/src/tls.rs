@@ -207,9 +207,6 @@ fn version(name: &str, text: Option<&str>) -> Result<TlsVersion, Error> {
         None | Some("tlsv1_2" | "tls12") => Ok(TlsVersion::V12),
         Some("tlsv1_3" | "tls13") => Ok(TlsVersion::V13),
         Some("tls_auto") => Ok(TlsVersion::V12),
-        Some(older @ ("tlsv1_0" | "tlsv1_1" | "tls10" | "tls11")) => invalid(format!(
-            "tls.{name}.tls_min_version: {older:?} is not supported, because it is not secure: use TLSv1_2 or TLSv1_3"
-        )),
         Some(_) => invalid(format!(
             "tls.{name}.tls_min_version: TLS version {:?} not supported: use TLSv1_2 or TLSv1_3",
             text.unwrap_or_default()
@@ -269,10 +266,6 @@ mod tests {
             (
                 r#"tls { internal_rpc { verify_server_hostname = true } }"#,
                 "tls.internal_rpc: verify_server_hostname set, but no ca_file or ca_path provided",
-            ),
-            (
-                r#"tls { https { tls_min_version = "TLSv1_1" } }"#,
-                "tls.https.tls_min_version: \"tlsv1_1\" is not supported",
             ),
             (
                 r#"tls { https { tls_min_version = "x" } }"#,

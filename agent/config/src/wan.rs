@@ -53,7 +53,9 @@ pub(super) fn check(
     if joins && !server {
         warnings.push("retry_join_wan has no effect here: only servers join the WAN pool".into());
     } else if joins && port.is_none() {
-        return invalid("retry_join_wan needs the WAN pool, which 'ports.serf_wan = -1' disables");
+        warnings.push(
+            "retry_join_wan has no effect here: 'ports.serf_wan = -1' disables the WAN pool".into(),
+        );
     }
     Ok(Wan {
         bind: address("serf_wan", &layer.serf_wan)?.unwrap_or(bind),
@@ -66,7 +68,7 @@ pub(super) fn check(
             MILLISECOND,
         )?,
         retry_max: within("retry_max_wan", layer.retry_max_wan, 0, 0, u32::MAX.into())?,
-        gossip: GossipTimes::WAN.with("gossip_wan", &layer.gossip_wan)?,
+        gossip: GossipTimes::WAN.with("gossip_wan", &layer.gossip_wan, warnings)?,
         allowed_cidrs: super::http::networks(
             "serf_wan_allowed_cidrs",
             &layer.serf_wan_allowed_cidrs,
@@ -164,10 +166,9 @@ mod tests {
 
     #[test]
     fn contradictions_are_refused_and_join_addresses_on_a_client_cause_a_warning() {
-        assert_eq!(
-            refused(r#", "server": true, "ports": {"serf_wan": -1}, "retry_join_wan": ["a"]"#),
-            "retry_join_wan needs the WAN pool, which 'ports.serf_wan = -1' disables"
-        );
+        let without_pool =
+            r#", "server": true, "ports": {"serf_wan": -1}, "retry_join_wan": ["a"]"#;
+        assert!(load_with(without_pool).unwrap().warnings[0].contains("disables the WAN pool"));
         assert_eq!(
             refused(r#", "advertise_addr_wan": "0.0.0.0""#),
             "advertise_addr_wan: Advertise WAN address cannot be 0.0.0.0, :: or [::]"

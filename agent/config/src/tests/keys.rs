@@ -95,6 +95,7 @@ fn general() -> Vec<(&'static str, Value, Expected)> {
         ("primary_datacenter", json!("dc1"), Read),
         ("primary_gateways", json!(["x"]), Warned),
         ("primary_gateways_interval", json!("1m"), Warned),
+        ("federation_state_anti_entropy_sync_interval", json!("5s"), Warned),
         ("protocol", json!(1), Warned),
         ("raft_protocol", json!(2), Refused),
         ("raft_snapshot_interval", json!("10s"), Warned),
@@ -317,6 +318,7 @@ fn security() -> Vec<(&'static str, Value, Expected)> {
 #[rustfmt::skip]
 fn telemetry() -> Vec<(&'static str, Value, Expected)> {
     vec![
+        ("telemetry.certificate", json!({"enabled": true}), Warned),
         ("telemetry.circonus_api_app", json!("x"), Warned),
         ("telemetry.circonus_api_token", json!("x"), Warned),
         ("telemetry.circonus_api_url", json!("x"), Warned),

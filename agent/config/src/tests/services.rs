@@ -67,3 +67,14 @@ fn services_and_checks_are_parsed_from_json_and_hcl() {
         assert_eq!(error(load_with(&services)), wanted);
     }
 }
+
+#[test]
+fn check_with_the_id_of_the_gossip_check_causes_a_warning() {
+    for definition in [
+        r#", "service": {"name": "a", "check": {"id": "serfHealth", "ttl": "1m"}}"#,
+        r#", "check": {"name": "serfHealth", "ttl": "1m"}"#,
+    ] {
+        let warnings = load_with(definition).expect("valid").warnings;
+        assert!(warnings[0].contains("choose another ID"), "{warnings:?}");
+    }
+}
