@@ -1,5 +1,6 @@
 //! `agent validate`: validates configuration files, and the flags of an agent.
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use clap::{CommandFactory as _, Parser};
@@ -11,6 +12,8 @@ use agent_config::{self as config, Config, HttpAddress, Machine};
 use agent_local as local;
 use agent_tls::expiry::{certificate_files, date};
 use agent_tls::{Defect, Tls};
+
+const FAILED: &str = "Config validation failed";
 
 /// Validates configuration files and directories, and the files that they refer to, without
 /// starting an agent. Also takes the flags of an agent, and validates them with the files.
@@ -25,7 +28,8 @@ struct Flags {
     /// Print nothing if the configuration is valid
     #[arg(long)]
     quiet: Option<bool>,
-    /// File for the result: why the configuration is invalid, or else what `agent version -format=json` prints
+    /// File for the result: why the configuration is invalid, or else what `agent version -format=json` prints. With it,
+    /// a missing certificate or key is an error, not a warning
     #[arg(long)]
     report: Option<PathBuf>,
     /// Configuration files and directories
@@ -66,17 +70,25 @@ fn validate(flags: &Flags, agent: &[String], io: &mut Io<'_>, binary: &Binary) -
     let paths = [agent.paths.as_slice(), &flags.paths].concat();
     let loaded = config::files::read(&paths, format)
         .and_then(|files| config::load(&files, &agent.settings, &Machine::detect()))
-        .map_err(Failure::because("Config validation failed"))?;
-    let tls = check(&loaded.config)?;
+        .map_err(Failure::because(FAILED))?;
+
+    let mut warnings = loaded.warnings;
+    // Installation scripts validate before they install the certificates. Operators of all releases pass `-report`, and
+    // restart agents if the check passes.
+    let may_lack_files = flags.report.is_none();
+    match Tls::load(&loaded.config) {
+        Err(error) if may_lack_files && is_missing_file(&error) => warnings.push(format!(
+            "TLS was not checked, and the agent will not start until its files are installed: {error}"
+        )),
+        tls => warnings.extend(check_tls(tls)?.defect().map(|defect| defect.to_string())),
+    }
+    check_start(&loaded.config).map_err(Failure::because(FAILED))?;
+
     if let Some(file) = &flags.report {
         write_text(file, &version::document(binary).to_string())?;
     }
     if flags.quiet != Some(true) {
-        for warning in loaded
-            .warnings
-            .into_iter()
-            .chain(tls.defect().map(|defect| defect.to_string()))
-        {
+        for warning in warnings {
             io.warn(warning);
         }
         writeln!(io.out, "Configuration is valid!")?;
@@ -94,13 +106,22 @@ fn validate(flags: &Flags, agent: &[String], io: &mut Io<'_>, binary: &Binary) -
 
 /// Checks a configuration against the files of this machine, and returns its certificates.
 pub(super) fn check(config: &Config) -> Result<Tls, Failure> {
-    let failed = "Config validation failed";
-    let tls = Tls::load(config).map_err(Failure::because(failed))?;
+    let tls = check_tls(Tls::load(config))?;
+    check_start(config).map_err(Failure::because(FAILED))?;
+    Ok(tls)
+}
+
+fn is_missing_file(error: &agent_tls::Error) -> bool {
+    matches!(error, agent_tls::Error::Read { source, .. } if source.kind() == ErrorKind::NotFound)
+}
+
+/// Checks that the certificates could be loaded, and that their CA is usable.
+fn check_tls(loaded: Result<Tls, agent_tls::Error>) -> Result<Tls, Failure> {
+    let tls = loaded.map_err(Failure::because(FAILED))?;
     // Releases up to 0.4.0 accept such a CA, so an upgrade would cut this agent off.
     if let Some(defect @ (Defect::NoCa(_) | Defect::ExpiredCa(_))) = tls.defect() {
-        return Err(Failure::because(failed)(defect));
+        return Err(Failure::because(FAILED)(defect));
     }
-    check_start(config).map_err(Failure::because(failed))?;
     Ok(tls)
 }
 
@@ -205,8 +226,8 @@ fn check_definitions(config: &Config) -> Result<(), local::Error> {
 mod tests {
     use super::*;
 
-    /// Validates a file, and returns the error.
-    fn refusal(text: &str) -> Option<String> {
+    /// Validates a file, and returns the warnings or the error.
+    fn validate_file(text: &str) -> Result<String, String> {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("a.hcl");
         let data_dir = match text.contains("data_dir") {
@@ -227,8 +248,8 @@ mod tests {
             &mut io,
             &Binary::WITHOUT_DAEMON,
         ) {
-            Ok(_) => None,
-            Err(Failure::Message(text)) => Some(text),
+            Ok(_) => Ok(String::from_utf8(err).unwrap()),
+            Err(Failure::Message(text)) => Err(text),
             Err(other) => panic!("{other:?}"),
         }
     }
@@ -237,8 +258,8 @@ mod tests {
     fn what_a_start_would_refuse_is_refused() {
         for (text, wanted) in [
             (
-                r#"tls { defaults { ca_file = "/none/ca.pem" verify_outgoing = true } }"#,
-                "/none/ca.pem",
+                r#"tls { defaults { ca_file = "/proc/self/status" verify_outgoing = true } }"#,
+                "/proc/self/status does not contain",
             ),
             (
                 r#"log_file = "/none/a.log""#,
@@ -271,7 +292,7 @@ mod tests {
                 "Scripts are disabled on this agent",
             ),
         ] {
-            let found = refusal(text).unwrap_or_default();
+            let found = validate_file(text).unwrap_err();
             assert!(found.contains(wanted), "{text}: {found}");
         }
         let fine = r#"
@@ -281,7 +302,7 @@ mod tests {
             service { name = "web" connect { sidecar_service {} } }
             check { name = "c" service_id = "web-sidecar-proxy" ttl = "1m" }
         "#;
-        assert_eq!(refusal(fine), None);
+        assert_eq!(validate_file(fine).err(), None);
     }
 
     /// Validates the files of a folder with flags of an agent, as the operator does. Returns the report.
@@ -323,10 +344,29 @@ mod tests {
                 "-http-port=x",
                 "invalid value \"x\" for flag -http-port",
             ),
-            ("{}", "-node=", "node_name cannot be empty"),
+            ("{}", "-node= ", "node_name cannot be empty"),
         ] {
             let why = report(config, &[flag]);
             assert!(why.contains(wanted), "{flag}: {why}");
+        }
+    }
+
+    #[test]
+    fn missing_certificates_are_an_error_only_with_a_report() {
+        for files in [
+            serde_json::json!({"ca_file": "/none/ca.pem", "verify_outgoing": true}),
+            serde_json::json!({"ca_path": "/none/cas", "verify_outgoing": true}),
+            serde_json::json!({"cert_file": "/none/a.pem", "key_file": "/none/a.key"}),
+        ] {
+            let hcl = format!("tls {{ defaults = {files} }}").replace(':', "=");
+            let warnings = validate_file(&hcl).unwrap();
+            assert!(warnings.contains("/none/"), "{warnings}");
+
+            let other_mistake = validate_file(&format!("{hcl}\npid_file = \"/\"")).unwrap_err();
+            assert!(other_mistake.contains("pid_file"), "{other_mistake}");
+
+            let why = report(&format!(r#"{{"tls": {{"defaults": {files}}}}}"#), &[]);
+            assert!(why.contains("cannot read"), "{why}");
         }
     }
 }

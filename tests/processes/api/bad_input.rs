@@ -59,7 +59,7 @@ fn contradictory_flags_are_refused() {
             &["-server", "-bootstrap-expect=-1"],
             "bootstrap_expect cannot be -1. Must be greater than or equal to zero",
         ),
-        (&["-server", "-node="], "node_name cannot be empty"),
+        (&["-server", "-node= "], "node_name cannot be empty"),
     ] {
         let error = start_error(&mut cluster, "A", flags);
         assert!(error.contains(reason), "{error}");

@@ -199,6 +199,7 @@ fn check_template(
     }
 
     let agent = template.agent();
+    // `-report` also makes a missing certificate an error.
     let command = ["validate".to_owned(), format!("-report={REPORT}")];
     // All but the command `agent`.
     let flags = agent.args.take().into_iter().flatten().skip(1);
