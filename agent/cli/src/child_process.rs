@@ -44,6 +44,7 @@ pub(super) struct RunningCommand {
     id: i32,
     ended: oneshot::Receiver<io::Result<ExitStatus>>,
     has_ended: bool,
+    status: Option<ExitStatus>,
 }
 
 impl RunningCommand {
@@ -63,6 +64,7 @@ impl RunningCommand {
             id,
             ended,
             has_ended: false,
+            status: None,
         })
     }
 
@@ -73,7 +75,14 @@ impl RunningCommand {
     pub(super) async fn wait(&mut self) -> io::Result<ExitStatus> {
         let status = (&mut self.ended).await;
         self.has_ended = true;
-        status.map_err(io::Error::other)?
+        let status = status.map_err(io::Error::other)??;
+        self.status = Some(status);
+        Ok(status)
+    }
+
+    /// The exit status of the command itself, once it is known.
+    pub(super) fn status(&self) -> Option<ExitStatus> {
+        self.status
     }
 
     /// Sends `signal` to the command and to everything it has started, then SIGTERM and SIGKILL to what is left. Returns
@@ -100,7 +109,7 @@ impl RunningCommand {
     /// Waits until the command and everything it has started have ended.
     pub(super) async fn all_ended(&mut self) {
         if !self.has_ended {
-            // Its status does not matter any more.
+            // An unknown status does not change that it has ended.
             let _ = self.wait().await;
         }
         loop {

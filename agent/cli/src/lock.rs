@@ -243,36 +243,38 @@ async fn hold(
     }
     let mut running = start(flags, command).map_err(Failure::because("Child process died"))?;
     // From here on, output that cannot be written must not stop what ends the command.
-    let (signal, code) = tokio::select! {
+    let lost = tokio::select! {
         biased;
         signal = signals.next() => {
             io.warn("Shutdown triggered, killing child");
-            (signal, 1)
+            stop(&mut running, signal, io).await;
+            return Ok(running.status().map_or(1, |status| exit_code(flags, status, io)));
         }
-        why = lock.lost(flags.monitor_retry) => {
-            io.warn(format!("Lock lost, killing child: {why}"));
-            (Signal::TERM, 1)
-        }
+        why = lock.lost(flags.monitor_retry) => why,
         () = renewal.lapsed() => {
-            let ttl = GoDuration(SESSION_TTL);
-            io.warn(format!("Lock lost, killing child: the session could not be renewed for {ttl}"));
-            (Signal::TERM, 1)
+            format!("the session could not be renewed for {}", GoDuration(SESSION_TTL))
         }
         status = running.wait() => {
             let status = status.map_err(Failure::because("Child process died"))?;
             let code = exit_code(flags, status, io);
-            if status.signal().is_none() {
-                // What the command has left running on purpose does not need the lock.
-                return Ok(code);
+            // What a command that was not killed has left running on purpose does not need the lock.
+            if status.signal().is_some() {
+                stop(&mut running, Signal::TERM, io).await;
             }
-            (Signal::TERM, code)
+            return Ok(code);
         }
     };
+    io.warn(format!("Lock lost, killing child: {lost}"));
+    stop(&mut running, Signal::TERM, io).await;
+    Ok(1)
+}
+
+/// Ends the command and all processes that it has started.
+async fn stop(running: &mut RunningCommand, signal: Signal, io: &mut Io<'_>) {
     if !running.stop(signal).await {
         io.warn("Child processes cannot be killed, keeping the lock until they exit");
         running.all_ended().await;
     }
-    Ok(code)
 }
 
 /// Acquires the lock within the time that the flags give.

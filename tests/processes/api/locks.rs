@@ -56,7 +56,7 @@ fn no_signal_leaves_the_command_running_without_its_lock() {
         lock.wait_for_line("ready");
         signals.iter().for_each(|signal| lock.signal(*signal));
         lock.wait_for_line(received);
-        assert_eq!(lock.wait().code(), Some(1), "{signals:?}");
+        assert_eq!(lock.wait().code(), Some(0), "{signals:?}");
         assert_eq!(a.get("/v1/kv/job/.lock").status, 404);
     }
 }
