@@ -84,7 +84,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     };
     match &flags.words[..] {
         [] => return wrong("Must specify a command to execute"),
-        [dash] if dash == "-" => spec.script = io.read_data(dash)?,
+        [dash] if dash == "-" => spec.script = io.read_data(dash, crate::kv::VALUE_BYTES_MAX)?,
         words if flags.shell => spec.command = words.join(" "),
         words => spec.args = words.to_vec(),
     }

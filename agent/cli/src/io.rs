@@ -5,9 +5,6 @@ use std::io::{self, ErrorKind, Read, Write};
 use agent_data_dir::LockError;
 use agent_env::{bounded_file, startup, text_file};
 
-/// Limit of a value or an export of the KV store: that of a snapshot, which has all keys.
-const DATA_BYTES_MAX: u64 = agent_client::archive::ARCHIVE_BYTES_MAX as u64;
-
 /// The streams and the environment of a command. Tests replace them.
 pub struct Io<'a> {
     /// Standard output.
@@ -93,12 +90,12 @@ impl Io<'_> {
     }
 
     /// The data that an argument stands for: standard input for `-`, a file for `@FILE`, or else itself.
-    pub(crate) fn read_data(&mut self, argument: &str) -> Result<Vec<u8>, Failure> {
+    pub(crate) fn read_data(&mut self, argument: &str, max_bytes: u64) -> Result<Vec<u8>, Failure> {
         match argument.strip_prefix('@') {
-            Some(path) => bounded_file::read_up_to(path, DATA_BYTES_MAX).map_err(Failure::because(
+            Some(path) => bounded_file::read_up_to(path, max_bytes).map_err(Failure::because(
                 &format!("Error! Failed to read file {path}"),
             )),
-            None if argument == "-" => bounded_file::read_stream(&mut self.input, DATA_BYTES_MAX)
+            None if argument == "-" => bounded_file::read_stream(&mut self.input, max_bytes)
                 .map_err(Failure::because("Error! Failed to read standard input")),
             None => Ok(argument.as_bytes().to_vec()),
         }

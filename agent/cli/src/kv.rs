@@ -10,6 +10,9 @@ mod get;
 mod import;
 mod put;
 
+/// Limit for the input of one value: the largest value that an agent can accept fits, also in base64.
+pub(super) const VALUE_BYTES_MAX: u64 = 32 << 20;
+
 #[derive(Clone, Copy, ValueEnum)]
 enum Command {
     /// Deletes a key, or all keys with a prefix

@@ -52,7 +52,9 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         }
     };
     // Everything is decoded before the first key is written.
-    let entries = parse(io.read_data(data)?).map_err(|error| {
+    // An export is no larger than a snapshot, which has all keys.
+    let max_bytes = agent_client::archive::ARCHIVE_BYTES_MAX as u64;
+    let entries = parse(io.read_data(data, max_bytes)?).map_err(|error| {
         let hint = match std::path::Path::new(data).is_file() {
             true => format!("; to read the file, write @{data}"),
             false => String::new(),

@@ -114,7 +114,7 @@ fn conditions(flags: &Flags) -> Result<KvPut, Failure> {
 }
 
 fn read_value(text: &str, flags: &Flags, io: &mut Io<'_>) -> Result<Vec<u8>, Failure> {
-    let value = io.read_data(text)?;
+    let value = io.read_data(text, super::VALUE_BYTES_MAX)?;
     if flags.base64 != Some(true) {
         return Ok(value);
     }

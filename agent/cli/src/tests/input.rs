@@ -313,3 +313,11 @@ fn a_given_separator_also_applies_with_recurse() {
     let ran = ran("kv get -keys -recurse -separator=x a", &[(200, "[]")]);
     assert_eq!(ran.sent, ["GET /v1/kv/a?keys&separator=x"]);
 }
+
+#[test]
+fn kv_put_reads_no_more_than_a_value_can_have() {
+    let input = "y".repeat(crate::kv::VALUE_BYTES_MAX as usize + 1);
+    let ran = run_with("kv put k -", &input, &[], &[]);
+    assert!(ran.err.contains("larger than 32 MiB"), "{}", ran.err);
+    assert_eq!((ran.code, ran.sent.len()), (1, 0));
+}
