@@ -118,6 +118,8 @@ impl Server {
         let bound = apply_binding_rules(store.acl(), &method.name, identity, &config.datacenter);
         let bound = bound.map_err(|why| refused(method, &why.to_string()))?;
         if bound.is_empty() {
+            // The caller gets Consul's text, which has no reason.
+            log_refusal(method, "no binding rule grants anything to this identity");
             return Err(Error::Denied("Permission denied".into()));
         }
         drop(store);
@@ -267,11 +269,15 @@ fn refused(method: &AclMethod, why: &str) -> Error {
     let name = &method.name;
     // The reason may quote input of an unauthenticated client.
     let why: String = why.chars().take(REASON_CHARS_MAX).collect();
-    tracing::info!(target: "acl", "login refused: auth_method={name} error={why}");
+    log_refusal(method, &why);
     match method.kind.as_str() {
         "oidc" => Error::Denied(
             format!("Permission denied: auth method {name:?} rejected the login: {why}").into(),
         ),
         _ => Error::bearer_rejected(name, &why),
     }
+}
+
+fn log_refusal(method: &AclMethod, why: &str) {
+    tracing::info!(target: "acl", "login refused: auth_method={} error={why}", method.name);
 }

@@ -72,7 +72,7 @@ impl Membership {
         loop {
             changes.mark_unchanged();
             for name in history.update(self.members(), Instant::now()) {
-                metrics.count(name, &[]);
+                metrics.count(name, &[("network", "lan")]);
             }
             self.pause_after_members().await;
             if changes.changed().await.is_err() {
