@@ -64,7 +64,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "lock",
         Differs,
-        "also stops the child command on SIGHUP and SIGQUIT, and after 15 s without a session renewal",
+        "also stops the child command on SIGHUP and SIGQUIT, and after 15 s without a session renewal. A lost lock exits with 1, and `-child-exit-code` also applies after a signal",
     ),
     ("maint", Same, ""),
     (
@@ -109,7 +109,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "validate",
         Differs,
-        "also finds mistakes that Consul's agent meets at its start, such as missing files",
+        "also finds mistakes that Consul's agent meets at its start, such as invalid certificates. Missing certificates cause a warning, or with `-report` an error",
     ),
     (
         "version",

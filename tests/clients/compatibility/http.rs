@@ -10,7 +10,7 @@ pub(super) const GENERAL: &[&str] = &[
     "Requests beyond a [limit](limits.md) are refused at once with 429 or 503 and `Retry-After`.",
     "`limits.request_limits` and `limits.rpc_rate` refuse requests with Consul's codes and texts. Unlike Consul, the agent does not retry these requests.",
     "`metrics_prefix`, `prefix_filter` and `filter_default` apply only to [pushed metrics](../operate/monitoring.md#names-and-filters). Consul also applies them to `/v1/agent/metrics`.",
-    "Configuration is validated more strictly. For example, the agent refuses an empty `node_name`, or one service ID in two files.",
+    "Configuration is validated more strictly. For example, the agent refuses two different services with one ID. A timeout or limit that it cannot use is replaced, with a warning.",
     "Unlike in Consul, these settings need a restart: `limits.*_max_conns_per_client`, `raft_*`, `telemetry`, `enable_debug`, `discard_check_output` and `config_entries`.",
     "The Enterprise parameters `ns` and `partition` are refused, and `segment` has no effect.",
     "[Cloud auto-join](../operate/cloud-auto-join.md) supports only the providers `aws`, `gce`, `azure` and `k8s`.",

@@ -18,7 +18,7 @@ pub(crate) struct GoSuite {
 pub(crate) const GO_SUITES: &[GoSuite] = &[
     GoSuite {
         module: "github.com/hashicorp/consul/api",
-        version: "1.29.1",
+        version: "1.34.5",
         failing: &[],
     },
     GoSuite {

@@ -70,6 +70,12 @@ const ROWS: &[(&str, &str, Status, &str)] = &[
         "stored and returned, but not applied to proxies",
     ),
     (
+        "2.0",
+        "`ExtAuthz` and `ExtProc` in gateways and routes",
+        Differs,
+        "stored with a warning, because there are no Envoy extensions",
+    ),
+    (
         "2.1",
         "`limits.http_max_request_body_size`",
         Ours,
@@ -89,9 +95,9 @@ const ROWS: &[(&str, &str, Status, &str)] = &[
     ),
     (
         "2.1",
-        "post-quantum key exchange (`tls_ecdh_curves`)",
+        "post-quantum key exchange (`tls_ecdh_curves`, `ECDHCurves`)",
         Missing,
-        "",
+        "refused, because ignoring it would be less safe than requested",
     ),
     (
         "2.1",

@@ -78,3 +78,29 @@ func configEntries(client *api.Client) {
 	wrong := &api.ServiceSplitterConfigEntry{Kind: api.ServiceSplitter, Name: "go-web"}
 	refused("a splitter without splits", third(entries.Set(wrong, nil)))
 }
+
+// gatewayRoutes writes the newest settings of API gateways. The client sends the filters that are not set as null.
+func gatewayRoutes(client *api.Client) {
+	entries := client.ConfigEntries()
+	limits := &api.UpstreamLimits{PassiveHealthCheck: &api.PassiveHealthCheck{Interval: time.Second, MaxFailures: 3}}
+	header := api.HTTPHeaderMatch{Match: api.HTTPHeaderMatchExact, Name: "x-test", Value: "1", Invert: true}
+	gateway := &api.APIGatewayConfigEntry{Kind: api.APIGateway, Name: "go-edge", Defaults: limits, Listeners: []api.APIGatewayListener{
+		{Name: "a", Port: 80, Protocol: "grpc"}, {Name: "b", Port: 81, Protocol: "http2"},
+	}}
+	route := &api.HTTPRouteConfigEntry{Kind: api.HTTPRoute, Name: "go-route", Rules: []api.HTTPRouteRule{{
+		Matches:  []api.HTTPMatch{{Headers: []api.HTTPHeaderMatch{header}}},
+		Filters:  api.HTTPFilters{ExtAuthz: &api.HTTPRouteExtAuthzFilter{}, ExtProc: []api.ExtProcFilter{{Mode: "disabled"}}},
+		Services: []api.HTTPService{{Name: "b", Limits: limits}},
+	}}}
+	for _, entry := range []api.ConfigEntry{gateway, route} {
+		want("set "+entry.GetKind(), read(entries.Set(entry, nil)), true)
+	}
+
+	rule := read(entries.Get(api.HTTPRoute, route.Name, nil)).(*api.HTTPRouteConfigEntry).Rules[0]
+	want("the header match", rule.Matches[0].Headers[0], header)
+	want("the filters", rule.Filters.ExtProc, route.Rules[0].Filters.ExtProc)
+	want("the health check", *rule.Services[0].Limits.PassiveHealthCheck, *limits.PassiveHealthCheck)
+
+	must(entries.Delete(api.HTTPRoute, route.Name, nil))
+	must(entries.Delete(api.APIGateway, gateway.Name, nil))
+}

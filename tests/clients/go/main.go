@@ -46,6 +46,7 @@ var parts = []part{
 	{"events", events},
 	{"coordinates", coordinates},
 	{"config entries", configEntries},
+	{"gateway routes", gatewayRoutes},
 	{"intentions", intentions},
 	{"intentions by source and destination", exactIntentions},
 	{"mesh", withError(mesh)},

@@ -43,17 +43,26 @@ var notRun = map[string]string{
 	"ACL.OIDCAuthURL":         browser,
 	"ACL.OIDCCallback":        browser,
 
+	"Census.":                 version2,
+	"Client.ImportedServices": version2,
+
+	"Operator.FeatureGateGet":  noGates,
+	"Operator.FeatureGateList": noGates,
+	"Operator.FeatureGateSet":  noGates,
+
 	"Peerings.": "cluster peering is off, and refused like in Consul",
 }
 
 const (
 	enterprise = "Consul Enterprise"
 	browser    = "a login in a browser, which tests/processes/security/acl/login/oidc.rs simulates"
+	version2   = "run with version 2 of the client, in version2.go"
+	noGates    = "there are no feature gates"
 	legacy     = "tokens of Consul before 1.4, without endpoints since then"
 )
 
 // Methods that only return an object with further methods, or change a setting of the client.
-var access = regexp.MustCompile(`^Client\.(ACL|Debug|DiscoveryChain|Internal|Namespaces|Partitions|Peerings|Headers|AddHeader|SetHeaders)$`)
+var access = regexp.MustCompile(`^Client\.(ACL|Census|Debug|DiscoveryChain|Internal|Namespaces|Partitions|Peerings|Headers|AddHeader|SetHeaders)$`)
 
 // all lists the methods of the client and of the objects that it returns, such as "KV.Get".
 func all() []string {

@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/consul/api/v2"
 )
 
-// What version 2 of Consul's client has and version 1 lacks. The other calls are the same, and its own tests run them.
+// What Consul 2.0 added, called with version 2 of its client. The other calls are the same, and its own tests run them.
 var newParts = []struct {
 	name string
 	run  func(*api.Client)
@@ -99,7 +99,7 @@ func licenseReports(client *api.Client) {
 	wantError("a license report", err, "404")
 }
 
-// Version 1 shows only the id of the service.
+// Older clients show only the id of the service.
 func servicesInTransactions(client *api.Client) {
 	node := api.Node{Node: "go-new", Address: "10.1.1.2"}
 	service := api.AgentService{ID: "go1", Service: "go", Port: 99, Tags: []string{"a"}}
