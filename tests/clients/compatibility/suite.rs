@@ -10,8 +10,6 @@ pub(crate) struct GoSuite {
     /// Path of the module.
     pub(crate) module: &'static str,
     pub(crate) version: &'static str,
-    /// Tests that fail with this version alone, with the reason.
-    failing: &'static [(&'static str, &'static str)],
 }
 
 /// Both versions that programs use.
@@ -19,20 +17,19 @@ pub(crate) const GO_SUITES: &[GoSuite] = &[
     GoSuite {
         module: "github.com/hashicorp/consul/api",
         version: "1.34.5",
-        failing: &[],
     },
     GoSuite {
         module: "github.com/hashicorp/consul/api/v2",
         version: "2.0.0",
-        failing: &[(
-            "TestAPI_AgentService",
-            "`ContentHash` is that of Consul 1.19, where services have no `Ports`",
-        )],
     },
 ];
 
 /// Tests that fail with every version, with the reason.
 const FAILING: &[(&str, &str)] = &[
+    (
+        "TestAPI_AgentService",
+        "`ContentHash` is that of Consul 1.19, where services have no `Ports`",
+    ),
     ("TestAPI_DebugGoroutine", NO_PROFILES),
     ("TestAPI_DebugHeap", NO_PROFILES),
     ("TestAPI_DebugProfile", NO_PROFILES),
@@ -54,14 +51,9 @@ const FAILING: &[(&str, &str)] = &[
 const FAILING_PYTHON: &str = include_str!("../python-suite/failing.tsv");
 
 impl GoSuite {
-    /// Tests that fail, with the reason.
-    fn failing(&self) -> Vec<(&'static str, &'static str)> {
-        [self.failing, FAILING].concat()
-    }
-
     /// Whether the page names a test as failing.
     pub(crate) fn expects_failure(&self, test: &str) -> bool {
-        self.failing().iter().any(|(name, _)| *name == test)
+        FAILING.iter().any(|(name, _)| *name == test)
     }
 
     /// Compares the tests that failed with those on the page.
@@ -81,7 +73,7 @@ impl GoSuite {
             unexpected.is_empty(),
             "these tests of Consul's Go client {version} fail:\n{unexpected}"
         );
-        let names = self.failing().into_iter().map(|(name, _)| name);
+        let names = FAILING.iter().map(|(name, _)| *name);
         let passed: Vec<_> = names.filter(|name| !failed.contains_key(*name)).collect();
         assert!(
             passed.is_empty(),
@@ -97,10 +89,9 @@ pub(super) fn page() -> String {
          This page is generated from `tests/clients/compatibility/suite.rs`. Two clients are published with tests that \
          start an agent.\nAll of them pass with consulcluster, except those in the tables.\n",
     );
-    for suite in GO_SUITES {
-        let _ = writeln!(page, "\nConsul's Go module {}:\n", suite.version);
-        failing_table(&mut page, &suite.failing());
-    }
+    let versions: Vec<_> = GO_SUITES.iter().map(|suite| suite.version).collect();
+    let _ = writeln!(page, "\nConsul's Go modules {}:\n", versions.join(" and "));
+    failing_table(&mut page, FAILING);
     page.push_str(
         "\n`py-consul` 1.8.0, without two tests that need a container (`test_agent_checks` and \
          `test_service_multi_check`):\n\n",
