@@ -216,6 +216,14 @@ fn every_metric_in_rules_and_dashboard_is_exported() {
             .then_some(())
             .ok_or_else(|| missing.join(", "))
     });
+
+    eventually("joins have Consul's label", || {
+        let text = cluster["A"]
+            .get("/v1/agent/metrics?format=prometheus")
+            .text();
+        let is_labelled = text.contains(r#"consul_serf_member_join{network="lan"}"#);
+        is_labelled.then_some(()).ok_or(text)
+    });
 }
 
 /// Names of the samples in the current window of an agent.

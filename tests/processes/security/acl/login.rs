@@ -213,6 +213,7 @@ fn invalid_bearer_tokens_are_refused_with_a_reason() {
             (403, "Permission denied")
         );
     }
+    server.cluster["A"].wait_for_line("login refused: auth_method=ci error=no binding rule");
     let none = log_in(&http, "none", &good);
     let wanted = "ACL not found: auth method \"none\" not found";
     assert_eq!((none.status, none.text().as_str()), (403, wanted));
