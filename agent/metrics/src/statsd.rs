@@ -5,6 +5,9 @@ use std::fmt::Write as _;
 use super::unsent::Unsent;
 use super::{Key, Kind, Settings};
 
+/// The label that [`Format::Plain`] leaves out, because `serf.member.*` was released without it, and must keep its names.
+const UNLISTED_LABEL: &str = "network";
+
 /// How labels are written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Format {
@@ -25,7 +28,8 @@ pub(super) fn encode(
     let (name, tags) = match format {
         Format::Plain => {
             let mut name = settings.full_name(key);
-            for (_, value) in &key.labels {
+            let labels = key.labels.iter().filter(|(name, _)| name != UNLISTED_LABEL);
+            for (_, value) in labels {
                 name.push('.');
                 name.push_str(value);
             }
@@ -114,6 +118,12 @@ mod tests {
                 Kind::Counter,
                 &labels[..1],
                 "consul.a.b.GET:3.5|c\n",
+            ),
+            (
+                &plain,
+                Kind::Counter,
+                &[("network", "lan")],
+                "consul.a.b:3.5|c\n",
             ),
             (&plain, Kind::Gauge, &[], "consul.vm1.a.b:2.5|g\n"),
             (
