@@ -50,7 +50,7 @@ struct Row {
 const CLIENTS: [(&str, &str); 5] = [
     (
         "go",
-        "Consul's Go modules `github.com/hashicorp/consul/api/v2` 2.0.0 and `github.com/hashicorp/consul/api` 1.34.5",
+        "Consul's Go modules `github.com/hashicorp/consul/api/v2` 2.0.0 and `github.com/hashicorp/consul/api` 1.35.0",
     ),
     ("python", "`py-consul` 1.6.0"),
     ("node", "the npm package `consul` 2.0.1"),

@@ -16,7 +16,7 @@ pub(crate) struct GoSuite {
 pub(crate) const GO_SUITES: &[GoSuite] = &[
     GoSuite {
         module: "github.com/hashicorp/consul/api",
-        version: "1.34.5",
+        version: "1.35.0",
     },
     GoSuite {
         module: "github.com/hashicorp/consul/api/v2",
