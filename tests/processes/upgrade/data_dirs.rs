@@ -9,6 +9,7 @@
 //!   to them.
 //! - `client/` (since 0.3.0), `client.json` (since 0.4.0): a killed client's data directory, and its services and checks
 //! - `secondary/` (since 0.5.0): the data directory of a killed server of a secondary datacenter
+//! - `takeover/` (since 0.6.0): records of `agent takeover`, which a unit test of the command line reads
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -397,3 +397,23 @@ async fn lock(unit: &Unit, wait: Duration) -> Result<FileLock, Failure> {
     let _ = fs::write(&holder, std::process::id().to_string());
     Ok(lock)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_of_release_0_6_0_are_read_whole() {
+        for stored in [
+            include_str!("../../../../tests/data-dirs/0.6.0/takeover/armed-client.json"),
+            include_str!("../../../../tests/data-dirs/0.6.0/takeover/swapped-server.json"),
+        ] {
+            let record: Record = serde_json::from_str(stored).unwrap();
+            let stored: serde_json::Value = serde_json::from_str(stored).unwrap();
+            let read = serde_json::json!(record);
+            for (field, value) in stored.as_object().unwrap() {
+                assert_eq!(read[field], *value, "{field}");
+            }
+        }
+    }
+}
