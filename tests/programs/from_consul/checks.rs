@@ -19,6 +19,24 @@ const REVERT: &str = "rm /etc/consul.d/change.hcl";
 
 #[test]
 #[ignore = "make test-all"]
+fn a_client_keeps_consul_until_the_new_agent_can_start() {
+    let hosts = Hosts::start(1, 1);
+    for host in hosts.all() {
+        succeed(&hosts, host, ARM);
+    }
+    let unusable = r#"echo 'log_file = "/missing/a.log"' >/etc/consul.d/change.hcl"#;
+    hosts.on(FIRST_CLIENT, unusable).success();
+
+    // The command names the late client after it has waited for it.
+    hosts.on(SERVER, SWAP);
+    assert_refused(hosts.on(FIRST_CLIENT, SWAP), "Consul keeps running");
+
+    hosts.on(FIRST_CLIENT, REVERT).success();
+    hosts.wait_for_product(Product::Agent);
+}
+
+#[test]
+#[ignore = "make test-all"]
 fn swap_does_not_trust_an_outdated_arming() {
     let hosts = Hosts::start(1, 1);
     for host in hosts.all() {

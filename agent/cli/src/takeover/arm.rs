@@ -7,16 +7,17 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::board::Board;
-use super::consul::Consul;
+use super::consul::{Consul, swapped_node};
 use super::fallback::{self, Baseline};
 use super::host::{Host, Mode, POLL_INTERVAL, Phase, Record, retry};
 use super::invocation::consul_pid;
 use super::unit::Unit;
 use super::{Step, ensure, swapped};
-use crate::{Failure, Io};
+use crate::{Failure, Io, validate};
 use agent_data_dir::takeover::progress::{self, Greeting, Seen};
 use agent_data_dir::takeover::{self, plan};
 use agent_env::Env;
+use agent_local::consul_files::Registrations;
 
 /// Time between two connections of an armed client, until the swap begins.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
@@ -27,11 +28,19 @@ pub(super) async fn arm(step: &Step, io: &mut Io<'_>) -> Result<String, Failure>
     let mut host = Host::discover(unit, step.wait).await?;
     let node = host.record.node.clone();
     let next = "Next: when all hosts are armed, run 'agent takeover swap' on all servers at once.";
-    match Record::read(unit)?.map(|record| record.phase) {
-        None | Some(Phase::Disarmed | Phase::Armed) => {}
-        Some(Phase::Swapping) => return Ok(format!("{node} is armed.\n{next}")),
-        Some(Phase::Swapped) => return Ok(swapped(&node)),
-        Some(Phase::Returning | Phase::Resuming) => return Err(super::back::unfinished(&node)),
+    if let Some(record) = Record::read(unit)? {
+        match record.phase {
+            Phase::Disarmed | Phase::Armed => {}
+            Phase::Swapping => {
+                host.record = record;
+                restore_key(&host, step).await?;
+                return Ok(format!("{node} is armed.\n{next}"));
+            }
+            Phase::Swapped => return Ok(swapped(&node)),
+            Phase::Returning | Phase::Resuming => return Err(super::back::unfinished(&node)),
+        }
+    } else if let Ok(Some(node)) = swapped_node(&step.client).await {
+        return Ok(swapped(&node));
     }
 
     let consul = host.find_consul(step.client.clone()).await?;
@@ -57,6 +66,17 @@ pub(super) async fn arm(step: &Step, io: &mut Io<'_>) -> Result<String, Failure>
     // Last, because `swap` takes this key as evidence of the steps above.
     Board(&step.client).arm(&node, &host.record.servers).await?;
     Ok(format!("{node} is armed.\n{next}"))
+}
+
+/// Writes this host's key again if its last `swap` has ended before any server stopped Consul. A failed `prepare` may have
+/// deleted the key since.
+async fn restore_key(host: &Host<'_>, step: &Step) -> Result<(), Failure> {
+    let seen = host.see_servers().await;
+    if host.unit.is_switched() || seen.iter().any(|seen| matches!(seen, Seen::Agent(_))) {
+        return Ok(());
+    }
+    let Record { node, servers, .. } = &host.record;
+    Board(&step.client).arm(node, servers).await
 }
 
 /// Checks that the unit can switch from the running Consul to this binary, and back.
@@ -129,15 +149,20 @@ pub(super) async fn watch(unit: &Unit, wait: Duration, io: &mut Io<'_>) -> Resul
             let Some(mut host) = host.filter(|host| is_armed(&host.record)) else {
                 break;
             };
-            match progress::see(&env, &host.config, &server).await {
-                seen if seen.is_serving() => {
-                    return switch(&mut host, seen.serving_cluster()).await;
+            let obstacle = match progress::see(&env, &host.config, &server).await {
+                seen if seen.is_serving() => match check_client(&host) {
+                    Ok(()) => return switch(&mut host, seen.serving_cluster()).await,
+                    Err(Failure::Message(why)) => Some(why),
+                    Err(other) => return Err(other),
+                },
+                Seen::Unknown(why) => {
+                    Some(format!("Cannot verify the server {}: {why}", server.name))
                 }
-                Seen::Unknown(why) if why != reported => {
-                    io.warn(format!("Cannot verify the server {}: {why}", server.name));
-                    reported = why;
-                }
-                Seen::Agent(_) | Seen::Consul | Seen::Unknown(_) => {}
+                Seen::Agent(_) | Seen::Consul => None,
+            };
+            if let Some(obstacle) = obstacle.filter(|obstacle| *obstacle != reported) {
+                io.warn(&obstacle);
+                reported = obstacle;
             }
         }
         let is_imminent = greeting == Some(Greeting::Waiting);
@@ -163,6 +188,7 @@ pub(super) async fn swap_client(host: &mut Host<'_>, step: &Step) -> Result<Stri
                 host.record.node
             )
         })?;
+        check_client(host)?;
         ensure(cluster.is_some(), || {
             format!(
                 "{} was not swapped, because no new server has a leader ({}).\nNext: run 'agent takeover swap' on all servers at once.",
@@ -172,6 +198,30 @@ pub(super) async fn swap_client(host: &mut Host<'_>, step: &Step) -> Result<Stri
         })?;
     }
     switch(host, cluster).await
+}
+
+/// Checks that the new agent can start on a client that still runs Consul. This is quick, because the client is paused.
+fn check_client(host: &Host<'_>) -> Result<(), Failure> {
+    let Record {
+        node,
+        directory,
+        agent,
+        ..
+    } = &host.record;
+    if host.unit.is_switched() {
+        return Ok(());
+    }
+
+    let failed = format!("Consul keeps running on {node}, because the new agent could not start");
+    ensure(Path::new(agent).is_file(), || {
+        format!("{failed}: {agent} is missing.")
+    })?;
+    validate::check(&host.config).map_err(|failure| match failure {
+        Failure::Message(why) => Failure::Message(format!("{failed}. {why}")),
+        other => other,
+    })?;
+    Registrations::read(directory).map_err(Failure::because(&failed))?;
+    Ok(())
 }
 
 /// Starts this agent, and waits until it has joined `cluster`, or any cluster if that is unknown.

@@ -101,7 +101,7 @@ async fn disarm(env: &Env, consul: &Consul, io: &mut Io<'_>) -> Result<(), Failu
         _ if !may_be_armed => {}
         Ok(()) => io.warn(format!("{node} is now disarmed.")),
         Err(_) => io.warn(format!(
-            "{node} will not swap, but its key in Consul could not be deleted, so the servers may count it as armed. Run 'agent takeover cancel' on {node}."
+            "The key of {node} in Consul could not be deleted, so the servers may still count it as armed. If a swap is unfinished, repeat 'agent takeover swap' on all servers. Otherwise run 'agent takeover cancel' on {node}."
         )),
     }
     Ok(())

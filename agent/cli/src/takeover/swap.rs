@@ -5,11 +5,11 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::board::Board;
-use super::consul::Consul;
+use super::consul::{Consul, swapped_node};
 use super::fallback::Baseline;
 use super::host::{Host, Mode, POLL_INTERVAL, Phase, retry};
 use super::invocation::own_binary;
-use super::{Step, arm, back, ensure, manual, names, rehearsal, with_next};
+use super::{Step, arm, back, ensure, manual, names, rehearsal, swapped, with_next};
 use crate::Failure;
 use agent_client::Client;
 use agent_data_dir::takeover::plan::{self, Fence, Plan};
@@ -27,7 +27,13 @@ pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
     let binary = own_binary()?;
     let mut host = match Host::open(&step.unit, step.wait).await? {
         Some(host) => host,
-        None => Host::discover(&step.unit, step.wait).await?,
+        None => {
+            // The last step of the guide deletes the record.
+            if let Ok(Some(node)) = swapped_node(&step.client).await {
+                return Ok(swapped(&node));
+            }
+            Host::discover(&step.unit, step.wait).await?
+        }
     };
     if !host.unit.is_switched() || host.mode()?.is_none() {
         // The recorded binary may be outdated, or the reason why the unit does not start.
