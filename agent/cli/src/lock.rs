@@ -248,7 +248,8 @@ async fn hold(
         signal = signals.next() => {
             io.warn("Shutdown triggered, killing child");
             stop(&mut running, signal, io).await;
-            return Ok(running.status().map_or(1, |status| exit_code(flags, status, io)));
+            let has_ended_cleanly = running.status().is_some_and(|status| status.success());
+            return Ok(if has_ended_cleanly { 0 } else { 1 });
         }
         why = lock.lost(flags.monitor_retry) => why,
         () = renewal.lapsed() => {

@@ -204,8 +204,7 @@ fn everything_that_a_command_started_ends_before_its_lock_is_released() {
     let start = || {
         let mut command = Command::new(binary("agent"));
         let address = format!("-http-addr={}", a.http().address);
-        command.args(["lock", "-child-exit-code", &address, "job"]);
-        command.arg(format!("({slow}) & wait"));
+        command.args(["lock", &address, "job", &format!("({slow}) & wait")]);
         let lock = Process::start("lock", command);
         lock.wait_for_line("ready");
         lock
@@ -215,7 +214,7 @@ fn everything_that_a_command_started_ends_before_its_lock_is_released() {
     let next = format!("test -e {}", done.display());
     let next = a.cli(&["lock", "-child-exit-code", "job", &next]);
     assert_eq!(next.code, Some(0), "{next:?}");
-    assert_eq!(lock.wait().code(), Some(2), "the signal killed the shell");
+    assert_eq!(lock.wait().code(), Some(1));
 
     fs::remove_file(&done).expect("the file of the first command");
     let mut lock = start();
