@@ -25,7 +25,7 @@ struct Flags {
     /// Print the page docs/reference/configuration-keys.md
     #[arg(long, hide = true)]
     keys: Option<bool>,
-    /// Print nothing if the configuration is valid
+    /// Print nothing if the configuration is valid and its certificates are installed
     #[arg(long)]
     quiet: Option<bool>,
     /// File for the result: why the configuration is invalid, or else what `agent version -format=json` prints. With it,
@@ -77,7 +77,7 @@ fn validate(flags: &Flags, agent: &[String], io: &mut Io<'_>, binary: &Binary) -
     // restart agents if the check passes.
     let may_lack_files = flags.report.is_none();
     match Tls::load(&loaded.config) {
-        Err(error) if may_lack_files && is_missing_file(&error) => warnings.push(format!(
+        Err(error) if may_lack_files && is_missing_file(&error) => io.warn(format!(
             "TLS was not checked, and the agent will not start until its files are installed: {error}"
         )),
         tls => warnings.extend(check_tls(tls)?.defect().map(|defect| defect.to_string())),

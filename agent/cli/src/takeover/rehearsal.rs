@@ -66,7 +66,7 @@ async fn check_process(
         .and_then(|pid| Invocation::of(pid).ok().zip(Process::read(pid)));
     let Some((invocation, process)) = found else {
         findings.warnings.push(
-            "Consul's process is not visible from here, so its flags, configuration, listeners, certificates and permissions were not checked. Repeat this command as root, or in a container run 'agent validate' with Consul's flags and files.".to_owned(),
+            "Consul's process is not visible from here, so its flags, configuration, listeners, certificates and permissions were not checked. Repeat this command as root, or in a container run 'agent validate -report=/tmp/report' with Consul's flags and files.".to_owned(),
         );
         return Ok(());
     };
