@@ -181,6 +181,7 @@ fn named(
     rules: &mut Rules,
 ) -> Result<(), Invalid> {
     match &node.value {
+        Value::Null => Ok(()),
         Value::List(nodes) => nodes
             .iter()
             .try_for_each(|node| named(resource, is_prefix, node, rules)),
@@ -262,7 +263,11 @@ fn one(
 }
 
 fn is_unset(node: &Node) -> bool {
-    matches!(&node.value, Value::String(word) if word.is_empty())
+    match &node.value {
+        Value::Null => true,
+        Value::String(word) => word.is_empty(),
+        _ => false,
+    }
 }
 
 /// The word behind `policy`, in any case; `None` denies.
@@ -300,6 +305,14 @@ mod tests {
 
     fn error(text: &str) -> String {
         Rules::parse(text).expect_err(text).to_string()
+    }
+
+    #[test]
+    fn null_counts_as_missing() {
+        let with_nulls = r#"{"operator": null, "key_prefix": null,
+            "service": {"web": {"policy": "read", "intentions": null}}}"#;
+        let without = Rules::parse(r#"service "web" { policy = "read" }"#).unwrap();
+        assert_eq!(Rules::parse(with_nulls).unwrap(), without);
     }
 
     #[test]

@@ -20,6 +20,7 @@ pub(super) fn apply(layer: &mut Layer, warnings: &mut Vec<String>) {
     raise_reconnect_timeouts(layer, warnings);
     raise_tls_versions(layer, warnings);
     remove_empty_checks(layer, warnings);
+    remove_invalid_headers(layer, warnings);
 }
 
 fn unset_zero_numbers(layer: &mut Layer, warnings: &mut Vec<String>) {
@@ -149,6 +150,23 @@ fn remove_empty_checks(layer: &mut Layer, warnings: &mut Vec<String>) {
     }
 }
 
+/// Such headers would corrupt every response. A line break at the end of a value is dropped, as in Consul.
+fn remove_invalid_headers(layer: &mut Layer, warnings: &mut Vec<String>) {
+    let is_token = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c);
+    layer.http_config.response_headers.retain(|name, value| {
+        value.truncate(value.trim_end_matches(['\r', '\n']).len());
+        let has_valid_name = !name.is_empty() && name.chars().all(is_token);
+        let has_valid_value = value.chars().all(|c| !c.is_control() || c == '\t');
+        let is_valid = has_valid_name && has_valid_value;
+        if !is_valid {
+            warnings.push(format!(
+                "http_config.response_headers: {name:?} is not sent, because its name or value has characters that HTTP forbids"
+            ));
+        }
+        is_valid
+    });
+}
+
 #[cfg(test)]
 mod tests {
     use crate::Loaded;
@@ -156,6 +174,13 @@ mod tests {
 
     fn load(text: &str) -> Loaded {
         load_text("a.hcl", &format!("data_dir = \"/d\"\n{text}")).expect(text)
+    }
+
+    #[test]
+    fn null_counts_as_missing_in_maps_and_lists() {
+        let json = r#"{"data_dir": "/d", "node_meta": {"a": null}, "retry_join": [null, "a"]}"#;
+        let with_nulls = load_text("a.json", json).unwrap();
+        assert_eq!(with_nulls.config, load(r#"retry_join = ["a"]"#).config);
     }
 
     #[test]
@@ -173,6 +198,8 @@ mod tests {
             (r#"gossip_lan { probe_timeout = "1s" }"#, ""),
             (r#"tls { https { tls_min_version = "TLSv1_1" } }"#, ""),
             (r#"node_name = """#, ""),
+            (r#"http_config { response_headers { "a b" = "c" } }"#, ""),
+            (r#"http_config { response_headers { A = "b\nC: d" E = "f\n" } }"#, r#"http_config { response_headers { E = "f" } }"#),
             (r#"retry_join = ["", "a"]"#, r#"retry_join = ["a"]"#),
             (r#"service { name = "a" check {} }"#, r#"service { name = "a" }"#),
             (r#"services = [{ name = "a" }, { name = "a" }]"#, r#"service { name = "a" }"#),

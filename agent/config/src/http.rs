@@ -27,19 +27,6 @@ pub(super) fn networks(key: &str, texts: &[String]) -> Result<Vec<Cidr>, Error> 
 
 pub(super) fn check(layer: &Layer) -> Result<HttpConfig, Error> {
     let http = &layer.http_config;
-    for (name, value) in &http.response_headers {
-        let token = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c);
-        if name.is_empty() || !name.chars().all(token) {
-            return invalid(format!(
-                "http_config.response_headers: {name:?} is not a valid header name"
-            ));
-        }
-        if value.chars().any(|c| c.is_control() && c != '\t') {
-            return invalid(format!(
-                "http_config.response_headers: the value of {name:?} contains a control character"
-            ));
-        }
-    }
     let max = i64::from(i32::MAX);
     let header_bytes = match http.max_header_bytes {
         None | Some(Number(0)) => HEADER_BYTES,

@@ -209,7 +209,7 @@ fn normalize_value(
             let Value::Object(object) = block(value) else {
                 return Err("expected an object".to_owned());
             };
-            let entries = object.into_iter().map(|(key, value)| {
+            let entries = set_fields(object).map(|(key, value)| {
                 let value = normalize(value, fields, unknown).map_err(|e| format!("{key}: {e}"))?;
                 Ok((key, value))
             });

@@ -236,7 +236,7 @@ impl<'de> de::Deserializer<'de> for &'de Node {
             Value::Float(n) => visitor.visit_f64(*n),
             Value::String(s) => visitor.visit_borrowed_str(s),
             Value::List(nodes) => visitor.visit_seq(Elements(nodes.iter())),
-            Value::Object(entries) => visitor.visit_map(Entries::new(entries, Case::Exact)),
+            Value::Object(entries) => visitor.visit_map(Entries::new(entries, Case::Verbatim)),
         }
         .map_err(|e: TreeError| e.located(self.at))
     }
@@ -249,12 +249,14 @@ impl<'de> de::Deserializer<'de> for &'de Node {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TreeError> {
-        match &self.value {
-            Value::List(nodes) => visitor.visit_seq(Elements(nodes.iter())),
-            Value::Null => visitor.visit_seq(Elements([].iter())),
-            _ => visitor.visit_seq(Elements(std::slice::from_ref(self).iter())),
-        }
-        .map_err(|e: TreeError| e.located(self.at))
+        let nodes = match &self.value {
+            Value::List(nodes) => nodes,
+            _ => std::slice::from_ref(self),
+        };
+        let set_nodes = nodes.iter().filter(|node| node.value != Value::Null);
+        visitor
+            .visit_seq(Elements(set_nodes))
+            .map_err(|e: TreeError| e.located(self.at))
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TreeError> {
@@ -297,9 +299,9 @@ impl Node {
     }
 }
 
-struct Elements<'de>(std::slice::Iter<'de, Node>);
+struct Elements<I>(I);
 
-impl<'de> SeqAccess<'de> for Elements<'de> {
+impl<'de, I: Iterator<Item = &'de Node>> SeqAccess<'de> for Elements<I> {
     type Error = TreeError;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(
@@ -316,6 +318,8 @@ impl<'de> SeqAccess<'de> for Elements<'de> {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Case {
+    /// The object is stored as it is, even its `null` values.
+    Verbatim,
     /// Keys are user data, such as node metadata.
     Exact,
     /// Keys are names of settings.
@@ -336,7 +340,7 @@ impl<'de> Entries<'de> {
     /// An earlier entry with the same key.
     fn earlier(&self, entry: &Entry) -> Option<&Entry> {
         self.all[..self.next].iter().find(|other| match self.case {
-            Case::Exact => other.key == entry.key,
+            Case::Verbatim | Case::Exact => other.key == entry.key,
             Case::Folded => other.key.eq_ignore_ascii_case(&entry.key),
         })
     }
@@ -349,9 +353,9 @@ impl<'de> MapAccess<'de> for Entries<'de> {
         &mut self,
         seed: K,
     ) -> Result<Option<K::Value>, TreeError> {
-        let is_unset_setting = |entry: &Entry| self.case == Case::Folded && !entry.is_set();
+        let is_skipped = |entry: &Entry| self.case != Case::Verbatim && !entry.is_set();
         let rest = self.all[self.next..].iter();
-        self.next += rest.take_while(|entry| is_unset_setting(entry)).count();
+        self.next += rest.take_while(|entry| is_skipped(entry)).count();
 
         let Some(entry) = self.all.get(self.next) else {
             return Ok(None);
@@ -364,7 +368,7 @@ impl<'de> MapAccess<'de> for Entries<'de> {
             return Err(TreeError::new(entry.at, message));
         }
         let result = match self.case {
-            Case::Exact => seed.deserialize(plain(&entry.key)),
+            Case::Verbatim | Case::Exact => seed.deserialize(plain(&entry.key)),
             Case::Folded => seed.deserialize(plain(&entry.key.to_ascii_lowercase())),
         };
         result.map(Some).map_err(|e| e.located(entry.at))
