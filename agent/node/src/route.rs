@@ -621,16 +621,18 @@ impl<'a> Route<'a> {
         }
     }
 
-    /// Sends an anonymous request to an address, even if the server there is thought to be down.
+    /// Sends an anonymous request on a new connection, so that no earlier failure affects the result.
     pub(crate) async fn ask_directly(
         self,
         server: SocketAddr,
         request: &Request,
         timeout: Duration,
     ) -> Result<Response, transport::Error> {
-        let pool = &self.router.rpc_pool;
-        pool.expect_back(server);
-        request.send(pool, server, timeout).await
+        let pool = self
+            .router
+            .rpc_pool
+            .without_connections(&self.router.env.random);
+        request.send(&pool, server, timeout).await
     }
 
     /// Whether this agent is a server of this route's datacenter, and the command is bad news in its state.

@@ -105,6 +105,14 @@ impl Error {
         )
     }
 
+    /// Whether the other side has neither responded nor closed the connection in time.
+    pub fn is_timeout(&self) -> bool {
+        match self {
+            Error::Connect { source, .. } => source.kind() == io::ErrorKind::TimedOut,
+            other => matches!(other, Error::Timeout(_)),
+        }
+    }
+
     /// Whether the server at the address belongs to another cluster.
     pub fn is_other_cluster(&self) -> bool {
         let Error::Connect { source, .. } = self else {

@@ -1,6 +1,8 @@
 //! Problems of a cluster without a leader.
 
 use std::fs;
+use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tests::{Cluster, SERVERS, Signal, SmallDisk, copy_data, eventually};
 
@@ -120,6 +122,33 @@ fn a_server_that_has_left_is_told_to_join_and_is_recovered_only_while_the_others
     let remedy = wait_for_problem(&cluster, "A", "no-leader", "has not joined B, C");
     remedy.run(&cluster, 1).success();
     cluster.wait_for_voters(&SERVERS);
+}
+
+/// Gossip declares such servers failed, as it does when their gossip key and TLS settings have changed.
+#[test]
+fn servers_that_reject_connections_are_not_given_up() {
+    let mut cluster = servers(&SERVERS);
+    for name in ["B", "C"] {
+        cluster[name].kill();
+    }
+    wait_for_problem(&cluster, "A", "quorum-lost", "recover on A");
+
+    let listener = TcpListener::bind(cluster["B"].server_address()).expect("the port of B");
+    let is_done = AtomicBool::new(false);
+    let output = std::thread::scope(|scope| {
+        let connections = listener.incoming();
+        scope.spawn(|| {
+            connections
+                .take_while(|_| !is_done.load(Ordering::SeqCst))
+                .for_each(drop)
+        });
+        let output = shell(&cluster, "A", RECOVER);
+        is_done.store(true, Ordering::SeqCst);
+        TcpStream::connect(cluster["B"].server_address()).expect("a last connection");
+        output
+    });
+    let refusal = output.failure();
+    assert!(refusal.contains("TLS settings"), "{refusal}");
 }
 
 /// A backup that copies file by file may have a record of commits that is newer than its log.

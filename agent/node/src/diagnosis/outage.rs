@@ -120,7 +120,7 @@ fn not_joined(observed: &ClusterObservations) -> (String, Vec<Step>) {
     if !unanswered.is_empty() {
         let addresses: Vec<String> = unanswered.iter().map(ToString::to_string).collect();
         steps.push(Step::manual(format!(
-            "If the join fails, find out which process listens at {}. A recovery is refused until that process has joined or stopped.",
+            "If the join fails, find out which process listens at {}, and compare its gossip key and TLS settings with those of {node}. A recovery is refused until that process has joined or stopped. If it is no server of this cluster, see docs/operate/recovery.md.",
             list(&addresses)
         )));
     }

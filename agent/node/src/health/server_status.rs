@@ -36,8 +36,7 @@ pub struct KnownAddress {
 enum Reply {
     /// A server of this cluster, or one without data, has answered. It may be a successor of the expected server.
     Status(ServerStatus),
-    /// Gossip does not know the server, and its port accepts connections without answering. The server may be starting or
-    /// frozen, or have other TLS settings.
+    /// The port accepts connections, but gives no status. The server may be starting or frozen, or have other TLS settings.
     Unidentified,
     /// Nothing shows that a server of this cluster runs there.
     None,
@@ -131,7 +130,13 @@ impl Node {
                     observed.statuses.push(status);
                     status.last_index > 0 && listed.iter().all(|member| member.id != status.id)
                 }
-                Reply::Unidentified => true,
+                Reply::Unidentified => {
+                    let is_alive = |member: &Arc<Member>| {
+                        member.status == Status::Alive
+                            && server_addr(member) == Some(server.address)
+                    };
+                    !observed.members.iter().any(is_alive)
+                }
                 Reply::None => false,
             };
             if is_unjoined {
@@ -150,16 +155,20 @@ impl Node {
         let asked = self
             .route()
             .ask_directly(server.address, &request, ASK_TIMEOUT);
-        let is_unknown_but_listening = async {
-            listed.iter().all(|member| member.id != server.id)
-                && timeout(CONNECT_TIMEOUT, self.env().net.is_listening(server.address)).await
-                    == Ok(true)
+        let is_listening = timeout(CONNECT_TIMEOUT, self.env().net.is_listening(server.address));
+        let (response, is_listening) = tokio::join!(biased; asked, is_listening);
+
+        let is_absent = match response {
+            Ok(Response(Ok(Answer::Status(status)))) => return Reply::Status(*status),
+            Ok(_) => false,
+            // The kernel of a hung machine still accepts connections, so gossip's verdict counts for a silent server.
+            Err(error) if error.is_timeout() => listed.iter().any(|member| member.id == server.id),
+            Err(error) => error.is_other_cluster(),
         };
-        match tokio::join!(biased; asked, is_unknown_but_listening) {
-            (Ok(Response(Ok(Answer::Status(status)))), _) => Reply::Status(*status),
-            (Err(error), _) if error.is_other_cluster() => Reply::None,
-            (_, true) => Reply::Unidentified,
-            (_, false) => Reply::None,
+        if is_absent || is_listening != Ok(true) {
+            Reply::None
+        } else {
+            Reply::Unidentified
         }
     }
 }

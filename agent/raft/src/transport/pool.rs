@@ -69,6 +69,16 @@ impl Pool {
         }
     }
 
+    /// A new pool with the same settings.
+    pub fn without_connections(&self, random: &Arc<dyn Random>) -> Self {
+        Self::new(
+            self.net.clone(),
+            random.clone(),
+            self.versions.clone(),
+            self.purpose,
+        )
+    }
+
     /// Calls the server at `address`. `timeout` includes the time for connecting.
     ///
     /// `encode` gets the protocol version of the connection, and returns the request in a format that it allows.
