@@ -1,5 +1,6 @@
 //! `agent status`: an agent's diagnosis of its cluster, on one screen.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
@@ -211,6 +212,17 @@ impl Diagnosis {
             && others
                 .iter()
                 .any(|server| !server.healthy && server.status != "non-voter")
+    }
+
+    /// The addresses of the servers that have not reported a log. A recovery gives them up.
+    pub(super) fn servers_without_log(&self) -> Vec<SocketAddr> {
+        let servers = self
+            .servers
+            .iter()
+            .filter(|server| server.last_index.is_none());
+        servers
+            .filter_map(|server| server.address.parse().ok())
+            .collect()
     }
 
     fn print(&self) -> String {

@@ -48,6 +48,7 @@ use agent_state::{Autopilot, Feature, Store};
 use agent_tls::Tls;
 
 pub(crate) mod node_id;
+mod recovery;
 
 /// Snapshot of the LAN pool, relative to the data directory.
 const LAN_SNAPSHOT: &str = "serf/local.snapshot";
@@ -101,6 +102,9 @@ pub enum StartError {
     /// Raft cannot start.
     #[error(transparent)]
     Raft(#[from] agent_raft::StartError),
+    /// A recovery that must not be applied cannot be withdrawn.
+    #[error(transparent)]
+    Recovery(#[from] agent_raft::recovery::Error),
     /// A service or check of the configuration is invalid.
     #[error(transparent)]
     Local(#[from] agent_local::Error),
@@ -454,6 +458,9 @@ async fn start_raft(
     shared: Arc<SharedStore>,
     metrics: Arc<Metrics>,
 ) -> Result<(Box<dyn agent_env::Listener>, Consensus), StartError> {
+    let folder = config.data_dir.join("raft");
+    recovery::withdraw_if_servers_are_back(&env, &folder, protocol.own()).await?;
+
     let address = config.rpc_bind();
     let bound = env.net.listen(address).await;
     let listener = bound.map_err(|source| StartError::Listen {
@@ -461,7 +468,6 @@ async fn start_raft(
         purpose: "server RPC",
         source,
     })?;
-    let folder = config.data_dir.join("raft");
     let options = raft_options(&config);
     let consensus = Consensus::start(&env, &folder, options, addresses, protocol, shared, metrics);
     Ok((listener, consensus.await?))

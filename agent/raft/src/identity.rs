@@ -237,6 +237,13 @@ pub fn is_unbound(env: &Env, folder: &Path) -> bool {
     !env.disk.exists(folder) || content().is_some_and(|content| content.cluster_id.is_none())
 }
 
+/// The cluster in the identity file of a stopped server, if it has a valid one.
+pub fn stored_cluster(env: &Env, folder: &Path) -> Option<Uuid> {
+    parse(&env.disk.read(&folder.join(FILE)).ok()?)
+        .ok()?
+        .cluster_id
+}
+
 fn new_id(env: &Env) -> String {
     // Zero is a valid id, but easily mistaken for "none" in logs.
     env.random.next_u64().max(1).to_string()

@@ -178,21 +178,38 @@ pub(super) async fn recover(
 }
 
 /// Writes a `peers.json` that makes a server the only voter at its next start, unless its log has changed by then. The
-/// server may be running: if the quorum returns, it calls [`withdraw_peers`].
+/// server calls [`withdraw_peers`] if the quorum returns while it runs, or if one of the servers at the addresses
+/// `given_up` is back when it starts.
 ///
 /// # Errors
 /// The file cannot be written.
-pub fn write_peers(env: &Env, directory: &Path, survivor: &Survivor) -> io::Result<PathBuf> {
+pub fn write_peers(
+    env: &Env,
+    directory: &Path,
+    survivor: &Survivor,
+    given_up: &[SocketAddr],
+) -> io::Result<PathBuf> {
     let peers = serde_json::json!([{
         "id": survivor.id,
         "address": survivor.address,
         "non_voter": false,
         "last_log_term": survivor.last_term,
         "last_log_index": survivor.last_index,
+        "given_up": given_up,
     }]);
     let path = directory.join(FILE);
     write_atomic(&*env.disk, &path, format!("{peers:#}\n").as_bytes())?;
     Ok(path)
+}
+
+/// The addresses of the servers that a file of [`write_peers`] gives up. Empty without such a file.
+pub fn given_up_servers(env: &Env, directory: &Path) -> Vec<SocketAddr> {
+    let read = || {
+        let bytes = env.disk.read(&directory.join(FILE)).ok()?;
+        let peers: Value = serde_json::from_slice(&bytes).ok()?;
+        Vec::deserialize(&peers[0]["given_up"]).ok()
+    };
+    read().unwrap_or_default()
 }
 
 /// Renames a file of [`write_peers`], so that it has no effect. Returns whether there was one.

@@ -111,14 +111,21 @@ fn a_server_that_has_left_is_told_to_join_and_is_recovered_only_while_the_others
         cluster[name].kill();
     }
     shell(&cluster, "A", RECOVER).success();
+    let peers = cluster["A"].data.join("raft/peers.json");
+    let written = fs::read(&peers).unwrap();
 
     // Their leader never contacts A, which must find out by itself that the recovery would form a second cluster.
     for name in ["B", "C"] {
         cluster[name].start(&["-server"]);
     }
     cluster["A"].wait_for_line("the quorum is back");
+
+    // As if they had returned while A was stopped.
     cluster["A"].kill();
+    fs::write(&peers, written).unwrap();
     cluster["A"].start(&["-server"]);
+    cluster["A"].wait_for_line("is back with its data");
+
     let remedy = wait_for_problem(&cluster, "A", "no-leader", "has not joined B, C");
     remedy.run(&cluster, 1).success();
     cluster.wait_for_voters(&SERVERS);

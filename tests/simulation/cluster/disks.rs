@@ -1,5 +1,6 @@
 //! What people do to the disks of hosts: copy them, put old copies back, and recover with `peers.json`.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -129,12 +130,12 @@ impl Cluster {
     }
 
     /// Writes the `peers.json` of `agent operator raft recover`.
-    pub(crate) fn order_recovery(&self, number: u8, survivor: &Survivor) {
+    pub(crate) fn order_recovery(&self, number: u8, survivor: &Survivor, given_up: &[SocketAddr]) {
         let env = Env {
             disk: Arc::new(self.hosts[&number].disk()),
             ..Env::real()
         };
-        agent_raft::recovery::write_peers(&env, &data_dir().join("raft"), survivor)
+        agent_raft::recovery::write_peers(&env, &data_dir().join("raft"), survivor, given_up)
             .expect("a simulated disk that is not faulty");
     }
 

@@ -1,6 +1,7 @@
 //! After the faults: the cluster gets well, its status agrees, and no write is missing.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use agent_client::{Client, Error};
@@ -38,6 +39,15 @@ const FRESH: Duration = Duration::from_millis(1500);
 pub(super) struct Status {
     pub(super) problems: Vec<Problem>,
     pub(super) survivor: Option<Survivor>,
+    pub(super) servers: Vec<ServerStatus>,
+}
+
+/// A server of the Raft configuration in a [`Status`].
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct ServerStatus {
+    pub(super) address: SocketAddr,
+    pub(super) last_index: Option<u64>,
 }
 
 /// After a refusal it tries the recovery token, as `agent status` advises.

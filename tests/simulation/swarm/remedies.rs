@@ -255,8 +255,10 @@ impl Swarm {
     pub(super) fn recover(&mut self, host: u8) -> Result<(), String> {
         let leader_before = self.leader_beside(host);
         let status = self.call(status(self.api(host)));
-        let survivor = status.map_err(|error| error.to_string())?.survivor;
-        let survivor = survivor.filter(|survivor| survivor.name == name(host));
+        let status = status.map_err(|error| error.to_string())?;
+        let survivor = status
+            .survivor
+            .filter(|survivor| survivor.name == name(host));
         let survivor = survivor.ok_or("it is not the survivor")?;
         if let Some(leader) =
             leader_before.filter(|leader| self.leader_beside(host) == Some(*leader))
@@ -269,7 +271,12 @@ impl Swarm {
         // A leader with a slow disk commits entries before it has them itself.
         let committed = committed.min(survivor.last_index);
         self.accept_fork(committed, &format!("n{host} is recovered"));
-        self.cluster.order_recovery(host, &survivor);
+        let given_up = status
+            .servers
+            .iter()
+            .filter(|server| server.last_index.is_none());
+        let given_up: Vec<_> = given_up.map(|server| server.address).collect();
+        self.cluster.order_recovery(host, &survivor, &given_up);
         Ok(())
     }
 

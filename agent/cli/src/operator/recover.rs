@@ -1,5 +1,6 @@
 //! `agent operator raft recover`.
 
+use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 
@@ -50,14 +51,15 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     let directory = server_directory::find(&client, flags.data_dir.as_deref()).await?;
     let raft = directory.path.join("raft");
     let failed = format!("Error writing peers.json in {}", raft.display());
-    let path = write(&raft, survivor).map_err(Failure::because(&failed))?;
+    let path = write(&raft, survivor, &diagnosis.servers_without_log())
+        .map_err(Failure::because(&failed))?;
     writeln!(
         io.out,
         "Wrote {}.\n\n\
          Next: restart the agent on {name}. It becomes the only voter, and other remaining servers rejoin.\n\
          Then start new servers with empty data directories, and join them.\n\
          Never start a lost server with its old data: run 'agent operator raft set-aside -data-dir=DIR' there first.\n\
-         If the quorum returns before the restart, the file has no effect.",
+         If a lost server returns before the restart, the file has no effect.",
         path.display()
     )?;
     Ok(0)
@@ -88,9 +90,9 @@ fn chosen(diagnosis: &Diagnosis) -> Result<&Survivor, Failure> {
 }
 
 /// Writes the file for the owner of the directory, also if root runs the command.
-fn write(raft: &Path, survivor: &Survivor) -> std::io::Result<PathBuf> {
+fn write(raft: &Path, survivor: &Survivor, given_up: &[SocketAddr]) -> std::io::Result<PathBuf> {
     let owner = raft.metadata()?;
-    let path = agent_raft::recovery::write_peers(&Env::real(), raft, survivor)?;
+    let path = agent_raft::recovery::write_peers(&Env::real(), raft, survivor, given_up)?;
     if path.metadata()?.uid() != owner.uid() {
         chown(&path, Some(owner.uid()), Some(owner.gid()))?;
     }

@@ -1,0 +1,48 @@
+//! Checks at the start that a recovery is still needed: the lost servers may have returned while this one was stopped.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+
+use agent_env::Env;
+use agent_raft::identity::stored_cluster;
+use agent_raft::recovery::{self, given_up_servers, withdraw_peers};
+use agent_raft::transport::{Pool, Purpose, VersionRange, Versions};
+use agent_rpc::{Answer, Request, Response};
+
+/// Longest delay of a recovery by servers that do not respond.
+const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Renames the `peers.json` of `agent operator raft recover` if a server that it gives up responds with Raft data.
+pub(super) async fn withdraw_if_servers_are_back(
+    env: &Env,
+    directory: &Path,
+    own_versions: VersionRange,
+) -> Result<(), recovery::Error> {
+    let given_up = given_up_servers(env, directory);
+    if given_up.is_empty() {
+        return Ok(());
+    }
+
+    // Gossip does not run yet, so this pool takes the expected cluster from the disk.
+    let versions = Arc::new(Versions::new(own_versions));
+    let cluster = stored_cluster(env, directory);
+    versions.set_cluster_lookup(move |_| cluster);
+    let pool = Pool::new(env.net.clone(), env.random.clone(), versions, Purpose::Call);
+    let request = Request::Status { catalog: false };
+    let asked = given_up.iter().map(|address| request.send(&pool, *address, ASK_TIMEOUT));
+
+    for (address, response) in given_up.iter().zip(join_all(asked).await) {
+        if matches!(response, Ok(Response(Ok(Answer::Status(status)))) if status.last_index > 0) {
+            withdraw_peers(env, directory)?;
+            tracing::warn!(
+                target: "consul",
+                "the server at {address} is back with its data: raft/peers.json was renamed, and has no effect; if there is still no leader, run `agent status`"
+            );
+            break;
+        }
+    }
+    Ok(())
+}
