@@ -97,7 +97,7 @@ pub enum Error {
     },
     /// The last segment was cut short, and not by an interrupted write. Nothing was changed.
     #[error(
-        "corrupt log: {} has only {len} of its {expected} bytes and may lack acknowledged writes; if the other servers have a quorum, run `agent operator raft set-aside -data-dir=DIR` with this server's data directory, and start it again without -bootstrap",
+        "corrupt log: {} has only {len} of its {expected} bytes and may lack acknowledged writes; if the other servers have a quorum, run `agent operator raft set-aside -data-dir=DIR` with this server's data directory, and start it again without -bootstrap; for a cluster's only server, see docs/operate/troubleshooting.md",
         .path.display()
     )]
     Shortened {
