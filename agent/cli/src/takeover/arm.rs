@@ -208,7 +208,8 @@ fn check_client(host: &Host<'_>) -> Result<(), Failure> {
         agent,
         ..
     } = &host.record;
-    if host.unit.is_switched() {
+    // A stopped unit has no Consul to protect, and may lack its runtime directory.
+    if host.unit.is_switched() || host.unit.is_inactive()? {
         return Ok(());
     }
 
@@ -216,10 +217,11 @@ fn check_client(host: &Host<'_>) -> Result<(), Failure> {
     ensure(Path::new(agent).is_file(), || {
         format!("{failed}: {agent} is missing.")
     })?;
-    validate::check(&host.config).map_err(|failure| match failure {
-        Failure::Message(why) => Failure::Message(format!("{failed}. {why}")),
-        other => other,
-    })?;
+    if let Err(Failure::Message(why)) = validate::check(&host.config)
+        && !plan::accepted_errors(directory).contains(&why)
+    {
+        return Err(Failure::Message(format!("{failed}. {why}")));
+    }
     Registrations::read(directory).map_err(Failure::because(&failed))?;
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! `agent takeover swap` on a server. The servers meet, the followers swap, and then the leader saves its data and swaps.
 
+use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -35,8 +36,8 @@ pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
             Host::discover(&step.unit, step.wait).await?
         }
     };
-    if !host.unit.is_switched() || host.mode()?.is_none() {
-        // The recorded binary may be outdated, or the reason why the unit does not start.
+    if !Path::new(&host.record.agent).is_file() || host.mode()?.is_none() {
+        // The recorded binary may be gone, or the reason why the unit does not start.
         host.record.agent = binary;
     }
 

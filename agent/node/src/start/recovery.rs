@@ -32,7 +32,9 @@ pub(super) async fn withdraw_if_servers_are_back(
     versions.set_cluster_lookup(move |_| cluster);
     let pool = Pool::new(env.net.clone(), env.random.clone(), versions, Purpose::Call);
     let request = Request::Status { catalog: false };
-    let asked = given_up.iter().map(|address| request.send(&pool, *address, ASK_TIMEOUT));
+    let asked = given_up
+        .iter()
+        .map(|address| request.send(&pool, *address, ASK_TIMEOUT));
 
     for (address, response) in given_up.iter().zip(join_all(asked).await) {
         if matches!(response, Ok(Response(Ok(Answer::Status(status)))) if status.last_index > 0) {
