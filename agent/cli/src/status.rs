@@ -1,6 +1,5 @@
 //! `agent status`: an agent's diagnosis of its cluster, on one screen.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
@@ -12,6 +11,7 @@ use super::api::ApiFlags;
 use super::table::{self, row};
 use super::{CommandResult, Failure, Io, flags};
 use agent_client::{Client, Error, query};
+use agent_raft::recovery::LostServer;
 use agent_rpc::StateUsage;
 use agent_types::diagnosis::{self, CatalogHealth, Problem, Severity, Step, Survivor};
 use agent_types::{duration, size};
@@ -74,6 +74,8 @@ pub(super) struct Diagnosis {
 #[serde(rename_all = "PascalCase", default)]
 struct Server {
     name: String,
+    #[serde(rename = "ID")]
+    id: String,
     address: String,
     release: String,
     status: String,
@@ -214,14 +216,18 @@ impl Diagnosis {
                 .any(|server| !server.healthy && server.status != "non-voter")
     }
 
-    /// The addresses of the servers that have not reported a log. A recovery gives them up.
-    pub(super) fn servers_without_log(&self) -> Vec<SocketAddr> {
-        let servers = self
-            .servers
-            .iter()
-            .filter(|server| server.last_index.is_none());
+    /// The servers that have not reported a log. A recovery gives them up.
+    pub(super) fn servers_without_log(&self) -> Vec<LostServer> {
+        let lost = |server: &Server| {
+            Some(LostServer {
+                id: server.id.parse().ok()?,
+                address: server.address.parse().ok()?,
+            })
+        };
+        let servers = self.servers.iter();
         servers
-            .filter_map(|server| server.address.parse().ok())
+            .filter(|server| server.last_index.is_none())
+            .filter_map(lost)
             .collect()
     }
 

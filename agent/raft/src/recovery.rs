@@ -13,7 +13,7 @@ use std::sync::atomic::AtomicBool;
 
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use openraft::{EntryPayload, Membership};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -70,6 +70,15 @@ pub struct QuorumRecovery {
     /// Index of the last log entry.
     pub last_log_index: u64,
     /// Current address of the server.
+    pub address: SocketAddr,
+}
+
+/// A server that a recovery gives up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostServer {
+    /// Node ID.
+    pub id: Uuid,
+    /// Last known address of its server port.
     pub address: SocketAddr,
 }
 
@@ -178,7 +187,7 @@ pub(super) async fn recover(
 }
 
 /// Writes a `peers.json` that makes a server the only voter at its next start, unless its log has changed by then. The
-/// server calls [`withdraw_peers`] if the quorum returns while it runs, or if one of the servers at the addresses
+/// server calls [`withdraw_peers`] if the quorum returns while it runs, or if one of the servers in
 /// `given_up` is back when it starts.
 ///
 /// # Errors
@@ -187,7 +196,7 @@ pub fn write_peers(
     env: &Env,
     directory: &Path,
     survivor: &Survivor,
-    given_up: &[SocketAddr],
+    given_up: &[LostServer],
 ) -> io::Result<PathBuf> {
     let peers = serde_json::json!([{
         "id": survivor.id,
@@ -202,8 +211,8 @@ pub fn write_peers(
     Ok(path)
 }
 
-/// The addresses of the servers that a file of [`write_peers`] gives up. Empty without such a file.
-pub fn given_up_servers(env: &Env, directory: &Path) -> Vec<SocketAddr> {
+/// The servers that a file of [`write_peers`] gives up. Empty without such a file.
+pub fn given_up_servers(env: &Env, directory: &Path) -> Vec<LostServer> {
     let read = || {
         let bytes = env.disk.read(&directory.join(FILE)).ok()?;
         let peers: Value = serde_json::from_slice(&bytes).ok()?;

@@ -1,10 +1,10 @@
 //! What people do to the disks of hosts: copy them, put old copies back, and recover with `peers.json`.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_env::{Disk as _, Env, MemoryDisk, write_atomic};
+use agent_raft::recovery::LostServer;
 use agent_types::diagnosis::Survivor;
 use uuid::Uuid;
 
@@ -130,7 +130,7 @@ impl Cluster {
     }
 
     /// Writes the `peers.json` of `agent operator raft recover`.
-    pub(crate) fn order_recovery(&self, number: u8, survivor: &Survivor, given_up: &[SocketAddr]) {
+    pub(crate) fn order_recovery(&self, number: u8, survivor: &Survivor, given_up: &[LostServer]) {
         let env = Env {
             disk: Arc::new(self.hosts[&number].disk()),
             ..Env::real()

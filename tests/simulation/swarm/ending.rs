@@ -46,6 +46,8 @@ pub(super) struct Status {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct ServerStatus {
+    #[serde(rename = "ID")]
+    pub(super) id: uuid::Uuid,
     pub(super) address: SocketAddr,
     pub(super) last_index: Option<u64>,
 }

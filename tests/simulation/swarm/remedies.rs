@@ -5,6 +5,7 @@
 //!
 //! Add a phrase for each new remedy. `recover` and `set-aside` use the real disk, so they are only imitated here.
 
+use agent_raft::recovery::LostServer;
 use agent_types::alarm::AlarmKind;
 use agent_types::diagnosis::{Problem, Step};
 
@@ -275,7 +276,12 @@ impl Swarm {
             .servers
             .iter()
             .filter(|server| server.last_index.is_none());
-        let given_up: Vec<_> = given_up.map(|server| server.address).collect();
+        let given_up: Vec<_> = given_up
+            .map(|server| LostServer {
+                id: server.id,
+                address: server.address,
+            })
+            .collect();
         self.cluster.order_recovery(host, &survivor, &given_up);
         Ok(())
     }

@@ -1,6 +1,5 @@
 //! `agent operator raft recover`.
 
-use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 
@@ -11,6 +10,7 @@ use crate::api::ApiFlags;
 use crate::status::{self, Diagnosis};
 use crate::{CommandResult, Failure, Io, escape, flags, ignored};
 use agent_env::Env;
+use agent_raft::recovery::LostServer;
 use agent_types::diagnosis::{self, Kind, Survivor};
 
 /// Recovers a cluster whose quorum is permanently lost. Run it on a remaining server while they all are running. It
@@ -90,7 +90,7 @@ fn chosen(diagnosis: &Diagnosis) -> Result<&Survivor, Failure> {
 }
 
 /// Writes the file for the owner of the directory, also if root runs the command.
-fn write(raft: &Path, survivor: &Survivor, given_up: &[SocketAddr]) -> std::io::Result<PathBuf> {
+fn write(raft: &Path, survivor: &Survivor, given_up: &[LostServer]) -> std::io::Result<PathBuf> {
     let owner = raft.metadata()?;
     let path = agent_raft::recovery::write_peers(&Env::real(), raft, survivor, given_up)?;
     if path.metadata()?.uid() != owner.uid() {

@@ -34,14 +34,19 @@ pub(super) async fn withdraw_if_servers_are_back(
     let request = Request::Status { catalog: false };
     let asked = given_up
         .iter()
-        .map(|address| request.send(&pool, *address, ASK_TIMEOUT));
+        .map(|lost| request.send(&pool, lost.address, ASK_TIMEOUT));
 
-    for (address, response) in given_up.iter().zip(join_all(asked).await) {
-        if matches!(response, Ok(Response(Ok(Answer::Status(status)))) if status.last_index > 0) {
+    for (lost, response) in given_up.iter().zip(join_all(asked).await) {
+        let Ok(Response(Ok(Answer::Status(status)))) = response else {
+            continue;
+        };
+        // Another survivor may have taken the address, but it cannot have a leader yet.
+        if status.has_leader || (status.id == lost.id && status.last_index > 0) {
             withdraw_peers(env, directory)?;
             tracing::warn!(
                 target: "consul",
-                "the server at {address} is back with its data: raft/peers.json was renamed, and has no effect; if there is still no leader, run `agent status`"
+                "the server at {} is back with its data: raft/peers.json was renamed, and has no effect; if there is still no leader, run `agent status`",
+                lost.address
             );
             break;
         }
