@@ -5,11 +5,12 @@
 
 use std::time::Duration;
 
+use agent_client::Error;
 use agent_env::Random as _;
 use agent_types::diagnosis::Step;
 
 use super::formation::APPLY_TIME;
-use super::topology::name;
+use super::topology::{RECOVERY_TOKEN, name};
 use super::{Broken, CHECK_INTERVAL, Swarm};
 use crate::logs::{Warning, take_warnings};
 
@@ -79,7 +80,15 @@ impl Swarm {
         self.wait_until_running(host);
         self.wait_until_running(other);
         let api = self.api(host);
-        let joined = self.call(async move { api.join(&name(other)).await });
+        let joined = self.call(async move {
+            match api.join(&name(other)).await {
+                // A server without data cannot resolve tokens, and advises the recovery token.
+                Err(Error::Status { status, .. }) if status == 403 => {
+                    api.with_token(RECOVERY_TOKEN)?.join(&name(other)).await
+                }
+                result => result,
+            }
+        });
         if let Err(error) = joined {
             self.fail(
                 Broken::NotBack,
