@@ -94,7 +94,9 @@ fn links_are_kept_and_checked_until_consul_is_removed() {
     for host in hosts.all() {
         succeed(&hosts, host, ARM);
     }
-    hosts.on(SERVER, "$ROOT/agent takeover swap").success();
+    // The unit gets the path that `arm` has checked, whichever binary runs `swap`.
+    hosts.on(SERVER, "$ROOT/agent takeover arm").success();
+    hosts.on(SERVER, SWAP).success();
     let unit = hosts.on(SERVER, "systemctl cat consul").success();
     assert!(
         unit.contains(&format!("ExecStart={agent_link:?}")),
