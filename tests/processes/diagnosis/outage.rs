@@ -253,13 +253,18 @@ fn a_quorum_that_returns_makes_the_recovery_void() {
     wait_for_kinds(&cluster, "D", &["bootstrap-flag"]);
     cluster["A"].wait_for_line("the quorum is back");
     assert!(!peers.exists());
-    // As if A had been killed before it noticed.
+    // As if all had been killed before A noticed. Only its log can tell A that the file is outdated.
     cluster["A"].put("/v1/kv/later", "1");
     cluster.wait_until_equal(&SERVERS);
-    cluster["A"].kill();
+    for name in SERVERS {
+        cluster[name].kill();
+    }
     std::fs::write(&peers, written).unwrap();
     cluster["A"].start(&["-server"]);
     cluster["A"].wait_for_line("it was written for a log that ends at");
+    for name in ["B", "C"] {
+        cluster[name].start(&["-server", "-retry-join", &a]);
+    }
     cluster.wait_for_voters(&SERVERS);
 }
 
