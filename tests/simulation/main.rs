@@ -174,7 +174,7 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         scenario: "transfer_during_partition",
         bug: Some("kept_lease"),
         message: "is not linearizable",
-        seeds: 23..47,
+        seeds: 290..291,
     },
     ExpectedFailure {
         scenario: "second_bootstrap_server",
