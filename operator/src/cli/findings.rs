@@ -3,10 +3,16 @@
 //! The problems are those of `agent status`. Remedies that would start, stop or configure agents are replaced by what
 //! the operator does, or by the decision that it waits for.
 
+use std::time::Duration;
+
 use agent_types::diagnosis::{self, CatalogHealth, Kind, Problem, Severity, Step, quote};
+use agent_types::duration;
 use serde::Deserialize;
 
 use operator_api::crd::{ConsulClusterStatus, Phase, Remedy, condition};
+
+/// Age of its last response to the leader from which an unhealthy server no longer counts as alive.
+const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// What the status commands show of an agent's diagnosis.
 #[derive(Debug, Default, Deserialize)]
@@ -18,6 +24,16 @@ pub(super) struct Findings {
     failure_tolerance: usize,
     catalog: Option<CatalogHealth>,
     problems: Vec<Problem>,
+    servers: Vec<Server>,
+}
+
+/// A server of the Raft configuration.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Server {
+    status: String,
+    healthy: bool,
+    last_contact: String,
 }
 
 /// How the user reaches the cluster.
@@ -34,12 +50,26 @@ pub(super) struct Access {
     pub(super) resume: Option<Step>,
 }
 
+impl Server {
+    /// Whether this is a voter that runs, as `agent status` counts them.
+    fn is_live_voter(&self) -> bool {
+        let responds = duration::parse(&self.last_contact).is_ok_and(|age| age < CONTACT_AGE_MAX);
+        self.status != "non-voter" && (self.healthy || responds)
+    }
+}
+
 impl Findings {
     /// Renders quorum, health and problems.
     pub(super) fn render(mut self, status: &ConsulClusterStatus, access: &Access) -> String {
         let mut lines = Vec::new();
         if self.voters > 0 {
-            let mut line = format!("{} of {} voters", self.quorum, self.voters);
+            let alive = self.servers.iter().filter(|server| server.is_live_voter());
+            let mut line = format!(
+                "{} of {} voters alive, {} needed",
+                alive.count(),
+                self.voters,
+                self.quorum
+            );
             if !self.leader.is_empty() {
                 line.push_str(&format!("; failure tolerance {}", self.failure_tolerance));
             }

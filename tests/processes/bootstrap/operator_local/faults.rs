@@ -291,7 +291,7 @@ fn status_says_when_nothing_heals_and_its_remedy_works() {
     cluster.operator("up", &["--detach"]).success();
     let table = cluster.operator("status", &[]).success();
     assert!(
-        table.contains("2 of 3 voters; failure tolerance"),
+        table.contains("3 of 3 voters alive, 2 needed; failure tolerance"),
         "{table}"
     );
     assert!(table.contains("services     1: 1 passing"), "{table}");
