@@ -2,8 +2,6 @@
 
 mod completion;
 mod crd;
-mod findings;
-mod kubectl;
 mod local;
 mod plan;
 mod rbac;
@@ -11,9 +9,10 @@ mod ready;
 mod run;
 
 use clap::{Parser, Subcommand};
+use operator_kubectl::{self as kubectl, print};
 
 pub use completion::completions;
-pub use kubectl::{ReplaceArgs, arguments, replace_server};
+pub use kubectl::{ReplaceArgs, arguments, message, replace_server};
 
 /// The operator of consulcluster: bootstraps Consul-compatible clusters and keeps them healthy. Independent of HashiCorp.
 #[derive(Debug, Parser)]
@@ -82,25 +81,10 @@ pub async fn run(cli: Cli) -> anyhow::Result<()> {
 #[error("the cluster is stalled")]
 pub struct Stalled;
 
-/// An error with its causes, each one once.
-pub fn message(error: &anyhow::Error) -> String {
-    agent_client::with_causes(&**error)
-}
-
 /// Reads and validates a ConsulCluster file.
 fn read_cluster(path: &std::path::Path) -> anyhow::Result<operator_api::crd::ConsulCluster> {
     let text = crate::yaml::read_file(path)?;
     operator_api::crd::read(&text).map_err(|e| anyhow::anyhow!("{}: {e}", path.display()))
-}
-
-/// Prints to stdout. A closed pipe, as in `operator crd | head`, is not an error.
-fn print(text: &str) -> anyhow::Result<()> {
-    use std::io::Write;
-    let mut out = std::io::stdout().lock();
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
-        other => Ok(other?),
-    }
 }
 
 #[cfg(test)]

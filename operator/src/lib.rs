@@ -1,17 +1,30 @@
 //! The operator: bootstraps clusters of Consul servers and keeps them healthy.
 //!
 //! A driver observes a cluster, [`plan::plan`] chooses the next step as a pure function of the
-//! desired and the observed state, and the driver applies the step. This crate has the controllers and the command
-//! line. `docs/internals/operator.md` explains the design, and lists the other crates.
+//! desired and the observed state, and the driver applies the step. This crate has the command line, and starts
+//! the controllers. `docs/internals/operator.md` explains the design, and lists the other crates.
 
 pub mod cli;
-pub mod controller;
+mod controllers;
+mod health;
+mod lease;
 mod yaml;
 
 // The crates below this one, under the paths that programs know.
 pub use operator_api::crd;
 pub use operator_catalog_sync as catalog_sync;
 pub use operator_plan::{observe, plan, problem};
+
+/// The controllers of all resources.
+pub mod controller {
+    pub use operator_backup_controller as backup;
+    pub use operator_cluster::Worker;
+    pub use operator_consul_objects_controller as consul_objects;
+    pub use operator_runtime::{Metrics, Options};
+
+    pub use crate::controllers::{SHUTDOWN_TIME_MAX, run};
+    pub use crate::health::{Health, serve};
+}
 
 /// Drivers observe a cluster and carry out the steps of the planner.
 pub mod driver {

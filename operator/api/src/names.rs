@@ -2,6 +2,7 @@
 //! not `nodePrefix`, because only the name of the resource is unique in its namespace.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Field manager of all writes, and value of the `managed-by` label.
 pub const MANAGER: &str = "consul-operator";
@@ -86,6 +87,8 @@ pub const RELOAD: &str = "consulcluster.dev/reload";
 pub const WATCHED_NAMESPACE: &str = "consulcluster.dev/watched-namespace";
 /// Label of an operator's Lease.
 pub const OPERATOR_LEASE: &str = "consulcluster.dev/operator-lease";
+/// Duration of that Lease without renewal.
+pub const OPERATOR_LEASE_DURATION: Duration = Duration::from_secs(15);
 /// Label that marks the objects of the operator.
 pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 

@@ -5,6 +5,7 @@
 pub mod agent_config;
 pub mod common_metadata;
 pub mod events;
+pub mod findings;
 pub mod live_settings;
 pub mod observe;
 pub mod plan;

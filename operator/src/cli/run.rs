@@ -11,8 +11,8 @@ use kube::{Client, Config};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use crate::controller::lease::Elector;
 use crate::controller::{self, Health, Metrics, Options, SHUTDOWN_TIME_MAX};
+use crate::lease::Elector;
 use operator_catalog_sync::access::Policy;
 use operator_kube::agents::Reach;
 use operator_kube::client;

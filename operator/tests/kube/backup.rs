@@ -38,7 +38,7 @@ impl Scene {
     fn of(platform: FakeKube) -> Self {
         let now = Arc::new(Mutex::new(NOON.parse::<Timestamp>().unwrap()));
         let clock = Arc::clone(&now);
-        let mut worker = platform.operator().backups();
+        let mut worker = Worker::new(platform.operator().context());
         worker.now = Box::new(move || *clock.lock().unwrap());
         Scene {
             platform,

@@ -52,7 +52,7 @@ impl Scene {
         rest(&platform).await;
         let now = Arc::new(Mutex::new(NOON.parse::<Timestamp>().unwrap()));
         let mut scene = Scene {
-            worker: platform.operator().consul_objects(),
+            worker: Worker::new(platform.operator().context()),
             platform,
             now,
         };
@@ -63,7 +63,7 @@ impl Scene {
     /// Starts another operator.
     fn restart(&mut self) {
         let clock = Arc::clone(&self.now);
-        self.worker = self.platform.operator().consul_objects();
+        self.worker = Worker::new(self.platform.operator().context());
         self.worker.now = Box::new(move || *clock.lock().unwrap());
     }
 

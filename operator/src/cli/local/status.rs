@@ -12,7 +12,6 @@ use k8s_openapi::jiff::Timestamp;
 use super::up::own_command;
 use super::{ClusterSelector, locate};
 use crate::cli::Stalled;
-use crate::cli::findings::{Access, Findings};
 use agent_types::diagnosis::{self, quote};
 use agent_types::table;
 use operator_api::crd::{
@@ -21,6 +20,7 @@ use operator_api::crd::{
 use operator_driver::Driver;
 use operator_local::Local;
 use operator_local::cluster_dir::{ClusterDir, LOCK};
+use operator_plan::findings::{Access, Findings};
 use operator_plan::observe::{Agent, Observed};
 use operator_plan::plan::{Step, plan};
 

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::*;
-use crate::controller::lease;
+use crate::lease;
 
 /// Time until a read has been carried out, and until any response has arrived.
 const TRIP: Duration = Duration::from_millis(100);

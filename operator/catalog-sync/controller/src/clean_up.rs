@@ -1,0 +1,139 @@
+//! Removes what a sync has created, when a direction or the whole sync goes.
+
+use k8s_openapi::api::core::v1::Service;
+use kube::api::ListParams;
+use kube::{Api, Resource as _, ResourceExt as _};
+
+use super::blocker;
+use super::connect::SECRET_MISSING;
+use super::consul::{Consul, escaped, refusal};
+use super::locked;
+use super::task::Task;
+use operator_api::crd::{ConsulCatalogSync, DeletionPolicy};
+use operator_catalog_sync::Blocker;
+use operator_catalog_sync::access::label_value;
+use operator_catalog_sync::export::removal;
+use operator_catalog_sync::import::OWNER_LABEL;
+use operator_consul_objects::remains;
+use operator_kube::{delete_params, events, ignore_not_found};
+use operator_runtime::publish;
+use operator_runtime::removal::is_crd_deleted;
+
+impl Task {
+    /// Cleans up after a deleted resource, and lets it go.
+    pub(super) async fn finalize(&self) -> Result<(), Blocker> {
+        if is_crd_deleted(&self.client(), &ConsulCatalogSync::plural(&()))
+            .await
+            .map_err(blocker)?
+        {
+            return self.set_finalizer(false).await;
+        }
+        let status = locked(&self.stored).clone();
+        if self.spec.deletion_policy == DeletionPolicy::Retain {
+            // Only the token is left to remove, and that must not keep the resource.
+            let _ = self.leave_consul(None, status.owner).await;
+            return self.set_finalizer(false).await;
+        }
+        let cleaned = async {
+            if let Some(namespace) = &status.service_namespace {
+                self.remove_services(namespace).await?;
+            }
+            self.leave_consul(status.node_name.as_deref(), status.owner.clone())
+                .await
+        };
+        match cleaned.await {
+            Ok(()) => {}
+            // The Secret goes first when a namespace is deleted, and never comes back.
+            Err(blocker) if blocker.reason == SECRET_MISSING => {
+                let note = format!(
+                    "a Secret of spec.external is gone, so the instances stay: deregister the node {:?} in Consul",
+                    status.node_name.unwrap_or_default()
+                );
+                self.report_left(note).await;
+            }
+            Err(blocker) => {
+                let message = format!(
+                    "cannot remove what was synced: {}. To delete the ConsulCatalogSync without that, set its spec.deletionPolicy to Retain",
+                    blocker.message
+                );
+                return Err(Blocker { message, ..blocker });
+            }
+        }
+        self.set_finalizer(false).await
+    }
+
+    async fn report_left(&self, note: String) {
+        tracing::warn!(sync = %self.key, "{note}");
+        let event = events::warning("InstancesLeft", note);
+        publish(&self.worker.recorder, &self.reference, &event).await;
+    }
+
+    /// Removes the instances on a node, and the token. `recorded` is the identity in the status, which
+    /// is there before the first write.
+    async fn leave_consul(
+        &self,
+        node: Option<&str>,
+        recorded: Option<String>,
+    ) -> Result<(), Blocker> {
+        let has_work = match &self.spec.external {
+            Some(_) => node.is_some(),
+            None => remains(self.cluster().await?.as_ref()),
+        };
+        let Some(recorded) = recorded.filter(|_| has_work) else {
+            return Ok(());
+        };
+        // A backup may have brought the status from another Kubernetes cluster. It only counts if
+        // sync was turned off in the operator, which then cannot know better.
+        let owner = match self.owner().await {
+            Err(blocker) if blocker.is_stalled => recorded,
+            other => other?,
+        };
+        let (consul, has_acls) = self.connect_to_clean_up().await?;
+        if let Some(node) = node {
+            self.remove_instances(&consul, node, &owner).await?;
+        }
+        match has_acls {
+            true => self.delete_token(&consul, &owner).await,
+            false => Ok(()),
+        }
+    }
+
+    pub(super) async fn remove_instances(
+        &self,
+        consul: &Consul,
+        node: &str,
+        owner: &str,
+    ) -> Result<(), Blocker> {
+        let mut registered = consul.read_node(node).await?;
+        // Otherwise the token is a management token.
+        if self.spec.external.is_some() {
+            let path = format!("/v1/catalog/node/{}", escaped(node));
+            registered.is_filtered = consul.get(&path).await?.is_filtered;
+        }
+        for transaction in removal(&registered, owner) {
+            self.check_leadership()?;
+            if let Some(reason) = consul.transact(&transaction).await?.first_error() {
+                return Err(refusal(reason));
+            }
+        }
+        if registered.is_filtered {
+            self.report_left(format!("instances that the token may not read stay on the node {node:?}: deregister it in Consul unless others use it")).await;
+        }
+        tracing::info!(sync = %self.key, node, "removed the instances from the catalog");
+        Ok(())
+    }
+
+    /// Kubernetes deletes the EndpointSlices with their Services.
+    pub(super) async fn remove_services(&self, namespace: &str) -> Result<(), Blocker> {
+        let api: Api<Service> = Api::namespaced(self.client(), namespace);
+        let own =
+            ListParams::default().labels(&format!("{OWNER_LABEL}={}", label_value(&self.key)));
+        for service in api.list(&own).await.map_err(blocker)? {
+            let params = delete_params(service.uid(), service.resource_version());
+            self.check_leadership()?;
+            ignore_not_found(api.delete(&service.name_any(), &params).await).map_err(blocker)?;
+        }
+        tracing::info!(sync = %self.key, namespace, "removed the Services");
+        Ok(())
+    }
+}

@@ -1,0 +1,335 @@
+//! What the controller remembers of a cluster between reconciliations: published Events, failures,
+//! and objects that need not be read again. No decision about servers depends on it, and a new
+//! operator starts without it.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use operator_api::crd::{Alarm, ConsulClusterStatus, Remedy};
+use operator_kube::converge::SupportState;
+use operator_kube::events::ClusterEvent;
+use operator_kube::relabel::RelabelState;
+use operator_kube::steady_check::SteadyCheck;
+use operator_plan::plan::{Progress, Step};
+use operator_plan::problem::Problem;
+use operator_runtime::{Key, locked};
+
+/// Age at which supporting objects are read again without a reported change, in case a watch missed
+/// one.
+const SUPPORT_AGE_MAX: Duration = Duration::from_secs(1800);
+/// The same while something is impossible. Each reconciliation of a cluster at rest tries it again,
+/// and not each one of a cluster that is being changed.
+const PROBLEM_AGE_MAX: Duration = Duration::from_secs(10);
+/// Age at which a steady cluster is fully reconciled, for the same reason.
+const STEADY_AGE_MAX: Duration = Duration::from_secs(600);
+/// Maximum number of remembered Events per cluster. A bootstrap of seven servers has about thirty.
+const EVENTS_MAX: usize = 200;
+
+/// When an Event with the same reason and note is published again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Repeat {
+    /// After the cluster has been steady.
+    AfterSteady,
+    /// Not by this operator.
+    Never,
+}
+
+#[derive(Default)]
+struct CacheEntry {
+    published: BTreeSet<(Repeat, &'static str, String)>,
+    last_step: Option<Step>,
+    /// The progress towards one generation of the spec, and when it was last recorded.
+    progress: Option<(Option<i64>, Progress, Instant)>,
+    /// `status.operator` at the last reconcile; `None` before the first one.
+    writer: Option<Option<String>>,
+    /// The fields of the last written status that the API server dropped, because its CRD is older.
+    pruned: Option<(Vec<Alarm>, Vec<Remedy>)>,
+    /// Time of the last reconciliation.
+    reconciled_at: Option<Instant>,
+    repeated: u32,
+    failures: u32,
+    support: Option<AppliedSupport>,
+    /// Number of changes of supporting objects, so that a change during an update is noticed.
+    support_changes: u64,
+    applied_changes: u64,
+    /// Number of changes that the watches reported.
+    object_changes: u64,
+    check: Option<Steady>,
+    relabeled: Option<RelabelState>,
+}
+
+/// The supporting objects when they were applied.
+struct AppliedSupport {
+    state: SupportState,
+    at: Instant,
+    /// What was impossible.
+    problems: Vec<Problem>,
+}
+
+/// A steady cluster, and the version that this was observed for.
+struct Steady {
+    check: SteadyCheck,
+    versions: Versions,
+    since: Instant,
+    /// Whether the watch has yet to report the renewal of `status.observedTime`.
+    awaits_renewal: bool,
+}
+
+/// Versions before a reconciliation. While they are unchanged, so are the cluster's Kubernetes
+/// objects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Versions {
+    /// Resource version.
+    pub(super) version: Option<String>,
+    object_changes: u64,
+}
+
+#[derive(Default)]
+pub(super) struct ClusterCache(Mutex<HashMap<Key, CacheEntry>>);
+
+impl ClusterCache {
+    /// Number of known clusters.
+    pub(super) fn len(&self) -> usize {
+        locked(&self.0).len()
+    }
+
+    /// Removes all other clusters.
+    pub(super) fn retain(&self, found: &BTreeSet<Key>) {
+        locked(&self.0).retain(|key, _| found.contains(key));
+    }
+
+    pub(super) fn forget(&self, key: &Key) {
+        locked(&self.0).remove(key);
+    }
+
+    /// Records a change of a supporting object, possibly by the operator itself.
+    pub(super) fn support_object_changed(&self, key: &Key) {
+        if let Some(entry) = locked(&self.0).get_mut(key) {
+            entry.support_changes += 1;
+        }
+    }
+
+    /// Records a change of any object of the cluster.
+    pub(super) fn object_changed(&self, key: &Key) {
+        if let Some(entry) = locked(&self.0).get_mut(key) {
+            entry.object_changes += 1;
+        }
+    }
+
+    /// The current versions, taken before a reconciliation.
+    pub(super) fn versions(&self, key: &Key, version: Option<String>) -> Versions {
+        let mut all = locked(&self.0);
+        let object_changes = all.entry(key.clone()).or_default().object_changes;
+        Versions {
+            version,
+            object_changes,
+        }
+    }
+
+    /// Records whether the cluster was steady in a reconciliation that started at these versions.
+    pub(super) fn record_steady(&self, key: &Key, versions: Versions, check: Option<SteadyCheck>) {
+        if let Some(entry) = locked(&self.0).get_mut(key) {
+            entry.check = check.map(|check| Steady {
+                check,
+                versions,
+                since: Instant::now(),
+                awaits_renewal: false,
+            });
+        }
+    }
+
+    /// Keeps the quick check valid for the resource version that a renewal of `status.observedTime` has made.
+    pub(super) fn record_renewal(&self, key: &Key, version: Option<String>) {
+        if let Some(steady) = locked(&self.0)
+            .get_mut(key)
+            .and_then(|entry| entry.check.as_mut())
+        {
+            steady.versions.version = version;
+            steady.awaits_renewal = true;
+        }
+    }
+
+    /// Whether this reconcile was only triggered by that renewal. True at most once.
+    pub(super) fn take_renewal(&self, key: &Key) -> bool {
+        let mut all = locked(&self.0);
+        let steady = all.get_mut(key).and_then(|entry| entry.check.as_mut());
+        steady.is_some_and(|steady| std::mem::take(&mut steady.awaits_renewal))
+    }
+
+    /// The quick check of a steady cluster, if nothing changed since.
+    pub(super) fn steady_check(&self, key: &Key, now: &Versions) -> Option<SteadyCheck> {
+        let all = locked(&self.0);
+        let found = all.get(key)?.check.as_ref()?;
+        let holds = found.versions == *now && found.since.elapsed() < STEADY_AGE_MAX;
+        holds.then(|| found.check.clone())
+    }
+
+    /// What is impossible about the supporting objects. None if they have to be read again.
+    pub(super) fn support_problems(
+        &self,
+        key: &Key,
+        wanted: &SupportState,
+    ) -> Option<Vec<Problem>> {
+        let mut all = locked(&self.0);
+        let entry = all.entry(key.clone()).or_default();
+        let unchanged = entry.support_changes == entry.applied_changes;
+        let trusted = entry.support.as_ref().filter(|applied| {
+            let age_max = match applied.problems.is_empty() {
+                true => SUPPORT_AGE_MAX,
+                false => PROBLEM_AGE_MAX,
+            };
+            unchanged && applied.state == *wanted && applied.at.elapsed() < age_max
+        });
+        let problems = trusted.map(|applied| applied.problems.clone());
+        if problems.is_none() {
+            entry.applied_changes = entry.support_changes;
+        }
+        problems
+    }
+
+    pub(super) fn support_objects_applied(
+        &self,
+        key: &Key,
+        state: SupportState,
+        problems: Vec<Problem>,
+    ) {
+        if let Some(entry) = locked(&self.0).get_mut(key) {
+            entry.support = Some(AppliedSupport {
+                state,
+                at: Instant::now(),
+                problems,
+            });
+        }
+    }
+
+    /// The state in which all objects last had `spec.commonMetadata`.
+    pub(super) fn relabeled(&self, key: &Key) -> Option<RelabelState> {
+        locked(&self.0).get(key)?.relabeled.clone()
+    }
+
+    pub(super) fn record_relabeled(&self, key: &Key, state: Option<RelabelState>) {
+        locked(&self.0).entry(key.clone()).or_default().relabeled = state;
+    }
+
+    /// Records a step. Returns the time spent in it since the cluster last made progress.
+    pub(super) fn spent(&self, key: &Key, generation: Option<i64>, step: &Step) -> Duration {
+        let mut all = locked(&self.0);
+        let current = &mut all.entry(key.clone()).or_default().progress;
+        current.take_if(|(known, ..)| *known != generation);
+        let now = Instant::now();
+        let (_, progress, at) = current.get_or_insert((generation, Progress::default(), now));
+        progress.record(step, now - std::mem::replace(at, now))
+    }
+
+    /// Whether `status.operator` has changed since the last reconcile.
+    pub(super) fn is_new_writer(&self, key: &Key, writer: Option<&str>) -> bool {
+        let mut all = locked(&self.0);
+        let known = &mut all.entry(key.clone()).or_default().writer;
+        let before = known.replace(writer.map(str::to_owned));
+        before.is_some_and(|before| before.as_deref() != writer)
+    }
+
+    /// Records a write of the status, and what the API server stored of it.
+    pub(super) fn status_written(
+        &self,
+        key: &Key,
+        sent: ConsulClusterStatus,
+        stored: Option<&ConsulClusterStatus>,
+    ) {
+        let is_pruned = has_lists(&sent) && !stored.is_some_and(has_lists);
+        let pruned = is_pruned.then_some((sent.alarms, sent.remedies));
+        locked(&self.0).entry(key.clone()).or_default().pruned = pruned;
+    }
+
+    /// A stored status with the fields that an older CRD has pruned. Without them, each reconcile
+    /// would write the status again.
+    pub(super) fn with_pruned(
+        &self,
+        key: &Key,
+        mut stored: ConsulClusterStatus,
+    ) -> ConsulClusterStatus {
+        let pruned = locked(&self.0)
+            .get(key)
+            .and_then(|entry| entry.pruned.clone());
+        if let Some(lists) = pruned.filter(|_| !has_lists(&stored)) {
+            (stored.alarms, stored.remedies) = lists;
+        }
+        stored
+    }
+
+    /// Records the step. Returns how many times in a row it was planned before.
+    pub(super) fn planned(&self, key: &Key, step: &Step) -> u32 {
+        let mut all = locked(&self.0);
+        let entry = all.entry(key.clone()).or_default();
+        let repeated = match (&entry.last_step, step) {
+            // The numbers in a wait may change.
+            (Some(Step::Wait(_)), Step::Wait(_)) => true,
+            (Some(last_step), step) => last_step == step,
+            (None, _) => false,
+        };
+        entry.repeated = if repeated {
+            entry.repeated.saturating_add(1)
+        } else {
+            0
+        };
+        if *step == Step::Steady {
+            entry
+                .published
+                .retain(|(repeat, ..)| *repeat == Repeat::Never);
+        }
+        entry.last_step = Some(step.clone());
+        entry.reconciled_at = Some(Instant::now());
+        entry.repeated
+    }
+
+    /// Time since the last reconciliation, unless the cluster was steady, hibernated or stalled.
+    pub(super) fn since_last_step(&self, key: &Key) -> Option<Duration> {
+        let all = locked(&self.0);
+        let entry = all.get(key)?;
+        match entry.last_step.as_ref()? {
+            Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => None,
+            _ => entry.reconciled_at.map(|at| at.elapsed()),
+        }
+    }
+
+    pub(super) fn succeeded(&self, key: &Key) {
+        if let Some(entry) = locked(&self.0).get_mut(key) {
+            entry.failures = 0;
+        }
+    }
+
+    /// Records a failure. Returns the number of consecutive failures before it.
+    pub(super) fn failed(&self, key: &Key) -> u32 {
+        let mut all = locked(&self.0);
+        let entry = all.entry(key.clone()).or_default();
+        let before = entry.failures;
+        entry.failures = before.saturating_add(1);
+        // An incomplete update cannot be relied on.
+        entry.support = None;
+        entry.check = None;
+        before
+    }
+
+    /// Number of consecutive failures until now.
+    pub(super) fn failures(&self, key: &Key) -> u32 {
+        locked(&self.0).get(key).map_or(0, |entry| entry.failures)
+    }
+
+    /// Whether this Event was not published before.
+    pub(super) fn is_new_event(&self, key: &Key, repeat: Repeat, event: &ClusterEvent) -> bool {
+        let mut all = locked(&self.0);
+        let entry = all.entry(key.clone()).or_default();
+        if entry.published.len() >= EVENTS_MAX {
+            entry.published.clear();
+        }
+        let note = event.note.clone();
+        entry.published.insert((repeat, event.reason, note))
+    }
+}
+
+fn has_lists(status: &ConsulClusterStatus) -> bool {
+    !status.alarms.is_empty() || !status.remedies.is_empty()
+}

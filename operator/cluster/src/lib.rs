@@ -1,0 +1,246 @@
+//! The controller of `ConsulCluster`: reconciles clusters, publishes Events and handles errors.
+//!
+//! One reconciliation makes one observation and carries out one step. It never blocks to wait for a
+//! result but requeues the cluster, so no cluster delays another.
+
+mod cluster_cache;
+mod reconcile;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::StreamExt as _;
+use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
+use k8s_openapi::api::core::v1::{
+    ConfigMap, Namespace, ObjectReference, PersistentVolumeClaim, Pod, Service, ServiceAccount,
+};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::ApiResource;
+use kube::runtime::events::{Recorder, Reporter};
+use kube::{Client, Resource, ResourceExt as _};
+
+use operator_api::crd::{ConsulCluster, ConsulRestore};
+use operator_api::names;
+use operator_kube::agents::Agents;
+use operator_kube::events::{self, ClusterEvent};
+use operator_kube::{Error, Shared};
+use operator_plan::plan::Step;
+use operator_runtime::runner::{self, ObjectMetadata, Runner, Scope, dependents};
+use operator_runtime::{Context, Key, Metrics, Options, publish, requeue};
+
+use cluster_cache::{ClusterCache, Repeat};
+use reconcile::{reconcile_cluster, reconcile_if_changed};
+
+/// Maximum number of concurrent reconciliations. Each mostly waits for responses.
+const CONCURRENCY: u16 = 32;
+
+/// Reconciles clusters.
+pub struct Worker {
+    shared: Arc<Shared>,
+    recorder: Recorder,
+    cache: ClusterCache,
+    /// Name of this operator's pod.
+    identity: String,
+    metrics: Arc<Metrics>,
+}
+
+/// Runs until `shutdown` completes. `namespace` is the one to watch, None for all.
+pub async fn run(
+    worker: &Arc<Worker>,
+    namespace: Option<&str>,
+    shutdown: impl Future<Output = ()> + Clone + Send + 'static,
+) {
+    let scope = Scope::new(&worker.shared, namespace, &worker.metrics);
+    let mut runner = Runner::new(scope, ApiResource::erase::<ConsulCluster>(&()), CONCURRENCY);
+
+    // Supporting objects are only read again after a change.
+    let changes = |kind: &ApiResource, labels: &str, is_support: bool| {
+        let worker = Arc::clone(worker);
+        dependents(scope.watch(kind, labels), clusters_of).inspect(move |key| {
+            worker.cache.object_changed(key);
+            if is_support {
+                worker.cache.support_object_changed(key);
+            }
+        })
+    };
+    for (kind, is_support) in [
+        (ApiResource::erase::<Pod>(&()), false),
+        (ApiResource::erase::<StatefulSet>(&()), false),
+        (ApiResource::erase::<PersistentVolumeClaim>(&()), false),
+        (ApiResource::erase::<ConsulRestore>(&()), false),
+        (ApiResource::erase::<ConfigMap>(&()), true),
+        (ApiResource::erase::<Service>(&()), true),
+        (ApiResource::erase::<ServiceAccount>(&()), true),
+        (ApiResource::erase::<PodDisruptionBudget>(&()), true),
+        (ApiResource::erase::<NetworkPolicy>(&()), true),
+        (ApiResource::erase::<DaemonSet>(&()), true),
+    ] {
+        runner = runner.trigger(changes(&kind, &names::any(), is_support));
+    }
+    if namespace.is_none() {
+        runner = runner.trigger(changes(&ApiResource::erase::<Namespace>(&()), "", true));
+    }
+
+    let pruned = Arc::clone(worker);
+    let runner = runner.prune(move |clusters| {
+        pruned.cache.retain(clusters);
+        pruned.metrics.retain_clusters(clusters);
+    });
+    runner.run(shutdown, Arc::clone(worker), reconcile).await;
+}
+
+/// The cluster that an object belongs to, and those whose CA it has or asks for.
+fn clusters_of(object: &ObjectMetadata) -> Vec<Key> {
+    let cluster = |(key, value): (&String, &String)| {
+        if key == names::CLUSTER {
+            Some((object.namespace()?, value.clone()))
+        } else {
+            Some((value.clone(), key.strip_prefix(names::CA_OF)?.to_owned()))
+        }
+    };
+    object.labels().iter().filter_map(cluster).collect()
+}
+
+async fn reconcile(object: Arc<ObjectMetadata>, worker: Arc<Worker>) -> Option<Duration> {
+    let key = runner::key(&object);
+    worker.metrics.reconciles.inc();
+    if object.metadata.deletion_timestamp.is_some() {
+        // Kubernetes deletes the objects through their owner references, and volumes as the
+        // StatefulSet's retention policy says.
+        return None;
+    }
+    let started = Instant::now();
+    let result = reconcile_if_changed(&key, object.resource_version(), &worker).await;
+    worker.metrics.reconciled(started.elapsed());
+    match result {
+        Ok((step, pause)) => {
+            worker.metrics.step(&step);
+            worker.cache.succeeded(&key);
+            let known = i64::try_from(worker.cache.len()).unwrap_or(i64::MAX);
+            worker.metrics.clusters.set(known);
+            Some(pause)
+        }
+        Err(Error::Gone) => {
+            worker.cache.forget(&key);
+            worker.metrics.forget_cluster(&key);
+            None
+        }
+        Err(error) => {
+            worker.metrics.failed(&error);
+            if !error.is_passing() {
+                tracing::warn!(namespace = key.0, cluster = key.1, %error, "reconciliation failed");
+            }
+
+            let failures = worker.cache.failed(&key);
+            // What is impossible has an Event of its own.
+            if !matches!(error, Error::Impossible(_)) && error.is_reported(failures) {
+                let event = events::warning("Failed", error.to_string());
+                let reference = object.object_ref(&ApiResource::erase::<ConsulCluster>(&()));
+                worker.publish_once(&key, &reference, event).await;
+            }
+
+            let delay = if error.is_passing() {
+                requeue::passing(failures)
+            } else {
+                requeue::failed(failures)
+            };
+            tracing::debug!(namespace = key.0, cluster = key.1, %error, ?delay, "requeued");
+            Some(delay.max(error.retry_after()))
+        }
+    }
+}
+
+impl Worker {
+    /// Creates a worker without sending anything.
+    pub fn new(client: Client, options: Options, metrics: Arc<Metrics>) -> Self {
+        let agents = Agents::new(client.clone(), options.reach);
+        Worker::with_agents(client, agents, options, metrics)
+    }
+
+    /// As [`Worker::new`], with this client of the agents.
+    pub fn with_agents(
+        client: Client,
+        agents: Agents,
+        options: Options,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        let reporter = Reporter {
+            controller: names::MANAGER.to_owned(),
+            instance: Some(options.identity.clone()),
+        };
+        Worker {
+            shared: Arc::new(Shared {
+                client: client.clone(),
+                agents,
+                image: options.image,
+                watches_all_namespaces: options.namespace.is_none(),
+                leads: options.leads,
+                clock: Box::new(Timestamp::now),
+            }),
+            recorder: Recorder::new(client, reporter),
+            cache: ClusterCache::default(),
+            identity: options.identity,
+            metrics,
+        }
+    }
+
+    /// Replaces the system's clock.
+    ///
+    /// # Panics
+    /// If the worker is already in use.
+    pub fn with_clock(mut self, clock: impl Fn() -> Timestamp + Send + Sync + 'static) -> Self {
+        Arc::get_mut(&mut self.shared).expect("a new worker").clock = Box::new(clock);
+        self
+    }
+
+    /// What this worker shares with the other controllers.
+    pub fn context(&self) -> Context {
+        Context {
+            shared: Arc::clone(&self.shared),
+            recorder: self.recorder.clone(),
+            metrics: Arc::clone(&self.metrics),
+        }
+    }
+
+    /// Reconciles one cluster once. Returns the step and the delay before the next reconciliation.
+    ///
+    /// # Errors
+    /// Why it failed; retrying is safe.
+    pub async fn reconcile(&self, namespace: &str, name: &str) -> Result<(Step, Duration), Error> {
+        let key = (namespace.to_owned(), name.to_owned());
+        reconcile_cluster(&key, self.cache.versions(&key, None), self).await
+    }
+
+    /// Reconciles one cluster, with a quick check if it was steady at that resource version.
+    ///
+    /// # Errors
+    /// As for [`Worker::reconcile`].
+    pub async fn reconcile_if_changed(
+        &self,
+        namespace: &str,
+        name: &str,
+        version: Option<String>,
+    ) -> Result<(Step, Duration), Error> {
+        reconcile_if_changed(&(namespace.to_owned(), name.to_owned()), version, self).await
+    }
+
+    /// Reports a change of a supporting object, which is then read again.
+    pub fn support_object_changed(&self, namespace: &str, name: &str) {
+        let key = (namespace.to_owned(), name.to_owned());
+        self.cache.object_changed(&key);
+        self.cache.support_object_changed(&key);
+    }
+
+    /// Publishes an Event unless it was published recently.
+    async fn publish_once(&self, key: &Key, reference: &ObjectReference, event: ClusterEvent) {
+        if self.cache.is_new_event(key, Repeat::AfterSteady, &event) {
+            self.publish(reference, &event).await;
+        }
+    }
+
+    async fn publish(&self, reference: &ObjectReference, event: &ClusterEvent) {
+        publish(&self.recorder, reference, event).await;
+    }
+}

@@ -1,0 +1,313 @@
+//! One reconcile of a cluster: observe, plan, apply, and report in the status and in Events.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, FutureExt as _};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::{Resource as _, ResourceExt as _};
+
+use super::Worker;
+use super::cluster_cache::{Repeat, Versions};
+use operator_api::crd::ConsulClusterStatus;
+use operator_driver::Driver as _;
+use operator_kube::{Error, Kube, SecurityOutcome, events};
+use operator_plan::observe::Observed;
+use operator_plan::plan::{STEPS_PER_OBSERVATION_MAX, Stall, Step, after_refusal, overdue};
+use operator_runtime::{Key, requeue};
+
+/// Age at which a full reconcile writes an unchanged status. A steady cluster has one every ten minutes.
+const STATUS_AGE_MAX: Duration = Duration::from_secs(180);
+
+/// The last step of a reconcile.
+struct Attempt {
+    /// What it was planned from.
+    observed: Observed,
+    step: Step,
+    applied: Result<SecurityOutcome, Error>,
+}
+
+/// Reconciles a cluster, with a quick check if it was steady before.
+pub(super) async fn reconcile_if_changed(
+    key: &Key,
+    version: Option<String>,
+    worker: &Worker,
+) -> Result<(Step, Duration), Error> {
+    let versions = worker.cache.versions(key, version);
+    if let Some(steady_check) = worker.cache.steady_check(key, &versions)
+        && (worker.cache.take_renewal(key)
+            || steady_check.is_unchanged(&worker.shared.agents).await)
+    {
+        return Ok((Step::Steady, requeue::after(&Step::Steady, 0)));
+    }
+    reconcile_cluster(key, versions, worker).await
+}
+
+/// Observes a cluster, plans, carries out one step and updates the status.
+///
+/// On the heap, like the other parts of a reconcile: as a part of its caller, this future would take most of
+/// a thread's stack in a debug build.
+pub(super) fn reconcile_cluster<'a>(
+    key: &'a Key,
+    versions: Versions,
+    worker: &'a Worker,
+) -> BoxFuture<'a, Result<(Step, Duration), Error>> {
+    async move {
+        let since_last = worker.cache.since_last_step(key);
+        let mut driver = Kube::new(Arc::clone(&worker.shared), &key.0, &key.1).await?;
+        let mut observed = driver.observe().await?;
+        let before = driver.stored_status().cloned();
+        let reference = driver.cluster().object_ref(&());
+        for event in events::evidence(driver.desired(), &observed) {
+            worker.publish_once(key, &reference, event).await;
+        }
+
+        let writer = before.as_ref().and_then(|status| status.operator.as_deref());
+        if worker.cache.is_new_writer(key, writer)
+            && let Some(other) = writer.filter(|writer| *writer != worker.identity)
+        {
+            let event = events::second_operator(other, &worker.identity);
+            tracing::warn!(namespace = key.0, cluster = key.1, "{}", event.note);
+            worker.publish_once(key, &reference, event).await;
+        }
+
+        let mut steps = 0;
+        let attempt = loop {
+            let step = driver.plan(&observed);
+            tracing::debug!(namespace = key.0, cluster = key.1, %step, "planned");
+            steps += 1;
+            if let (Some(pause), 1, false) = (since_last, steps, matches!(step, Step::Wait(_))) {
+                worker.metrics.waited.inc_by(pause.as_secs_f64());
+            }
+            let applied = announce(&mut driver, &observed, &step, worker, key).await;
+            let next = (applied.as_ref().err())
+                .and_then(|error| error.for_planner(worker.cache.failures(key)))
+                .and_then(|refusal| after_refusal(&observed, &step, &refusal))
+                .filter(|_| steps < STEPS_PER_OBSERVATION_MAX);
+            if let Err(Error::Impossible(problem)) = &applied {
+                match (&step, &next) {
+                    // The step that takes its place does what the spec asks for, or says why not.
+                    (Step::Resize { .. } | Step::CheckImage { .. } | Step::CheckConfig { .. }, Some(_)) => {
+                        tracing::info!(namespace = key.0, cluster = key.1, %problem, "cannot {step}");
+                    }
+                    _ => driver.add_problems([(**problem).clone()]),
+                }
+            }
+            match next {
+                Some(next) => observed = next,
+                None => break Attempt { observed, step, applied },
+            }
+        };
+
+        // Also after a failed step, which admission may have refused for a missing label.
+        let relabeled = relabel(&mut driver, worker, key).boxed().await;
+
+        let planned_version = driver.cluster().resource_version();
+        let is_settled = report(&mut driver, before, &attempt, worker, key).await?;
+        let (step, security_delay) = (attempt.step, attempt.applied?.requeue_after);
+        relabeled?;
+        let has_problems = !driver.problems().is_empty();
+        let rests = is_settled && !has_problems && security_delay.is_none();
+        let steady_check = (step == Step::Steady && rests).then(|| driver.steady_check().cloned());
+        let version = driver.cluster().resource_version();
+        let is_own_write = versions.version == planned_version && version != planned_version;
+        worker
+            .cache
+            .record_steady(key, versions, steady_check.flatten());
+        if is_own_write {
+            worker.cache.record_renewal(key, version);
+        }
+        let same = worker.cache.planned(key, &step);
+        let mut pause = security_delay.unwrap_or_else(|| requeue::after(&step, same));
+        if attempt.observed.rollout.trials.values().any(|trial| trial.open_turns().next().is_some()) {
+            pause = requeue::in_trial(pause);
+        }
+        if has_problems {
+            pause = requeue::with_problems(pause);
+        }
+        Ok((step, pause))
+    }
+    .boxed()
+}
+
+/// Gives existing objects a changed `spec.commonMetadata`.
+async fn relabel(driver: &mut Kube, worker: &Worker, key: &Key) -> Result<(), Error> {
+    if driver.may_change() {
+        let state = driver.relabel(worker.cache.relabeled(key)).await?;
+        worker.cache.record_relabeled(key, state);
+    }
+    Ok(())
+}
+
+/// Updates status, metrics and Events. Returns whether the status was current except for its time, and neither a
+/// restore nor the deletion protection is awaited.
+fn report<'a>(
+    driver: &'a mut Kube,
+    before: Option<ConsulClusterStatus>,
+    Attempt {
+        observed,
+        step,
+        applied,
+    }: &'a Attempt,
+    worker: &'a Worker,
+    key: &'a Key,
+) -> BoxFuture<'a, Result<bool, Error>> {
+    async move {
+        let reference = driver.cluster().object_ref(&());
+        for event in [driver.rebuild_event(), events::exposure(driver.cluster())]
+            .into_iter()
+            .flatten()
+        {
+            worker.publish_once(key, &reference, event).await;
+        }
+        for event in driver.pod_warnings(driver.now()) {
+            if worker.cache.is_new_event(key, Repeat::Never, &event) {
+                worker.publish(&reference, &event).await;
+            }
+        }
+        let unfinished = driver.unfinished().filter(|_| *step == Step::Steady);
+        let step = &unfinished.map_or_else(|| step.clone(), Step::Wait);
+        let spent = worker
+            .cache
+            .spent(key, driver.cluster().metadata.generation, step);
+        // Rejected steps are reported; all other errors are expected to pass.
+        let shown = match applied {
+            Err(error) if error.is_reported(worker.cache.failures(key)) => {
+                Step::Stalled(Stall::refused(step, error.to_string()))
+            }
+            // The cluster is not Ready for a spec whose objects may be missing.
+            Err(_) if *step == Step::Steady && !driver.has_tried_all_objects() => return Ok(false),
+            _ => overdue(step, spent, observed).map_or_else(|| step.clone(), Step::Stalled),
+        };
+        let mut status = driver.status(observed, &shown, driver.now());
+        let restoring = driver.reconcile_initial_restore(&mut status).await?;
+        driver.add_problem_status(&mut status);
+        let is_protected = driver
+            .add_protection_status(&mut status, &shown)
+            .boxed()
+            .await;
+        if let Ok(security) = applied {
+            driver.add_security_status(&mut status, security.message.clone());
+        } else if matches!(shown, Step::Stalled(_))
+            && let Some(waiting) = driver.upkeep(observed).waiting_rotations(&[])
+        {
+            driver.add_security_status(&mut status, Some(waiting));
+        }
+        worker
+            .metrics
+            .cluster(key, driver.cluster().spec.servers, &status);
+        let with_pruned = |stored| worker.cache.with_pruned(key, stored);
+        let before = before.map(with_pruned);
+        let stored = driver.stored_status().cloned().map(with_pruned);
+        let mut news = events::status_changes(before.as_ref(), &status);
+        news.extend(events::problems(before.as_ref(), driver.problems()));
+        for event in news {
+            worker.publish(&reference, &event).await;
+        }
+        let now = driver.now();
+        let is_old = match &status.observed_time {
+            Some(at) => now.duration_since(at.0).unsigned_abs() > STATUS_AGE_MAX,
+            // An older CRD drops the field.
+            None => status.operator.as_ref() != Some(&worker.identity),
+        };
+        let changed = is_changed(stored.as_ref(), &status);
+        if changed || is_old {
+            status.observed_time = Some(Time(now));
+            status.operator = Some(worker.identity.clone());
+            driver.write_status(status.clone()).await?;
+            worker
+                .cache
+                .status_written(key, status, driver.stored_status());
+            worker.metrics.status_writes.inc();
+        }
+        Ok(!changed && !restoring && is_protected)
+    }
+    .boxed()
+}
+
+/// Publishes the Event of a step and carries it out.
+fn announce<'a>(
+    driver: &'a mut Kube,
+    observed: &'a Observed,
+    step: &'a Step,
+    worker: &'a Worker,
+    key: &'a Key,
+) -> BoxFuture<'a, Result<SecurityOutcome, Error>> {
+    async move {
+        let reference = driver.cluster().object_ref(&());
+        let event = events::step(step, observed);
+        // What may be impossible is tried again and again, and only announced when it is not.
+        let is_late = matches!(
+            step,
+            Step::StartClients(_) | Step::StopClient { .. } | Step::Resize { .. }
+        );
+        if let (Some(event), false) = (&event, is_late) {
+            worker.publish_once(key, &reference, event.clone()).await;
+        }
+        let applied = carry_out(driver, observed, step, worker, key).await;
+        if let (Some(event), true, Ok(_)) = (event, is_late, &applied) {
+            worker.publish_once(key, &reference, event).await;
+        }
+        applied
+    }
+    .boxed()
+}
+
+fn carry_out<'a>(
+    driver: &'a mut Kube,
+    observed: &'a Observed,
+    step: &'a Step,
+    worker: &'a Worker,
+    key: &'a Key,
+) -> BoxFuture<'a, Result<SecurityOutcome, Error>> {
+    async move {
+        if driver.may_change() {
+            driver.store_rebuilt_secrets().await?;
+            Box::pin(driver.apply_revisions(observed)).await?;
+            let support_state = driver.support_state(observed, step);
+            let bootstrapped = support_state.bootstrapped;
+            let problems = match worker.cache.support_problems(key, &support_state) {
+                Some(known) => known,
+                None => {
+                    let found = driver.apply_support_objects(&support_state).await?;
+                    let cache = &worker.cache;
+                    cache.support_objects_applied(key, support_state, found.clone());
+                    found
+                }
+            };
+            let found = driver
+                .apply_workloads(observed, bootstrapped, &problems)
+                .await?;
+            driver.add_problems(problems.into_iter().chain(found));
+            // Also what an earlier step of this reconcile has found.
+            let mut known = driver.problems().iter();
+            if let Some(problem) = known.find(|problem| problem.blocks.holds(step)) {
+                return Err(Error::Impossible(Box::new(problem.clone())));
+            }
+        }
+        driver.apply(step).await?;
+        if !matches!(
+            step,
+            Step::Wait(_) | Step::Steady | Step::Hibernated { .. } | Step::Stalled(_)
+        ) {
+            let why = operator_plan::plan::explain(step);
+            tracing::info!(namespace = key.0, cluster = key.1, why, "{step}");
+        }
+        driver.apply_upkeep(observed, step).await
+    }
+    .boxed()
+}
+
+/// Whether the status should be written. Log indexes alone are no reason, or a busy cluster would
+/// cause constant writes.
+fn is_changed(before: Option<&ConsulClusterStatus>, after: &ConsulClusterStatus) -> bool {
+    let without_indexes = |status: &ConsulClusterStatus| {
+        let mut status = status.clone();
+        status.last_log_index = None;
+        for member in &mut status.members {
+            member.last_log_index = None;
+        }
+        status
+    };
+    before.map(without_indexes) != Some(without_indexes(after))
+}

@@ -1,0 +1,57 @@
+//! Remembers what many looks need, so that a thousand resources do not read it a thousand times.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+use k8s_openapi::jiff::Timestamp;
+
+use operator_runtime::{Key, locked};
+
+/// How long a value is used. What a decision misses meanwhile is seen by the next look.
+const AGE_SECONDS_MAX: i64 = 15;
+
+/// Values by namespace and name, for a short time.
+pub(super) struct Recent<V>(Mutex<HashMap<Key, (Timestamp, Arc<V>)>>);
+
+impl<V> Default for Recent<V> {
+    fn default() -> Self {
+        Recent(Mutex::default())
+    }
+}
+
+fn is_recent(since: Timestamp, now: Timestamp) -> bool {
+    now.as_second().saturating_sub(since.as_second()) < AGE_SECONDS_MAX
+}
+
+impl<V> Recent<V> {
+    pub(super) fn get(&self, namespace: &str, name: &str, now: Timestamp) -> Option<Arc<V>> {
+        let all = locked(&self.0);
+        let (since, value) = all.get(&(namespace.to_owned(), name.to_owned()))?;
+        is_recent(*since, now).then(|| Arc::clone(value))
+    }
+
+    /// Remembers a value, and forgets old ones.
+    pub(super) fn insert(&self, namespace: &str, name: &str, now: Timestamp, value: V) -> Arc<V> {
+        let value = Arc::new(value);
+        let mut all = locked(&self.0);
+        all.retain(|_, (since, _)| is_recent(*since, now));
+        let key = (namespace.to_owned(), name.to_owned());
+        all.insert(key, (now, Arc::clone(&value)));
+        value
+    }
+
+    /// Forgets a value unless it was read in the current second.
+    pub(super) fn expire(&self, namespace: &str, name: &str, now: Timestamp) {
+        let (mut all, key) = (locked(&self.0), (namespace.to_owned(), name.to_owned()));
+        if all
+            .get(&key)
+            .is_some_and(|(since, _)| since.as_second() < now.as_second())
+        {
+            all.remove(&key);
+        }
+    }
+
+    pub(super) fn forget(&self, namespace: &str, name: &str) {
+        locked(&self.0).remove(&(namespace.to_owned(), name.to_owned()));
+    }
+}

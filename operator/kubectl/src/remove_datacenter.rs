@@ -1,0 +1,161 @@
+//! `kubectl consulcluster remove-datacenter`: removes what a deleted secondary datacenter has left in the primary.
+
+use anyhow::bail;
+use clap::Args as ClapArgs;
+use http::Method;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use serde_json::Value;
+
+use super::access::AclApi;
+use super::federation_secret::datacenter_name;
+use super::read::KubeContext;
+use operator_plan::security::federation::{Record, policy_name};
+use operator_plan::security::{AGENT_TOKEN, DNS_TOKEN, OPERATOR_TOKEN, accessor_in};
+
+/// Serf's number for a member that is alive.
+const ALIVE: u64 = 1;
+
+/// Arguments of `remove-datacenter`.
+#[derive(Debug, ClapArgs)]
+pub(super) struct RemoveArgs {
+    /// Name of the primary's ConsulCluster; optional if the namespace has only one
+    cluster: Option<String>,
+    /// Name of the secondary datacenter, whose ConsulCluster was deleted
+    #[arg(long, value_parser = datacenter_name)]
+    datacenter: String,
+}
+
+/// Runs `remove-datacenter`. Safe to repeat.
+pub(super) async fn run(context: &KubeContext, args: &RemoveArgs) -> anyhow::Result<()> {
+    let cluster = context.cluster(args.cluster.as_deref()).await?;
+    let (name, removed) = (cluster.name_any(), args.datacenter.as_str());
+    if let Some(primary) = cluster.spec.secondary_of() {
+        bail!("\"{name}\" is a secondary datacenter: run this for the ConsulCluster of {primary}");
+    }
+    if removed == cluster.spec.agent_datacenter() {
+        bail!(
+            "{removed} is the primary datacenter: --datacenter needs the name of a secondary one"
+        );
+    }
+    let api = AclApi::new(context, &cluster).await?;
+    let members = api.call_agent(Method::GET, "members?wan=1").await?;
+    let members: Value = serde_json::from_str(&members)?;
+    let members: Vec<_> = items(&members)
+        .filter(|one| one["Tags"]["dc"] == removed)
+        .collect();
+    if let Some(alive) = members.iter().find(|one| one["Status"] == ALIVE) {
+        bail!(
+            "{} is alive: delete the ConsulCluster of {removed} first, and wait until gossip has noticed, which takes up to two minutes",
+            text(alive, "Name")
+        );
+    }
+    let tokens = api.call(Method::GET, "tokens", None).await?;
+    let tokens: Vec<_> = items(&tokens)
+        .filter(|token| is_of(token, removed))
+        .collect();
+    let policies = api.call(Method::GET, "policies", None).await?;
+    let record = Record::listed(&policies).find(|(datacenter, _)| *datacenter == removed);
+    if members.is_empty() && tokens.is_empty() && record.is_none() {
+        bail!("\"{name}\" knows no datacenter {removed}");
+    }
+    for member in &members {
+        let member = agent_client::escape_path(text(member, "Name"));
+        api.call_agent(Method::PUT, &format!("force-leave/{member}?wan=1&prune=1"))
+            .await?;
+    }
+    for token in &tokens {
+        let id = agent_client::escape_path(text(token, "AccessorID"));
+        api.call(Method::DELETE, &format!("token/{id}"), None)
+            .await?;
+    }
+    if let Some((_, id)) = record {
+        let id = agent_client::escape_path(id);
+        api.call(Method::DELETE, &format!("policy/{id}"), None)
+            .await?;
+    }
+    let (servers, tokens) = (members.len(), tokens.len());
+    let rotation = rotation_command(&name, &context.namespace, Timestamp::now());
+    crate::print(&format!(
+        "removed datacenter {removed}: servers {servers}, tokens {tokens}; its CA is no longer trusted\n\
+         It had the gossip key, and certificates of the primary's CA. To replace both, run:\n  \
+         {rotation}\n\
+         If you no longer trust it, also replace all global tokens: it had a copy of each.\n"
+    ))
+}
+
+/// Only a new value of an annotation starts a rotation, and the same datacenter may have been removed before.
+fn rotation_command(name: &str, namespace: &str, now: Timestamp) -> String {
+    let value = now.as_second();
+    format!(
+        "kubectl annotate --overwrite consulcluster {name} --namespace {namespace} consulcluster.dev/rotate-gossip-key={value} consulcluster.dev/rotate-authority={value}"
+    )
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn text<'a>(object: &'a Value, field: &str) -> &'a str {
+    object[field].as_str().unwrap_or_default()
+}
+
+/// Whether an operator or `federation-secret` has created the token for this datacenter.
+fn is_of(token: &Value, datacenter: &str) -> bool {
+    let policies: Vec<_> = items(&token["Policies"])
+        .map(|one| text(one, "Name"))
+        .collect();
+    policies == [policy_name(datacenter).as_str()]
+        || token["AccessorID"] == accessor_in(datacenter, text(token, "SecretID"))
+        || legacy_owner(text(token, "Description")) == Some(datacenter)
+}
+
+/// The datacenter of a token from before 0.5.0, which only its description records.
+fn legacy_owner(description: &str) -> Option<&str> {
+    let (purpose, datacenter) = description.rsplit_once(" in datacenter ")?;
+    let is_management = purpose
+        .rsplit_once(' ')
+        .is_some_and(|(start, _)| start == OPERATOR_TOKEN);
+    (is_management || [AGENT_TOKEN, DNS_TOKEN].contains(&purpose)).then_some(datacenter)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn each_removal_requests_a_new_rotation() {
+        let at = |now| rotation_command("c", "prod", now);
+        assert_ne!(at(Timestamp::UNIX_EPOCH), at(Timestamp::MAX));
+    }
+
+    #[test]
+    fn tokens_are_found_whatever_their_description() {
+        for token in [
+            json!({"AccessorID": accessor_in("west", "s"), "SecretID": "s"}),
+            json!({"Policies": [{"Name": policy_name("west")}]}),
+        ] {
+            assert!(is_of(&token, "west") && !is_of(&token, "north"), "{token}");
+        }
+    }
+
+    #[test]
+    fn tokens_of_users_and_of_other_datacenters_stay() {
+        for (description, is_removed) in [
+            ("Operator of ConsulCluster prod/c in datacenter west", true),
+            ("Agents of this cluster answer DNS in datacenter west", true),
+            ("Agents of this cluster answer DNS", false),
+            (
+                "Agents of this cluster answer DNS in datacenter northwest",
+                false,
+            ),
+            ("Replication to S3 in datacenter west", false),
+            ("Billing in datacenter west", false),
+        ] {
+            let token = json!({"Description": description});
+            assert_eq!(is_of(&token, "west"), is_removed, "{description}");
+        }
+    }
+}

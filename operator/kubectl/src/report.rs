@@ -1,0 +1,165 @@
+//! `report`: collects what helps to understand a problem into one file, without secrets.
+//!
+//! It has the rights of the user. What they may not read is named in the report.
+
+mod agents;
+mod archive;
+mod collect;
+mod logs;
+mod objects;
+mod operator;
+mod redact;
+#[cfg(test)]
+mod tests;
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, IsTerminal as _, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use agent_types::duration::GoDuration;
+use anyhow::{Context as _, bail};
+use clap::Args as ClapArgs;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+
+use super::read::KubeContext;
+use archive::Archive;
+use collect::Collector;
+
+/// Time limit for everything except `--duration`.
+const TIME_MAX: Duration = Duration::from_secs(600);
+
+/// Arguments of `report`.
+#[derive(Debug, ClapArgs)]
+pub(super) struct ReportArgs {
+    /// Name of the ConsulCluster; optional if the namespace has only one
+    cluster: Option<String>,
+    /// File to write, or - for standard output [default: consulcluster-NAMESPACE-NAME-TIME.tar.gz]
+    #[arg(long, short)]
+    output: Option<PathBuf>,
+    /// Also record the servers' debug logs and metrics for this duration, for example 30s
+    #[arg(long, default_value = "0s")]
+    duration: GoDuration,
+    /// Namespace of the operator [default: found by its label]
+    #[arg(long)]
+    operator_namespace: Option<String>,
+}
+
+/// Runs `report`.
+pub(super) async fn run(context: &KubeContext, args: &ReportArgs) -> anyhow::Result<()> {
+    let cluster = context.cluster(args.cluster.as_deref()).await?;
+    let now = Timestamp::now();
+    let name = format!(
+        "consulcluster-{}-{}-{}",
+        context.namespace,
+        cluster.name_any(),
+        now.strftime("%Y%m%d-%H%M%S")
+    );
+    let default = || PathBuf::from(format!("{name}.tar.gz"));
+    let path = args.output.clone().unwrap_or_else(default);
+    let cannot_write = || format!("cannot write {}", path.display());
+    let to_stdout = path == Path::new("-");
+    let out: Box<dyn Write> = match to_stdout {
+        true if io::stdout().is_terminal() => {
+            bail!("the report is a binary file: redirect the output, or name a file with --output")
+        }
+        true => Box::new(io::stdout()),
+        false => Box::new(create(&path).with_context(cannot_write)?),
+    };
+    let archive = Archive::new(out, name, u64::try_from(now.as_second()).unwrap_or(0));
+    let collector = Collector::new(context, &cluster, archive);
+    let gaps = write(collector, args, now).await;
+    // A part of an archive cannot be opened.
+    if gaps.is_err() && !to_stdout && path.is_file() {
+        let _ = std::fs::remove_file(&path);
+    }
+    for gap in gaps.with_context(cannot_write)? {
+        eprintln!("missing from the report: {gap}");
+    }
+    match to_stdout {
+        true => Ok(()),
+        false => crate::print(&format!("{}\n", path.display())),
+    }
+}
+
+/// Only the user may read the file, until they pass it on.
+fn create(path: &Path) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    options.open(path)
+}
+
+/// Collects the report and completes the archive. Returns what is missing in it.
+async fn write(
+    mut collector: Collector<'_>,
+    args: &ReportArgs,
+    now: Timestamp,
+) -> io::Result<Vec<String>> {
+    let GoDuration(recorded) = args.duration;
+    let early_end = tokio::select! {
+        collected = collector.collect(recorded, args.operator_namespace.as_deref()) => {
+            collected?;
+            None
+        }
+        _ = tokio::signal::ctrl_c() => Some("everything after the interruption".to_owned()),
+        () = tokio::time::sleep(TIME_MAX.saturating_add(recorded)) => {
+            Some(format!("everything after {} minutes", TIME_MAX.as_secs() / 60))
+        }
+    };
+    collector.gaps.extend(early_end);
+    // An API server or agent may repeat a part of the request.
+    let redact = |gap: &String| collector.redactor.text(gap);
+    let gaps: Vec<String> = collector.gaps.iter().map(redact).collect();
+    let readme = readme(&collector, &gaps, now);
+    collector.archive.add("README.txt", &readme)?;
+    collector.archive.finish()?;
+    Ok(gaps)
+}
+
+fn readme(collector: &Collector<'_>, gaps: &[String], now: Timestamp) -> String {
+    let namespace = &collector.context.namespace;
+    let name = collector.cluster.name_any();
+    let operators: Vec<_> = collector.operator_images.iter().cloned().collect();
+    let operators = match operators.as_slice() {
+        [] => "not found".to_owned(),
+        images => images.join(", "),
+    };
+    let mut text = format!(
+        "Report on ConsulCluster {name} in namespace {namespace}
+
+time      {now:.0}
+plugin    {}
+operator  {operators}
+
+status.txt   output of `kubectl consulcluster status`
+objects/     Kubernetes objects of the cluster, their Events, nodes and storage classes
+agents/      API responses of the servers, as `agent debug` collects them
+logs/        logs of all containers; .previous.log is from before the last restart
+operator/    the operator's pods and logs, which may mention other clusters
+
+Secrets were left out. {} replaces tokens, keys, passwords and similar values. Secrets are listed
+by name, version and size only. Names, addresses and labels are not changed: review the
+files before you publish them.
+",
+        env!("CARGO_PKG_VERSION"),
+        redact::REDACTED,
+    );
+    if !gaps.is_empty() {
+        text.push_str("\nMissing:\n");
+    }
+    for gap in gaps {
+        text.push_str(&format!("- {gap}\n"));
+    }
+    text
+}
+
+/// What the API server or an agent said about an error.
+fn reason(error: &kube::Error) -> String {
+    match error {
+        kube::Error::Api(status) if !status.message.is_empty() => status.message.clone(),
+        kube::Error::Api(status) => format!("status {}", status.code),
+        other => agent_client::with_causes(other),
+    }
+}

@@ -1,0 +1,292 @@
+//! Sub-commands for one server: `transfer-leader` and `replace`. They ask the servers themselves, and not the status, so
+//! they are safe while no operator runs.
+
+use anyhow::{Context as _, anyhow, bail};
+use clap::Args as ClapArgs;
+use http::Method;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use tokio::time::{Instant, timeout_at};
+
+use super::access;
+use super::read::KubeContext;
+use operator_api::crd::ConsulCluster;
+use operator_api::names;
+use operator_kube::agents::{Agents, Reach, Target, transfer_path};
+use operator_kube::stop_lock::{self, Holder};
+use operator_kube::{Error, delete_params, running};
+use operator_plan::observe::{Agent, Observed, Process};
+use operator_plan::plan::safety::{StopMode, may_stop};
+use operator_plan::plan::{ClusterState, Desired, Slot};
+
+/// Arguments of `transfer-leader`.
+#[derive(Debug, ClapArgs)]
+pub(super) struct TransferArgs {
+    /// Name of the ConsulCluster; optional if the namespace has only one
+    cluster: Option<String>,
+    /// The next leader, by pod name or ordinal [default: the first caught-up voter]
+    #[arg(long)]
+    to: Option<String>,
+}
+
+/// Arguments of `replace`.
+#[derive(Debug, ClapArgs)]
+pub struct ReplaceArgs {
+    /// Name of the ConsulCluster; optional if the namespace has only one
+    pub cluster: Option<String>,
+    /// The server, by pod name or ordinal
+    #[arg(long)]
+    pub server: String,
+    /// Also delete its volume, so that it starts empty, on any node, and gets all data from the leader
+    #[arg(long)]
+    pub delete_volume: bool,
+}
+
+/// The servers of a cluster, and what they answer now.
+struct Servers {
+    cluster: ConsulCluster,
+    pods: Vec<Pod>,
+    targets: Vec<Target>,
+    agents: Agents,
+    desired: Desired,
+    observed: Observed,
+}
+
+/// Runs `transfer-leader`.
+pub(super) async fn transfer_leader(
+    context: &KubeContext,
+    args: &TransferArgs,
+) -> anyhow::Result<()> {
+    let servers = Servers::ask(context, context.cluster(args.cluster.as_deref()).await?).await?;
+    let to = args.to.as_deref().map(|to| servers.find(to)).transpose()?;
+    crate::print(&servers.transfer(to.map(|(_, slot)| slot)).await?)
+}
+
+/// Runs `replace`.
+pub(super) async fn replace(context: &KubeContext, args: &ReplaceArgs) -> anyhow::Result<()> {
+    crate::print(&replace_server(context.client.clone(), &context.namespace, args).await?)
+}
+
+/// Replaces one server, and returns the text for the user.
+///
+/// # Errors
+/// The cluster cannot spare the server now, or a request failed.
+pub async fn replace_server(
+    client: kube::Client,
+    namespace: &str,
+    args: &ReplaceArgs,
+) -> anyhow::Result<String> {
+    let context = &KubeContext {
+        client,
+        namespace: namespace.to_owned(),
+        name: None,
+    };
+    let cluster = context.cluster(args.cluster.as_deref()).await?;
+    let sets = context.api::<StatefulSet>();
+    let set = names::server(&cluster.name_any());
+    let set = sets
+        .get(&set)
+        .await
+        .with_context(|| format!("cannot read StatefulSet {set}"))?;
+    let servers = Servers::ask(context, cluster).await?;
+    let (own, state) = (servers.cluster.name_any(), servers.state());
+    let (number, slot) = servers.find(&args.server)?;
+    let name = names::server_pod(&own, number);
+    let pod = servers.pods.iter().find(|pod| pod.name_any() == name);
+    let pod = pod.with_context(|| {
+        format!("there is no pod {name}: see kubectl consulcluster status {own}")
+    })?;
+    let loses_data = args.delete_volume || servers.cluster.spec.ephemeral;
+    check_replaceable(&state, slot, loses_data)?;
+    let claim = if args.delete_volume {
+        Some(servers.spare_claim(context, number).await?)
+    } else {
+        None
+    };
+
+    let locked = match stop_lock::acquire(&sets, &set, &servers.pods, pod, Holder::Plugin).await {
+        Err(Error::Changed(why)) => {
+            bail!("{name} is not replaced, because {why}: try again when the cluster is Ready")
+        }
+        other => other.context("cannot record the replacement on the StatefulSet")?,
+    };
+    let deadline = Instant::now() + stop_lock::HOLD_TIME_MAX;
+    let mut text = String::new();
+    if state.leader.is_some_and(|leader| leader.slot == slot) && state.voters() > 1 {
+        let transferred = servers.transfer(None).await;
+        if transferred.is_err()
+            && let Err(error) = stop_lock::release(&sets, &locked).await
+        {
+            tracing::debug!(%error, "the lock is left to expire");
+        }
+        text = transferred?;
+    }
+    let deleted = timeout_at(deadline, delete(context, pod, claim.as_ref())).await;
+    deleted.with_context(|| {
+        format!("{name} may not have been deleted: see kubectl consulcluster status {own}")
+    })??;
+    let volume = if loses_data { "an empty" } else { "its" };
+    Ok(format!(
+        "{text}{name} restarts with {volume} volume; follow with `kubectl consulcluster status {own} --watch`\n"
+    ))
+}
+
+/// Deletes the claim first, which Kubernetes keeps until its pod is gone.
+async fn delete(
+    context: &KubeContext,
+    pod: &Pod,
+    claim: Option<&PersistentVolumeClaim>,
+) -> anyhow::Result<()> {
+    let only = |uid| delete_params(uid, None);
+    if let Some(claim) = claim {
+        let (claims, name) = (context.api::<PersistentVolumeClaim>(), claim.name_any());
+        let deleted = claims.delete(&name, &only(claim.uid())).await;
+        deleted.with_context(|| format!("cannot delete PersistentVolumeClaim {name}"))?;
+    }
+    let name = pod.name_any();
+    let deleted = context.api::<Pod>().delete(&name, &only(pod.uid())).await;
+    deleted
+        .map(drop)
+        .with_context(|| format!("cannot delete pod {name}"))
+}
+
+/// The operator's own rule for stopping a server, and that other servers have the data.
+fn check_replaceable(
+    state: &ClusterState<'_>,
+    slot: &Slot,
+    loses_data: bool,
+) -> anyhow::Result<()> {
+    if let Some(why) = state.unknown_voters() {
+        bail!("{why}");
+    }
+    if let Some(flagged) = state.flagged() {
+        bail!(
+            "{} still runs with -bootstrap: wait until the cluster is Ready",
+            flagged.name
+        );
+    }
+    may_stop(state, slot, StopMode::Stop).map_err(|why| anyhow!("{why}"))?;
+    if loses_data && state.votes(slot) && state.voters() == 1 {
+        bail!(
+            "{} has the only copy of the data: scale the cluster to 3 servers first",
+            slot.name
+        );
+    }
+    Ok(())
+}
+
+impl Servers {
+    async fn ask(context: &KubeContext, cluster: ConsulCluster) -> anyhow::Result<Self> {
+        let own = cluster.name_any();
+        let pods = context.servers(&own).await?;
+        let secrets = access::secrets(context, &cluster).await?;
+        let targets = context.targets(&cluster, &pods, secrets.as_ref());
+        let agents = Agents::new(context.client.clone(), Reach::Proxy);
+        let leader = cluster.status.as_ref().and_then(|s| s.leader.as_deref());
+        let mut answers = agents.ask_all(&targets, leader).await;
+        if answers.is_empty() {
+            bail!(
+                "no server of \"{own}\" responds: see kubectl consulcluster status {own}, and check that you may use pods/proxy"
+            );
+        }
+        if let Some((server, one)) = answers.iter().find(|(_, one)| !one.denied.is_empty()) {
+            bail!(
+                "{server} does not accept the token of Secret {}: {}",
+                names::cluster_secrets(&own),
+                one.denied
+            );
+        }
+        let desired = Desired::new(&cluster, |_, _| String::new());
+        let mut observed = Observed::default();
+        for (number, slot) in desired.server_slots.iter().enumerate() {
+            let name = names::server_pod(&own, number);
+            if let Some(pod) = pods.iter().find(|pod| pod.name_any() == name) {
+                let agent = Agent {
+                    process: Process::Running(running(pod, Timestamp::now())),
+                    answers: answers.remove(&slot.name),
+                    ..Agent::default()
+                };
+                observed.servers.insert(slot.name.clone(), agent);
+            }
+        }
+        Ok(Servers {
+            cluster,
+            pods,
+            targets,
+            agents,
+            desired,
+            observed,
+        })
+    }
+
+    fn state(&self) -> ClusterState<'_> {
+        ClusterState::new(&self.desired, &self.observed)
+    }
+
+    /// The claim of a server, unless an interrupted command has already deleted that of another one.
+    async fn spare_claim(
+        &self,
+        context: &KubeContext,
+        number: usize,
+    ) -> anyhow::Result<PersistentVolumeClaim> {
+        let claims = context.api::<PersistentVolumeClaim>();
+        let own = self.cluster.name_any();
+        for other in (0..self.desired.servers).filter(|other| *other != number) {
+            let claim = claims.get_opt(&names::claim(&own, other)).await?;
+            if claim.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some()) {
+                bail!(
+                    "the volume of server {other} is being deleted: first run kubectl consulcluster replace {own} --server {other}"
+                );
+            }
+        }
+        let name = names::claim(&own, number);
+        claims
+            .get(&name)
+            .await
+            .with_context(|| format!("cannot delete PersistentVolumeClaim {name}"))
+    }
+
+    /// A server by ordinal, pod name or node name.
+    fn find(&self, text: &str) -> anyhow::Result<(usize, &Slot)> {
+        let own = self.cluster.name_any();
+        let mut all = self.desired.wanted().iter().enumerate();
+        let is_named = |(number, slot): &(usize, &Slot)| {
+            text == number.to_string()
+                || text == names::server_pod(&own, *number)
+                || text == slot.name
+        };
+        let last = self.desired.servers.saturating_sub(1);
+        all.find(is_named).with_context(|| {
+            format!("there is no server \"{text}\": use a pod name, or an ordinal from 0 to {last}")
+        })
+    }
+
+    async fn transfer(&self, to: Option<&Slot>) -> anyhow::Result<String> {
+        let state = self.state();
+        let leader = state
+            .leader
+            .context("there is no leader: see kubectl consulcluster status")?
+            .slot;
+        let unchanged = format!("so {} stays the leader", leader.name);
+        let mut others = self.desired.wanted().iter().filter(|slot| *slot != leader);
+        let to = to.or_else(|| others.find(|slot| state.caught_up(slot)));
+        let to =
+            to.with_context(|| format!("no other server is a caught-up voter, {unchanged}"))?;
+        if to != leader {
+            let answers = state.server(to).answers.as_ref();
+            let Some(answers) = answers.filter(|_| state.caught_up(to)) else {
+                bail!("{} is not a caught-up voter, {unchanged}", to.name);
+            };
+            let path = transfer_path(&answers.node_id);
+            let target = self
+                .targets
+                .iter()
+                .find(|target| target.node == leader.name);
+            let target = target.context("the leader has no pod")?;
+            self.agents.tell(target, Method::PUT, &path).await?;
+        }
+        Ok(format!("{} is the leader\n", to.name))
+    }
+}

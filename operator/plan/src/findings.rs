@@ -1,0 +1,296 @@
+//! An agent's diagnosis in the operator's status commands. Pure.
+//!
+//! The problems are those of `agent status`. Remedies that would start, stop or configure agents are replaced by what
+//! the operator does, or by the decision that it waits for.
+
+use std::time::Duration;
+
+use agent_types::diagnosis::{self, CatalogHealth, Kind, Problem, Severity, Step, quote};
+use agent_types::duration;
+use serde::Deserialize;
+
+use operator_api::crd::{ConsulClusterStatus, Phase, Remedy, condition};
+
+/// Age of its last response to the leader from which an unhealthy server no longer counts as alive.
+const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// What the status commands show of an agent's diagnosis.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Findings {
+    leader: String,
+    voters: usize,
+    quorum: usize,
+    failure_tolerance: usize,
+    catalog: Option<CatalogHealth>,
+    problems: Vec<Problem>,
+    servers: Vec<Server>,
+}
+
+/// A server of the Raft configuration.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Server {
+    status: String,
+    healthy: bool,
+    last_contact: String,
+}
+
+/// How the user reaches the cluster.
+pub struct Access {
+    /// The command that runs the `agent` binary, quoted for a shell.
+    pub agent: String,
+    /// Its flags for the connection.
+    pub flags: Vec<String>,
+    /// Name and namespace of the resource as arguments of kubectl; `None` for a local cluster.
+    pub resource: Option<String>,
+    /// A value for tokens in the spec that was not used before.
+    pub new_token: String,
+    /// The step that makes the operator work again, if it does not.
+    pub resume: Option<Step>,
+}
+
+impl Server {
+    /// Whether this is a voter that runs, as `agent status` counts them.
+    fn is_live_voter(&self) -> bool {
+        let responds = duration::parse(&self.last_contact).is_ok_and(|age| age < CONTACT_AGE_MAX);
+        self.status != "non-voter" && (self.healthy || responds)
+    }
+}
+
+impl Findings {
+    /// Renders quorum, health and problems.
+    pub fn render(mut self, status: &ConsulClusterStatus, access: &Access) -> String {
+        let mut lines = Vec::new();
+        if self.voters > 0 {
+            let alive = self.servers.iter().filter(|server| server.is_live_voter());
+            let mut line = format!(
+                "{} of {} voters alive, {} needed",
+                alive.count(),
+                self.voters,
+                self.quorum
+            );
+            if !self.leader.is_empty() {
+                line.push_str(&format!("; failure tolerance {}", self.failure_tolerance));
+            }
+            lines.push(("quorum", line));
+        }
+        lines.extend(self.catalog.iter().flat_map(CatalogHealth::lines));
+        // The first problem is the most severe one, and the operator does one thing at a time.
+        let mut own = Some(operator_steps(status, access));
+        for problem in &mut self.problems {
+            match problem.kind {
+                Kind::CertificateExpiry => problem.set_steps(vec![Step::manual(
+                    "The operator renews the certificates that it has issued. Renew those of your own Secrets or files.",
+                )]),
+                kind if kind.changes_agents() => {
+                    let same = || vec![Step::manual("The remedy above also ends this.")];
+                    problem.set_steps(own.take().unwrap_or_else(same));
+                }
+                _ => problem.connect(&access.agent, &access.flags, |step| step.node.is_empty()),
+            }
+        }
+        let needs_user = |steps: &Vec<Step>| {
+            steps.iter().any(|step| !step.command.is_empty()) && status.phase != Some(Phase::Paused)
+        };
+        if let Some(steps) = own.filter(needs_user) {
+            let what =
+                "The cluster does not match its spec, and the operator cannot continue by itself.";
+            let problem = Problem::new(Kind::Other, Severity::Critical, what, steps);
+            self.problems.insert(0, problem);
+        }
+        let lines = lines
+            .iter()
+            .map(|(name, text)| format!("{name:<12} {text}\n"));
+        lines.collect::<String>() + &diagnosis::print(&self.problems)
+    }
+}
+
+/// What the operator needs from the user, or what it is doing.
+fn operator_steps(status: &ConsulClusterStatus, access: &Access) -> Vec<Step> {
+    if let Some(resume) = &access.resume {
+        return vec![resume.clone()];
+    }
+    let steps = decisions(status, access);
+    match (steps.is_empty(), status.phase, &status.message) {
+        (false, ..) => steps,
+        (true, Some(Phase::Running) | None, _) | (true, _, None) => vec![Step::manual(
+            "The operator has not acted on this yet. If it does not within a minute, check that it is running.",
+        )],
+        (true, _, Some(message)) => vec![Step::manual(format!(
+            "The operator is working on it: {message}."
+        ))],
+    }
+}
+
+/// The steps for a stall and for critical alarms. Without a remedy, or in a status of an older operator or CRD, they
+/// are the messages alone.
+fn decisions(status: &ConsulClusterStatus, access: &Access) -> Vec<Step> {
+    let remedy = |reason: &str, server: Option<&str>| {
+        let mut all = status.remedies.iter();
+        all.find(|remedy| remedy.reason == reason && remedy.move_aside.as_deref() == server)
+    };
+    let mut steps = Vec::new();
+    for found in &status.conditions {
+        match (found.type_.as_str(), found.status.as_str()) {
+            (condition::STALLED, "True") if let Some(remedy) = remedy(&found.reason, None) => {
+                steps.extend(remedy_steps(&remedy.message, remedy, access));
+            }
+            (condition::CONSISTENT, "False") if !status.alarms.is_empty() => {
+                for alarm in &status.alarms {
+                    match remedy(&alarm.reason, Some(&alarm.node)) {
+                        Some(remedy) => {
+                            let text =
+                                format!("{} {}: {}", alarm.reason, alarm.node, remedy.message);
+                            steps.extend(remedy_steps(&text, remedy, access));
+                        }
+                        None => steps.push(manual(&alarm.to_string())),
+                    }
+                }
+            }
+            (condition::STALLED, "True") | (condition::CONSISTENT, "False") => {
+                steps.extend(found.message.lines().map(manual));
+            }
+            _ => {}
+        }
+    }
+    steps
+}
+
+/// The change of the spec after this text, and its note.
+fn remedy_steps(text: &str, remedy: &Remedy, access: &Access) -> [Step; 2] {
+    let (text, patch) = (sentence(text), remedy.patch(&access.new_token));
+    let change = match &access.resource {
+        Some(resource) => Step::shell(
+            format!("{text}:"),
+            format!(
+                "kubectl patch consulcluster {resource} --type merge -p {}",
+                quote(&patch)
+            ),
+        ),
+        None => Step::manual(format!("{text} `{patch}` in the cluster's file.")),
+    };
+    [change, manual(&remedy.note)]
+}
+
+fn manual(text: &str) -> Step {
+    Step::manual(sentence(text) + ".")
+}
+
+/// A part of a message without the punctuation around it, and with a capital letter.
+fn sentence(part: &str) -> String {
+    let mut text = part.trim_matches([' ', ';', ',', '.']).to_owned();
+    let is_word = text
+        .split(' ')
+        .next()
+        .is_some_and(|first| first.chars().all(char::is_alphabetic));
+    if let Some(first) = text.get_mut(..1).filter(|_| is_word) {
+        first.make_ascii_uppercase();
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn render(problems: Vec<Problem>, status: serde_json::Value) -> String {
+        let access = Access {
+            agent: "kubectl exec demo-server-0 -- /bin/agent".to_owned(),
+            flags: vec!["-token-file=/token".to_owned()],
+            resource: Some("demo".to_owned()),
+            new_token: "t1".to_owned(),
+            resume: None,
+        };
+        let findings = Findings {
+            problems,
+            ..Findings::default()
+        };
+        findings.render(&serde_json::from_value(status).unwrap(), &access)
+    }
+
+    fn problem(kind: Kind) -> Problem {
+        let steps = vec![Step::agent("Remove it:", "force-leave", &["x"])];
+        Problem::new(kind, Severity::Warning, "It failed.", steps)
+    }
+
+    #[test]
+    fn only_remedies_that_leave_the_agents_to_the_operator_are_kept() {
+        let problems = vec![problem(Kind::ServerDown), problem(Kind::FailedMembers)];
+        assert_eq!(
+            render(
+                problems,
+                json!({"phase": "Healing", "message": "start demo-server-1"})
+            ),
+            "\nWARNING: It failed.\n  The operator is working on it: start demo-server-1.\n\
+             \nWARNING: It failed.\n  Remove it:\n       \
+             kubectl exec demo-server-0 -- /bin/agent force-leave -token-file=/token x\n"
+        );
+    }
+
+    fn said(name: &str, status: &str, reason: &str, message: &str) -> serde_json::Value {
+        json!({"type": name, "status": status, "reason": reason, "message": message, "lastTransitionTime": "2026-01-01T00:00:00Z"})
+    }
+
+    #[test]
+    fn a_decision_becomes_a_command_also_if_no_agent_answers() {
+        let status = json!({
+            "phase": "Stalled", "conditions": [said("Stalled", "True", "QuorumLost", "in other words")],
+            "remedies": [{"reason": "QuorumLost", "message": "to recover, set", "token": "c0de", "note": "writes are lost"}],
+        });
+        let text = render(Vec::new(), status);
+        let wanted = r#"  1. To recover, set:
+       kubectl patch consulcluster demo --type merge -p '{"spec":{"recovery":{"token":"c0de"}}}'
+  2. Writes are lost.
+"#;
+        assert!(text.ends_with(wanted), "{text}");
+    }
+
+    #[test]
+    fn only_alarms_with_a_remedy_become_commands_and_get_a_new_token() {
+        let status = json!({
+            "conditions": [said("Consistent", "False", "StateMismatch", "in other words")],
+            "alarms": [
+                {"reason": "StateMismatch", "node": "a", "message": "in other words"},
+                {"reason": "ForeignCluster", "node": "b", "message": r#"It is named {"spec":{"servers":1}}."#},
+            ],
+            "remedies": [{"reason": "StateMismatch", "message": "to rejoin it, set", "moveAside": "a", "note": "its data is kept"}],
+        });
+        let text = render(Vec::new(), status);
+        let wanted = r#"  1. StateMismatch a: to rejoin it, set:
+       kubectl patch consulcluster demo --type merge -p '{"spec":{"recovery":{"moveAside":{"server":"a","token":"t1"}}}}'
+  2. Its data is kept.
+  3. ForeignCluster b: It is named {"spec":{"servers":1}}.
+"#;
+        assert!(text.ends_with(wanted), "{text}");
+    }
+
+    #[test]
+    fn a_status_without_the_lists_shows_the_messages_of_its_conditions() {
+        let conditions = [
+            said(
+                "Stalled",
+                "True",
+                "QuorumLost",
+                r#"set {"spec":{"recovery":{"token":"c0de"}}}"#,
+            ),
+            said(
+                "Consistent",
+                "False",
+                "StateMismatch",
+                "StateMismatch a: one\nStateMismatch b: two",
+            ),
+        ];
+        let text = render(
+            vec![problem(Kind::ServerDown)],
+            json!({"conditions": conditions}),
+        );
+        let wanted = r#"  1. Set {"spec":{"recovery":{"token":"c0de"}}}.
+  2. StateMismatch a: one.
+  3. StateMismatch b: two.
+"#;
+        assert!(text.ends_with(wanted), "{text}");
+    }
+}

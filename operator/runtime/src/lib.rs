@@ -1,0 +1,54 @@
+//! What all controllers share: their settings, watches, the queue of reconciles, metrics and Events.
+
+mod events;
+pub mod metrics;
+pub mod removal;
+pub mod requeue;
+pub mod runner;
+pub mod watch;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use kube::runtime::events::Recorder;
+
+use operator_catalog_sync::access::Policy;
+use operator_kube::Shared;
+use operator_kube::agents::Reach;
+
+pub use events::publish;
+pub use metrics::Metrics;
+
+/// Namespace and name.
+pub type Key = (String, String);
+
+/// Settings of the controllers.
+pub struct Options {
+    /// Namespace to watch. None for all.
+    pub namespace: Option<String>,
+    /// Agent image for clusters without `spec.image`.
+    pub image: Option<String>,
+    /// How agents are reached.
+    pub reach: Reach,
+    /// Name of this replica, for Events.
+    pub identity: String,
+    /// Whether this operator is still the leader.
+    pub leads: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// What catalog syncs may do.
+    pub catalog_sync: Policy,
+}
+
+/// The clients and metrics of one operator.
+#[derive(Clone)]
+pub struct Context {
+    /// Clients of the API server and the agents, and the clock.
+    pub shared: Arc<Shared>,
+    /// Publishes Events.
+    pub recorder: Recorder,
+    /// Metrics of all controllers.
+    pub metrics: Arc<Metrics>,
+}
+
+/// Locks a mutex, also after a panic of its last holder.
+pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,79 @@
+//! Tells the deletion of one resource from the removal of the operator's CRDs, which must delete no data in Consul.
+//!
+//! Kubernetes deletes the resources of a CRD before the CRD, and they look like any deleted resource. The operator may
+//! not read CRDs. But API discovery, which every client may read, drops the verb `create` of a CRD that is terminating.
+
+use std::time::Duration;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{APIResourceList, ObjectMeta};
+use k8s_openapi::jiff::Timestamp;
+use kube::api::Patch;
+use kube::{Api, Client, Resource, ResourceExt as _};
+use serde::de::DeserializeOwned;
+
+use operator_api::crd::ConsulCluster;
+use operator_kube::{Error, Shared, patch_params};
+
+/// Age of a deletion from which it is carried out in Consul. Discovery follows a CRD with the delay of a watch, and
+/// `kubectl delete -f` may delete the cluster a moment after the resource. Timestamps have whole seconds.
+const SETTLE_TIME: Duration = Duration::from_secs(3);
+
+/// How long to wait until a deletion can be judged. Never longer than [`SETTLE_TIME`], whatever the clocks say.
+pub fn time_to_settle(deleted: &ObjectMeta, now: Timestamp) -> Option<Duration> {
+    let age = now.duration_since(deleted.deletion_timestamp.as_ref()?.0);
+    let age = Duration::try_from(age).ok()?;
+    SETTLE_TIME.checked_sub(age).filter(|left| !left.is_zero())
+}
+
+/// Whether the CRD with this plural, or that of clusters, is being deleted.
+///
+/// # Errors
+/// The API server's, if it may pass.
+pub async fn is_crd_deleted(client: &Client, plural: &str) -> Result<bool, Error> {
+    let version = ConsulCluster::api_version(&());
+    let served = client.list_api_group_resources(&version).await;
+    match served.map_err(Error::from) {
+        Ok(served) => Ok([plural, &ConsulCluster::plural(&())]
+            .iter()
+            .any(|plural| is_terminating(&served, plural))),
+        // Otherwise no resource could be deleted where discovery is forbidden.
+        Err(error) if error.refusal().is_some() => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+fn is_terminating(served: &APIResourceList, plural: &str) -> bool {
+    let found = served.resources.iter().find(|one| one.name == plural);
+    !found.is_some_and(|found| found.verbs.iter().any(|verb| verb == "create"))
+}
+
+/// Whether the resource has this finalizer.
+pub fn has_finalizer(object: &impl Resource, finalizer: &str) -> bool {
+    object.finalizers().iter().any(|name| name == finalizer)
+}
+
+/// Adds or removes a finalizer, unless the resource has changed since it was read.
+pub async fn set_finalizer<K: Resource + Clone + DeserializeOwned + std::fmt::Debug>(
+    shared: &Shared,
+    api: &Api<K>,
+    object: &mut K,
+    finalizer: &str,
+    is_wanted: bool,
+) -> Result<(), Error> {
+    if has_finalizer(object, finalizer) == is_wanted {
+        return Ok(());
+    }
+    shared.check_leadership()?;
+
+    let mut finalizers = object.finalizers().to_vec();
+    finalizers.retain(|name| name != finalizer);
+    finalizers.extend(is_wanted.then(|| finalizer.to_owned()));
+    let patch = Patch::Merge(serde_json::json!({"metadata": {
+        "uid": object.uid(),
+        "resourceVersion": object.resource_version(),
+        "finalizers": finalizers,
+    }}));
+    let name = object.name_any();
+    *object = api.patch(&name, &patch_params(), &patch).await?;
+    Ok(())
+}

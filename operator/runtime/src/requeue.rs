@@ -1,0 +1,119 @@
+//! Delays before the next reconciliation. Pure, except for the jitter.
+
+use std::time::Duration;
+
+use rand::RngExt as _;
+
+use operator_plan::plan::{Step, Waiting};
+
+/// After a step, whose result is usually visible immediately.
+const AFTER_STEP: Duration = Duration::from_millis(50);
+/// Initial delay while waiting for agents. They do not report changes, and every delay adds to the
+/// time until a cluster is ready.
+const WAIT_MIN: Duration = Duration::from_millis(150);
+/// Maximum delay while waiting for agents.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+/// While an agent is on trial. Watches report changes of its pod.
+const TRIAL: Duration = Duration::from_secs(1);
+
+/// For a steady or hibernated cluster. Watches report most problems earlier, through the readiness
+/// probes.
+const STEADY: Duration = Duration::from_secs(60);
+/// While the operator is stalled or paused, or something is impossible.
+const IDLE: Duration = Duration::from_secs(20);
+/// First and maximum delay after an error.
+const FAILED: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
+/// First and maximum delay after an error that is expected to pass.
+const PASSING: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// First and maximum delay after an error of a watch. Two attempts fit into 5 s, because an API server
+/// that has just started refuses the first one while it fills its cache.
+const WATCH: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(1500));
+
+/// Changes the delay by up to a quarter, so that clusters that failed together are not retried
+/// together.
+pub fn jitter(delay: Duration) -> Duration {
+    delay.mul_f64(rand::rng().random_range(0.75..1.25))
+}
+
+fn grow((first, most): (Duration, Duration), times: u32) -> Duration {
+    agent_env::doubled(first, most, times)
+}
+
+/// Delay after the nth consecutive error, counted from 0.
+pub fn failed(times: u32) -> Duration {
+    jitter(grow(FAILED, times))
+}
+
+/// Delay after the nth consecutive error that is expected to pass, counted from 0.
+pub fn passing(times: u32) -> Duration {
+    jitter(grow(PASSING, times))
+}
+
+/// Delay after the nth consecutive error of a watch, counted from 0.
+pub(crate) fn watch(times: u32) -> Duration {
+    jitter(grow(WATCH, times))
+}
+
+/// Delay after a step that was planned for the nth time in a row, counted from 0.
+pub fn after(step: &Step, same: u32) -> Duration {
+    match step {
+        Step::Steady | Step::Hibernated { .. } => jitter(STEADY),
+        Step::Stalled(_) | Step::Wait(Waiting::Paused | Waiting::PausedBefore(_)) => jitter(IDLE),
+        Step::Wait(Waiting::Trial { .. }) if same < 200 => TRIAL,
+        // Short delays for half a minute, then longer ones.
+        Step::Wait(_) => match same.checked_sub(200) {
+            None => WAIT_MIN,
+            Some(more) => jitter((WAIT_MIN + WAIT_MIN.saturating_mul(more)).min(WAIT_MAX)),
+        },
+        // A step that is planned again had no effect, so the delay grows.
+        _ => (AFTER_STEP * 2_u32.saturating_pow(same.min(7))).min(WAIT_MAX),
+    }
+}
+
+/// Delay while an agent awaits its verdict. No watch reports a deadline, or a server that falls silent.
+pub fn in_trial(delay: Duration) -> Duration {
+    delay.min(WAIT_MAX)
+}
+
+/// Delay while something is impossible. No watch reports when it has become possible.
+pub fn with_problems(delay: Duration) -> Duration {
+    delay.min(jitter(IDLE))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn delays_after_failures_are_bounded() {
+        for times in [0, 1, 5, 50, u32::MAX] {
+            let delay = failed(times);
+            assert!(
+                delay >= FAILED.0.mul_f64(0.7) && delay <= FAILED.1.mul_f64(1.3),
+                "{times}: {delay:?}"
+            );
+        }
+        assert!(failed(6) > failed(0));
+        assert!(passing(9) <= PASSING.1.mul_f64(1.3));
+    }
+
+    #[test]
+    fn a_repeated_step_is_delayed() {
+        let join = Step::Join {
+            agent: "b".into(),
+            to: "a".into(),
+            address: "10.0.0.1".into(),
+        };
+        assert_eq!(after(&join, 0), AFTER_STEP);
+        assert!(after(&join, 7) > Duration::from_secs(5) - Duration::from_millis(1));
+    }
+
+    #[test]
+    fn early_waits_are_short() {
+        let wait = Step::Wait(Waiting::Leader);
+        assert!(
+            after(&wait, 0) < Duration::from_secs(1) && after(&wait, 199) < Duration::from_secs(1)
+        );
+        assert!(after(&wait, 10_000) <= WAIT_MAX.mul_f64(1.3));
+    }
+}

@@ -1,0 +1,42 @@
+//! Starts all controllers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use kube::Client;
+
+use operator_backup_controller as backup;
+use operator_catalog_sync_controller as catalog_sync;
+use operator_cluster as cluster;
+use operator_consul_objects_controller as consul_objects;
+use operator_runtime::{Metrics, Options};
+
+/// Time limit for completing the current reconciliations at shutdown. The pod's grace period has to
+/// cover this and the release of the Lease.
+pub const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// Runs until `shutdown` completes, and then until the current reconciliations are done.
+pub async fn run(
+    client: Client,
+    options: Options,
+    metrics: Arc<Metrics>,
+    shutdown: impl Future<Output = ()> + Send + Sync + 'static,
+) {
+    let namespace = options.namespace.clone();
+    let reach = options.reach;
+    let policy = options.catalog_sync.clone();
+    let shutdown = shutdown.shared();
+
+    let clusters = Arc::new(cluster::Worker::new(client, options, metrics));
+    let backups = Arc::new(backup::Worker::new(clusters.context()));
+    let objects = Arc::new(consul_objects::Worker::new(clusters.context()));
+    let syncs = catalog_sync::Worker::new(clusters.context(), reach, policy);
+
+    tokio::join!(
+        cluster::run(&clusters, namespace.as_deref(), shutdown.clone()),
+        backup::run(backups, namespace.clone(), shutdown.clone()),
+        consul_objects::run(objects, namespace.clone(), shutdown.clone()),
+        catalog_sync::run(syncs, shutdown),
+    );
+}

@@ -1,0 +1,342 @@
+//! Leader election with a Lease of `coordination.k8s.io`, as in Kubernetes' own components.
+//!
+//! The clocks of other machines are not trusted: a Lease has expired when this process has seen it
+//! unchanged for its whole duration. A leader stops writing well before another replica may take
+//! over, and whatever it has sent until then is cut: [`Elector::keep`].
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::PostParams;
+use kube::{Api, Client, ResourceExt as _};
+use tokio::time::{Instant, MissedTickBehavior};
+
+use operator_api::k8s::{annotate, set_label};
+use operator_api::names;
+use operator_runtime::locked;
+
+/// Duration of a Lease without renewal.
+pub(crate) const DURATION: Duration = names::OPERATOR_LEASE_DURATION;
+/// Time after the last renewal at which the leader stops writing.
+const WRITE_TIME: Duration = Duration::from_secs(10);
+/// Interval for renewing a Lease and for checking that of another replica.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Time limit for one request. After two failures, the third attempt still renews in time.
+pub(crate) const CALL_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// Whether this process is the leader, shared with everything that writes.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Held(Arc<Mutex<Option<Instant>>>);
+
+impl Held {
+    /// Whether this process may still write.
+    pub(crate) fn holds(&self) -> bool {
+        self.write_time_left().is_some()
+    }
+
+    /// How long this process may still write. None if it may not.
+    fn write_time_left(&self) -> Option<Duration> {
+        let left = WRITE_TIME.checked_sub(locked(&self.0).as_ref()?.elapsed())?;
+        (!left.is_zero()).then_some(left)
+    }
+
+    fn set(&self, at: Option<Instant>) {
+        *locked(&self.0) = at;
+    }
+}
+
+/// What to do with a Lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Create,
+    Take,
+    Renew,
+    Wait,
+}
+
+/// Chooses the action. `unchanged` is how long this process has seen the Lease without a change.
+fn decide(lease: Option<&LeaseSpec>, own: &str, unchanged: Duration) -> Action {
+    let Some(lease) = lease else {
+        return Action::Create;
+    };
+    match lease.holder_identity.as_deref() {
+        Some(holder) if holder == own => Action::Renew,
+        None | Some("") => Action::Take,
+        Some(_) => {
+            let seconds = u64::try_from(lease.lease_duration_seconds.unwrap_or(0)).unwrap_or(0);
+            if unchanged >= Duration::from_secs(seconds).max(DURATION) {
+                Action::Take
+            } else {
+                Action::Wait
+            }
+        }
+    }
+}
+
+/// Participates in the election for one replica.
+pub(crate) struct Elector {
+    api: Api<Lease>,
+    name: String,
+    identity: String,
+    /// The namespace that this operator watches. Empty for all.
+    watched: String,
+    held: Held,
+    /// Resource version of the Lease, and since when it is unchanged.
+    seen: Option<(Option<String>, Instant)>,
+}
+
+impl Elector {
+    /// Creates an elector without sending anything.
+    pub(crate) fn new(client: Client, namespace: &str, name: &str, identity: &str) -> Self {
+        Elector {
+            api: Api::namespaced(client, namespace),
+            name: name.to_owned(),
+            identity: identity.to_owned(),
+            watched: String::new(),
+            held: Held::default(),
+            seen: None,
+        }
+    }
+
+    /// Notes in the Lease that the operator watches only this namespace, so that the kubectl plugin finds the right one.
+    pub(crate) fn watching(self, namespace: Option<&str>) -> Self {
+        let watched = namespace.unwrap_or_default().to_owned();
+        Elector { watched, ..self }
+    }
+
+    /// A handle that always shows the current state.
+    pub(crate) fn held(&self) -> Held {
+        self.held.clone()
+    }
+
+    /// Waits until this replica is the leader. Returns `false` if `stop` completes before.
+    ///
+    /// An attempt that is under way is completed: its write would take effect anyway, and nobody
+    /// would release that Lease.
+    pub(crate) async fn win(&mut self, stop: impl Future<Output = ()>) -> bool {
+        let mut stop = pin!(stop);
+        loop {
+            match self.turn().await {
+                Ok(true) => {
+                    tracing::info!(identity = self.identity, "elected as leader");
+                    return true;
+                }
+                Ok(false) => {}
+                Err(error) => {
+                    tracing::warn!(lease = self.name, error, "leader election failed, retrying")
+                }
+            }
+            tokio::select! {
+                () = tokio::time::sleep(INTERVAL) => {}
+                () = &mut stop => return false,
+            }
+        }
+    }
+
+    /// Renews the Lease until that fails for too long. The process must then end, because another
+    /// replica may be the leader.
+    ///
+    /// Ends exactly when this replica has to stop writing, even during an attempt to renew. The
+    /// caller then drops all requests that are under way. This is what keeps a late write away from
+    /// the next leader: requests may take longer than the Lease still holds, above all those to
+    /// agents. What was already sent has [`DURATION`] - [`WRITE_TIME`] to arrive.
+    pub(crate) async fn keep(&mut self) {
+        // A pause after a slow attempt would use up the time for the next one.
+        let mut attempts = tokio::time::interval(INTERVAL);
+        attempts.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while let Some(left) = self.held.write_time_left() {
+            let renewal = async {
+                attempts.tick().await;
+                self.turn().await
+            };
+            let renewed = tokio::time::timeout(left, renewal).await;
+            match renewed {
+                Ok(Ok(true)) => {}
+                Ok(Ok(false)) => {
+                    tracing::error!(lease = self.name, "another replica is the leader");
+                    self.held.set(None);
+                }
+                Ok(Err(error)) => {
+                    tracing::warn!(lease = self.name, error, "cannot renew the Lease, retrying")
+                }
+                Err(_) => tracing::error!(lease = self.name, "the Lease was not renewed in time"),
+            }
+        }
+    }
+
+    /// Releases the Lease, so that the next leader need not wait for it to expire.
+    pub(crate) async fn release(&mut self) {
+        self.held.set(None);
+        let released = async {
+            match self.clear_holder().await {
+                // The last renewal was still under way, and arrived in between.
+                Err(kube::Error::Api(status)) if status.code == 409 => self.clear_holder().await,
+                result => result,
+            }
+        };
+        if let Err(error) = within_time_limit(released).await {
+            tracing::warn!(
+                lease = self.name,
+                error,
+                "cannot release the Lease; it will expire"
+            );
+        }
+    }
+
+    async fn clear_holder(&self) -> Result<(), kube::Error> {
+        let mut lease = self.api.get(&self.name).await?;
+        let spec = lease.spec.get_or_insert_default();
+        if spec.holder_identity.as_deref() == Some(self.identity.as_str()) {
+            spec.holder_identity = Some(String::new());
+            self.api
+                .replace(&self.name, &PostParams::default(), &lease)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the Lease and updates it if possible. Returns whether this replica is the leader.
+    async fn turn(&mut self) -> Result<bool, String> {
+        let lease = within_time_limit(self.api.get_opt(&self.name)).await?;
+        // After the read, so that another replica's Lease never expires early. Before the write, so
+        // that this replica's time never ends late.
+        let now = Instant::now();
+        let version = lease.as_ref().and_then(Lease::resource_version);
+        self.seen.take_if(|(seen, _)| *seen != version);
+        let since = self.seen.get_or_insert((version, now)).1;
+        let spec = lease
+            .as_ref()
+            .map(|lease| lease.spec.clone().unwrap_or_default());
+        let action = decide(spec.as_ref(), &self.identity, now.duration_since(since));
+        if action == Action::Wait {
+            return Ok(false);
+        }
+        let mut lease = lease.unwrap_or_default();
+        lease.metadata.name = Some(self.name.clone());
+        set_label(&mut lease.metadata, names::OPERATOR_LEASE, "true");
+        annotate(&mut lease.metadata, names::WATCHED_NAMESPACE, &self.watched);
+        self.fill(lease.spec.get_or_insert_default(), action);
+        let is_written = within_time_limit(self.write(&lease, action)).await?;
+        if is_written {
+            self.held.set(Some(now));
+        }
+        Ok(is_written)
+    }
+
+    /// Returns `false` if another replica was faster.
+    async fn write(&self, lease: &Lease, action: Action) -> Result<bool, kube::Error> {
+        let params = PostParams::default();
+        // The update contains the resource version, so only one of two replicas can succeed.
+        let written = match action {
+            Action::Create => self.api.create(&params, lease).await,
+            _ => self.api.replace(&self.name, &params, lease).await,
+        };
+        match written {
+            Ok(_) => Ok(true),
+            // A renewal may conflict with an earlier one that arrived late. The next read names the holder.
+            Err(kube::Error::Api(status)) if status.code == 409 && action != Action::Renew => {
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn fill(&self, spec: &mut LeaseSpec, action: Action) {
+        let now = Some(MicroTime(Timestamp::now()));
+        if action != Action::Renew {
+            spec.acquire_time = now.clone();
+            spec.lease_transitions = Some(spec.lease_transitions.unwrap_or(-1).saturating_add(1));
+        }
+        spec.renew_time = now;
+        spec.holder_identity = Some(self.identity.clone());
+        spec.lease_duration_seconds = i32::try_from(DURATION.as_secs()).ok();
+    }
+}
+
+async fn within_time_limit<T>(
+    calls: impl Future<Output = Result<T, kube::Error>>,
+) -> Result<T, String> {
+    match tokio::time::timeout(CALL_TIME_MAX, calls).await {
+        Ok(result) => result.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("no response within {} s", CALL_TIME_MAX.as_secs())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use http::{Request, Response};
+    use kube::client::Body;
+
+    use super::*;
+    use operator_kube::client;
+
+    fn held_by(holder: &str, seconds: i32) -> LeaseSpec {
+        LeaseSpec {
+            holder_identity: Some(holder.to_owned()),
+            lease_duration_seconds: Some(seconds),
+            // A wrong clock has no effect.
+            renew_time: Some(MicroTime(Timestamp::UNIX_EPOCH)),
+            ..LeaseSpec::default()
+        }
+    }
+
+    #[test]
+    fn a_lease_is_taken_only_when_it_was_seen_unchanged_for_its_whole_duration() {
+        let seconds = Duration::from_secs;
+        assert_eq!(decide(None, "a", seconds(0)), Action::Create);
+        for (lease, unchanged, action) in [
+            (held_by("a", 15), seconds(0), Action::Renew),
+            (held_by("b", 15), seconds(14), Action::Wait),
+            (held_by("b", 15), seconds(15), Action::Take),
+            (held_by("", 15), seconds(0), Action::Take),
+            (held_by("b", 60), seconds(59), Action::Wait),
+            (held_by("b", -1), seconds(14), Action::Wait),
+        ] {
+            assert_eq!(decide(Some(&lease), "a", unchanged), action, "{lease:?}");
+        }
+    }
+
+    #[test]
+    fn nothing_is_written_long_before_others_may_take_over() {
+        assert!(WRITE_TIME + CALL_TIME_MAX < DURATION);
+        // No call of the controller takes as long as a Lease holds.
+        assert!(client::CALL_TIME_MAX < DURATION);
+        let held = Held::default();
+        assert!(!held.holds());
+        held.set(Some(Instant::now()));
+        assert!(held.holds());
+        held.set(Instant::now().checked_sub(WRITE_TIME));
+        assert!(!held.holds());
+    }
+
+    /// The first attempt to renew fails at once, and the others get no response. So the last one
+    /// begins shortly before the time to write is over.
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_that_cannot_renew_ends_when_it_has_to_stop_writing() {
+        let mut calls = 0;
+        let service = tower::service_fn(move |_: Request<Body>| {
+            calls += 1;
+            let is_first = calls == 1;
+            async move {
+                if !is_first {
+                    std::future::pending::<()>().await;
+                }
+                let refusal = Response::builder().status(500).body(Body::empty());
+                Ok::<_, Infallible>(refusal.unwrap())
+            }
+        });
+        let mut elector = Elector::new(Client::new(service, "default"), "prod", "lease", "a");
+        let began = Instant::now();
+        elector.held.set(Some(began));
+        elector.keep().await;
+        assert!(!elector.held.holds());
+        let late = began.elapsed() - WRITE_TIME;
+        assert!(late < Duration::from_millis(10), "{late:?} too late");
+    }
+}
