@@ -10,8 +10,7 @@ use kube::{Resource as _, ResourceExt as _};
 use super::Worker;
 use super::cluster_cache::{Repeat, Versions};
 use operator_api::crd::ConsulClusterStatus;
-use operator_driver::Driver as _;
-use operator_kube::{Error, Kube, SecurityOutcome, events};
+use operator_kube::{Error, Kube, Observation, SecurityOutcome, events, observe, read};
 use operator_plan::observe::Observed;
 use operator_plan::plan::{STEPS_PER_OBSERVATION_MAX, Stall, Step, after_refusal, overdue};
 use operator_runtime::{Key, requeue};
@@ -54,8 +53,11 @@ pub(super) fn reconcile_cluster<'a>(
 ) -> BoxFuture<'a, Result<(Step, Duration), Error>> {
     async move {
         let since_last = worker.cache.since_last_step(key);
-        let mut driver = Kube::new(Arc::clone(&worker.shared), &key.0, &key.1).await?;
-        let mut observed = driver.observe().await?;
+        let snapshot = read(&worker.shared, &key.0, &key.1).await?;
+        let Observation { desired, mut observed, facts } = observe(&snapshot, None)?;
+        let mut driver = Kube::new(Arc::clone(&worker.shared), &snapshot, desired, facts);
+        driver.observe_change(&snapshot, &mut observed).await?;
+
         let before = driver.stored_status().cloned();
         let reference = driver.cluster().object_ref(&());
         for event in events::evidence(driver.desired(), &observed) {
@@ -108,12 +110,12 @@ pub(super) fn reconcile_cluster<'a>(
         relabeled?;
         let has_problems = !driver.problems().is_empty();
         let rests = is_settled && !has_problems && security_delay.is_none();
-        let steady_check = (step == Step::Steady && rests).then(|| driver.steady_check().cloned());
+        let steady_check = (step == Step::Steady && rests).then(|| driver.steady_check().clone());
         let version = driver.cluster().resource_version();
         let is_own_write = versions.version == planned_version && version != planned_version;
         worker
             .cache
-            .record_steady(key, versions, steady_check.flatten());
+            .record_steady(key, versions, steady_check);
         if is_own_write {
             worker.cache.record_renewal(key, version);
         }

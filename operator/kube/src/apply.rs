@@ -28,7 +28,11 @@ fn stays(pod: &&Pod) -> bool {
 }
 
 impl Kube {
-    pub(super) async fn carry_out(&mut self, step: &Step) -> Result<(), Error> {
+    /// Carries out one step. Safe to repeat; the next observation shows the result.
+    ///
+    /// # Errors
+    /// The step, or a part of it, was not carried out.
+    pub async fn apply(&mut self, step: &Step) -> Result<(), Error> {
         match step {
             Step::Wait(_) | Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => Ok(()),
             Step::Reserve { server } => self.reserve(server).await,
@@ -308,7 +312,7 @@ impl Kube {
     async fn replace(&mut self, server: &str) -> Result<(), Error> {
         let number = self.number(server)?;
         let Some(set) = &self.objects.servers else {
-            if self.orphans().next().is_some() {
+            if self.objects.orphans(&self.name).next().is_some() {
                 return Err(Error::Incomplete(format!(
                     "the StatefulSet was deleted, and a new one would give the changed spec to all pods: revert the change until it is back, or annotate the cluster with {}=true",
                     names::SKIP_TRIAL
@@ -329,9 +333,9 @@ impl Kube {
         if !stays(&pod) {
             return Ok(());
         }
-        let has_expired = self.objects.has_expired(server);
+        let has_expired = self.facts.has_expired(server);
         // The budget would wait for pods that only become ready when they can reach this one.
-        let is_unreachable = has_expired || self.objects.balancers.has_lost(number, pod);
+        let is_unreachable = has_expired || self.facts.balancers.has_lost(number, pod);
         // The disruption budget does not allow the eviction of a pod that is not ready.
         let down = pod_status::agent_address(pod).is_none() || !pod_status::is_ready(pod);
         let keeps_address = objects::advertising(pod.spec.as_ref())
@@ -448,7 +452,7 @@ impl Kube {
         };
         self.check_template_written(Mode::Client)?;
         self.check_template_processed(set).await?;
-        if !self.objects.has_expired(client) {
+        if !self.facts.has_expired(client) {
             self.give_turn(Mode::Client, number).await?;
         }
         let pod = self.objects.pod(&names::client(&self.name), number);

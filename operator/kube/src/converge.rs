@@ -104,7 +104,7 @@ impl Kube {
             daemon_trial: observed.rollout.trials.get(&Role::NodeAgents).cloned(),
             volumes: self.objects.volume_sizes(&self.name),
             hibernated: observed.hibernation.is_some(),
-            balancers: self.objects.balancers.clone(),
+            balancers: self.facts.balancers.clone(),
             holds_spec: observed.holds_spec(),
             has_unchecked: observed.image_check.is_some(),
             keeps_config: self.keeps_shared_config(),

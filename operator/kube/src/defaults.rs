@@ -9,7 +9,7 @@ use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::names;
-use super::observe::KubeObjects;
+use super::snapshot::KubeObjects;
 use operator_api::crd::ConsulCluster;
 
 /// Value of [`names::DEFAULTS`].

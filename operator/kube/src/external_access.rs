@@ -1,4 +1,4 @@
-//! Observes the external addresses of the servers, and keeps the Services that they advertise.
+//! Observes the external addresses of the servers, and decides which Services they need. Pure.
 //!
 //! A Service stays as long as a pod or the pod template uses its address, whatever the spec says: servers
 //! reach each other there.
@@ -8,16 +8,15 @@ use std::net::{IpAddr, SocketAddr};
 
 use k8s_openapi::api::core::v1::{ConfigMap, LoadBalancerIngress, Pod, PodSpec, Service};
 use kube::ResourceExt as _;
-use kube::api::ListParams;
 use serde_json::Value;
 
 use super::objects::{self, Kind, Pools, replica_count};
-use super::observe::KubeObjects;
+use super::snapshot::{KubeObjects, Snapshot};
 use super::trial::Fallback;
-use super::{Error, Kube, names, pod_status};
+use super::{names, pod_status};
 use operator_api::crd::{ConsulCluster, ExternalAccess};
-use operator_plan::observe::{Addresses, Observed, Process};
-use operator_plan::plan::MAX_SERVERS;
+use operator_plan::observe::Addresses;
+use operator_plan::plan::{Desired, MAX_SERVERS};
 use operator_plan::problem::{Blocks, Problem};
 
 type Data = BTreeMap<String, String>;
@@ -71,8 +70,8 @@ fn template(objects: &KubeObjects) -> Option<&PodSpec> {
 }
 
 impl Balancers {
-    /// Decides from the cluster's Services and the present data of the ConfigMap. Pure.
-    fn new(
+    /// Decides from the cluster's Services and the present data of the ConfigMap.
+    pub(super) fn new(
         cluster: &ConsulCluster,
         objects: &KubeObjects,
         services: &[Service],
@@ -209,56 +208,38 @@ impl Balancers {
     }
 }
 
-impl Kube {
-    /// Reads the load balancers, if the spec asks for some.
-    pub(super) async fn observe_balancers(&self) -> Result<Balancers, Error> {
-        let access = self.cluster.spec.external_access.as_ref();
-        let (mut services, mut recorded) = (Vec::new(), Data::new());
-        if access.and_then(ExternalAccess::service).is_some() {
-            let own = ListParams::default().labels(&names::selector(&self.name));
-            services = self.api::<Service>().list(&own).await?.items;
-            let name = names::addresses(&self.name);
-            let map = self.api::<ConfigMap>().get_opt(&name).await?;
-            recorded = map.and_then(|map| map.data).unwrap_or_default();
-        }
-        let (cluster, objects) = (&self.cluster, &self.objects);
-        Ok(Balancers::new(cluster, objects, &services, &recorded))
-    }
+/// What is wrong with the addresses that the servers advertise.
+pub(super) fn addresses(
+    snapshot: &Snapshot,
+    desired: &Desired,
+    balancers: &Balancers,
+) -> Addresses {
+    let mut problems = balancers.problems.iter();
+    let missing = problems.find(|problem| problem.blocks.servers());
+    let mut addresses = Addresses {
+        missing: missing.map(ToString::to_string),
+        missing_for_new: balancers.missing_for_new.clone(),
+        ..Addresses::default()
+    };
 
-    /// Adds what is known about the addresses of the servers.
-    pub(super) fn add_addresses(&self, observed: &mut Observed) {
-        let balancers = &self.objects.balancers;
-        let mut problems = balancers.problems.iter();
-        let missing = problems.find(|problem| problem.blocks.servers());
-        let mut addresses = Addresses {
-            missing: missing.map(ToString::to_string),
-            missing_for_new: balancers.missing_for_new.clone(),
-            ..Addresses::default()
+    let wanted = objects::advertising(template(&snapshot.objects));
+    for (ordinal, pod) in snapshot.objects.server_pods(&snapshot.name) {
+        let Some(slot) = desired.server_slots.get(ordinal) else {
+            continue;
         };
-        let wanted = objects::advertising(template(&self.objects));
-        for (ordinal, pod) in self.objects.server_pods(&self.name) {
-            let Some(slot) = self.desired.server_slots.get(ordinal) else {
-                continue;
-            };
-            let answers = observed.servers.get(&slot.name);
-            let own = answers.and_then(|agent| agent.answers.as_ref()?.member(&slot.name));
-            let advertised = own.and_then(|own| own.address.parse::<SocketAddr>().ok());
-            // A container that restarts in its pod reads the new address, too.
-            let current = recorded_address(&balancers.data, ordinal);
-            let is_current = advertised.is_some_and(|address| Some(address.ip()) == current);
-            if balancers.has_lost(ordinal, pod) && !is_current {
-                addresses.lost.push(slot.name.clone());
-                let process = observed.servers.get_mut(&slot.name);
-                if let Some(Process::Running(running)) = process.map(|agent| &mut agent.process) {
-                    running.revision.push_str("-former");
-                    running.resize = None;
-                }
-            } else if objects::advertising(pod.spec.as_ref()) != wanted {
-                addresses.outdated.push(slot.name.clone());
-            }
+        let answers = snapshot.answers.get(&slot.name);
+        let own = answers.and_then(|answers| answers.member(&slot.name));
+        let advertised = own.and_then(|own| own.address.parse::<SocketAddr>().ok());
+        // A container that restarts in its pod reads the new address, too.
+        let current = recorded_address(&balancers.data, ordinal);
+        let is_current = advertised.is_some_and(|address| Some(address.ip()) == current);
+        if balancers.has_lost(ordinal, pod) && !is_current {
+            addresses.lost.push(slot.name.clone());
+        } else if objects::advertising(pod.spec.as_ref()) != wanted {
+            addresses.outdated.push(slot.name.clone());
         }
-        observed.addresses = addresses;
     }
+    addresses
 }
 
 #[cfg(test)]

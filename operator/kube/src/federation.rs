@@ -1,127 +1,23 @@
-//! Observes the other datacenters through the leader, joins them, and exchanges records with their
-//! operators.
+//! Joins the other datacenters through the leader, and exchanges records with their operators.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
 
-use futures::future::{BoxFuture, FutureExt as _, join_all, select_ok};
+use futures::future::{FutureExt as _, select_ok};
 use http::Method;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::agents::{AgentCredentials, Target};
-use super::{Error, Kube};
-use operator_plan::observe::{Datacenter, Federation, Observed, Replication};
-use operator_plan::plan::ClusterState;
+use super::agents::Target;
+use super::read::federation::{REMOTE_TIME_MAX, silence};
+use super::{Error, Kube, targets};
+use operator_plan::observe::Observed;
 use operator_plan::problem::one_line;
-use operator_plan::security::RebuildState;
 use operator_plan::security::federation::{DATACENTERS_MAX, Record, Records};
 
-/// Time limit for a request that involves another datacenter, so that one that is away does not delay
-/// the steps for this one.
-const REMOTE_TIME_MAX: Duration = Duration::from_secs(3);
-
 impl Kube {
+    /// The leader, if its pod can be queried.
     pub(super) fn leader_target(&self, observed: &Observed) -> Option<Target> {
-        let leader = ClusterState::new(&self.desired, observed).leader?.slot;
-        let mut targets = self.targets().into_iter();
-        targets.find(|target| target.node == leader.name)
-    }
-
-    async fn get(&self, target: &Target, path: &str) -> Result<Value, String> {
-        let call = self.shared.agents.get(target, path);
-        let answer = timeout(REMOTE_TIME_MAX, call).await;
-        let answer = answer.map_err(|_| silence())?;
-        let text = answer.map_err(|error| one_line(&error.reason))?;
-        serde_json::from_str(&text).map_err(|error| error.to_string())
-    }
-
-    /// The federation as the leader sees it.
-    pub(super) fn observe_federation<'a>(
-        &'a self,
-        observed: &'a Observed,
-    ) -> BoxFuture<'a, Federation> {
-        async move {
-            if !self.desired.is_federated {
-                return Federation::default();
-            }
-            let mut found = self.recorded_federation();
-            let Some(mut leader) = self.leader_target(observed) else {
-                return found;
-            };
-            // A new secondary datacenter does not know the management token, and these paths need none.
-            leader.credentials = Arc::new(AgentCredentials {
-                management: None,
-                operator: None,
-                ..(*leader.credentials).clone()
-            });
-            found.datacenters = self.datacenters(&leader).await;
-            if self.desired.secondary_of.is_some() {
-                let status = self.get(&leader, "/v1/acl/replication").await;
-                found.replication =
-                    status.map_or(Replication::Pending, |status| Replication::of(&status));
-            }
-            found
-        }
-        .boxed()
-    }
-
-    /// What the Secrets say.
-    fn recorded_federation(&self) -> Federation {
-        let Some(secrets) = &self.secrets else {
-            return Federation {
-                is_unprotected: true,
-                ..Federation::default()
-            };
-        };
-        let export = self.user_secrets.federation.as_ref();
-        let export = export.and_then(|export| export.as_ref().ok());
-        let addresses = export.map_or(&secrets.federation.primary_addresses, |export| {
-            &export.addresses
-        });
-        let has_own = match &self.user_secrets.servers {
-            Some(user) => user.as_ref().is_ok_and(|user| user.pair == secrets.server),
-            None => secrets.signer.is_some() || secrets.rebuild != RebuildState::Original,
-        };
-        Federation {
-            verified: secrets.federation.verified,
-            is_unprotected: !secrets.stages.are_full(),
-            primary_addresses: addresses.clone(),
-            has_other_key: export.is_some_and(|export| export.has_other_key(secrets)),
-            has_exported_certificates: !has_own,
-            ..Federation::default()
-        }
-    }
-
-    /// The datacenters in the WAN pool, each with the result of a request, and those that should be there.
-    async fn datacenters(&self, leader: &Target) -> Option<BTreeMap<String, Datacenter>> {
-        let members = self.get(leader, "/v1/agent/members?wan=1").await.ok()?;
-        let mut all = Datacenter::all_of(&members);
-        let mut requests = Vec::new();
-        for (name, datacenter) in &mut all {
-            if *name != self.desired.datacenter && requests.len() < DATACENTERS_MAX {
-                requests.push(self.check_request(leader, name, datacenter));
-            }
-        }
-        join_all(requests).await;
-        for name in self
-            .secrets
-            .iter()
-            .flat_map(|secrets| secrets.federation.trusted.keys())
-        {
-            all.entry(name.clone()).or_default();
-        }
-        Some(all)
-    }
-
-    /// Sends a request to the leader of another datacenter, and notes why it fails.
-    async fn check_request(&self, leader: &Target, name: &str, datacenter: &mut Datacenter) {
-        let query = agent_client::query([("dc", Some(name))]);
-        datacenter.error = match self.get(leader, &format!("/v1/status/leader{query}")).await {
-            Ok(address) if address == "" => Some("it has no leader".to_owned()),
-            answer => answer.err(),
-        };
+        targets::leader(self.targets(), &self.desired, observed)
     }
 
     /// Lets the leader join the WAN pool through any address of the primary.
@@ -169,11 +65,15 @@ impl Kube {
     pub(super) async fn records(&self, observed: &Observed) -> Option<Records> {
         let datacenters = observed.federation.datacenters.as_ref()?;
         let leader = self.leader_target(observed)?;
-        let policies = self.get(&leader, "/v1/acl/policies").await.ok()?;
+        let policies = self
+            .reader()
+            .query(&leader, "/v1/acl/policies")
+            .await
+            .ok()?;
         let mut all = BTreeMap::new();
         let listed: Vec<(&str, &str)> = Record::listed(&policies).take(DATACENTERS_MAX).collect();
         for (datacenter, id) in listed {
-            let policy = self.get(&leader, &policy_path(id)).await.ok()?;
+            let policy = self.reader().query(&leader, &policy_path(id)).await.ok()?;
             // A damaged record confirms nothing, and its operator writes it again.
             all.insert(
                 datacenter.to_owned(),
@@ -215,10 +115,6 @@ impl Kube {
 
 pub(super) fn no_leader() -> Error {
     Error::Changed("there is no leader any more".to_owned())
-}
-
-fn silence() -> String {
-    format!("no response within {} s", REMOTE_TIME_MAX.as_secs())
 }
 
 fn policy_path(id: &str) -> String {

@@ -1,125 +1,21 @@
-//! Recognises volumes with the data of another ConsulCluster, and takes them over as the spec
-//! confirms.
+//! Takes over volumes with the data of another ConsulCluster, as the spec confirms.
 //!
 //! The owner, `NAMESPACE/NAME`, is on each claim and in a file on each volume. The claim stops the
 //! operator, whatever the agents' release. The file stops an agent whose StatefulSet was restored,
 //! too, or whose claim lost its annotations.
 
-use std::collections::BTreeMap;
-
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::api::{ApiResource, DynamicObject, ListParams};
-use kube::{Api, ResourceExt as _};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::objects::{self, Kind};
-use super::observe::KubeObjects;
-use super::{Error, Kube, names, ownership, pod_status};
-use operator_api::crd::ConsulCluster;
-use operator_plan::observe::{Answers, ForeignVolumes};
-use operator_plan::plan::{Mode, Slot};
-
-/// What precedes the owner in the message of an agent that refuses its volume.
-const REFUSAL: &str = "this volume has the data of ConsulCluster ";
-
-fn note<'a>(claim: &'a PersistentVolumeClaim, key: &str) -> Option<&'a str> {
-    claim.annotations().get(key).map(String::as_str)
-}
-
-/// The owner that the agent in this pod named when it refused to start.
-fn refused_owner(pod: &Pod) -> Option<&str> {
-    let container = pod_status::agent_container(pod)?;
-    let states = [&container.state, &container.last_state].into_iter();
-    let mut ends = states.filter_map(|state| state.as_ref()?.terminated.as_ref());
-    let (_, rest) = ends.next()?.message.as_deref()?.rsplit_once(REFUSAL)?;
-    Some(rest.split_once(',')?.0)
-}
-
-/// The first owner that is found for a server, and the names of all servers with that owner.
-fn owned<'a>(
-    slots: &[Slot],
-    owner_of: impl Fn(usize) -> Option<&'a str>,
-) -> Option<(String, Vec<String>)> {
-    let owner = (0..slots.len()).find_map(&owner_of)?;
-    let numbered = slots.iter().enumerate();
-    let same = numbered.filter(|(number, _)| owner_of(*number) == Some(owner));
-    let servers = same.map(|(_, slot)| slot.name.clone()).collect();
-    Some((owner.to_owned(), servers))
-}
-
-impl KubeObjects {
-    /// The cluster ID on claims that name no owner, as release 0.2.0 left them.
-    fn unowned_cluster(&self) -> Option<&str> {
-        let mut claims = self.claims.iter();
-        let id = claims.clone().find_map(|c| note(c, names::CLUSTER_ID));
-        id.filter(|_| claims.all(|claim| note(claim, names::OWNER).is_none()))
-    }
-}
+use super::{Error, Kube, names, ownership};
+use operator_plan::plan::Mode;
 
 impl Kube {
     /// `NAMESPACE/NAME` of this resource.
     pub(super) fn owner(&self) -> String {
-        format!("{}/{}", self.namespace, self.name)
-    }
-
-    /// The volumes of another owner, unless any volume belongs to this resource: then the cluster is
-    /// its own, and a single foreign volume is a matter of `recovery.moveAside`.
-    pub(super) async fn observe_volumes(
-        &self,
-        answers: &BTreeMap<String, Answers>,
-    ) -> Result<Option<ForeignVolumes>, Error> {
-        let (objects, here) = (&self.objects, self.owner());
-        let is_own = |claim| note(claim, names::OWNER) == Some(&here);
-        if objects.claims.iter().any(is_own) {
-            return Ok(None);
-        }
-        let slots = &self.desired.server_slots;
-        let claim = |number| objects.claim(&self.name, number);
-        let original = self.original().await?;
-        let by_claims = owned(slots, |number| match &original {
-            Some(original) => note(claim(number)?, names::CLUSTER_ID).map(|_| original.as_str()),
-            None => note(claim(number)?, names::OWNER),
-        });
-        let refused = by_claims.is_none();
-        let set = names::server(&self.name);
-        let by_agents = || {
-            let is_silent = slots.iter().all(|slot| !answers.contains_key(&slot.name));
-            owned(slots, |number| refused_owner(objects.pod(&set, number)?)).filter(|_| is_silent)
-        };
-        let found = by_claims.or_else(by_agents);
-        Ok(found.map(|(owner, servers)| ForeignVolumes {
-            owner,
-            here,
-            servers,
-            refused,
-        }))
-    }
-
-    /// An older ConsulCluster with the cluster ID of claims that name no owner. Only searched before
-    /// servers start, so that a new operator stops none.
-    async fn original(&self) -> Result<Option<String>, Error> {
-        let runs = self.objects.server_pods(&self.name).next().is_some();
-        let starts = !runs && !self.cluster.spec.hibernate;
-        let Some(id) = self.objects.unowned_cluster().filter(|_| starts) else {
-            return Ok(None);
-        };
-        let resource = ApiResource::erase::<ConsulCluster>(&());
-        let api: Api<DynamicObject> = Api::all_with(self.shared.client.clone(), &resource);
-        let all = match api.list(&ListParams::default()).await.map_err(Error::from) {
-            Ok(all) => all.items,
-            // The operator serves single namespaces.
-            Err(error) if error.refusal().is_some() => return Ok(None),
-            Err(error) => return Err(error),
-        };
-        let created = self.cluster.creation_timestamp();
-        let original = all.iter().find(|other| {
-            other.data["status"]["clusterID"] == id && other.creation_timestamp() < created
-        });
-        Ok(original.map(|other| {
-            let namespace = other.namespace().unwrap_or_default();
-            format!("{namespace}/{}", other.name_any())
-        }))
+        ownership::volume_owner(&self.namespace, &self.name)
     }
 
     /// Stops all agents of workloads that were restored with the volumes. No volume is deleted.
@@ -223,23 +119,5 @@ impl Kube {
             self.delete_found(Kind::Pod, &pod.metadata).await?;
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_owner_is_read_from_the_last_words_of_an_agent() {
-        let pod = |message: &str| -> Pod {
-            let ended = json!({"terminated": {"exitCode": 1, "message": message}});
-            let container = json!({"name": "agent", "image": "", "imageID": "", "ready": false,
-                "restartCount": 1, "state": {"waiting": {}}, "lastState": ended});
-            serde_json::from_value(json!({"status": {"containerStatuses": [container]}})).unwrap()
-        };
-        let refuses = pod(&format!("Starting\n==> {REFUSAL}prod/c, not of drill/c"));
-        assert_eq!(refused_owner(&refuses), Some("prod/c"));
-        assert_eq!(refused_owner(&pod("==> invalid key, sorry")), None);
     }
 }

@@ -5,38 +5,13 @@
 //! configuration or the retention policy.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use kube::api::{ApiResource, DynamicObject, ListParams};
-use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::objects::Kind;
 use super::{Error, Kube, names};
-use operator_api::crd::{ConsulRestore, ConsulSnapshot, JobPhase};
 use operator_plan::observe::Hibernation;
 
 impl Kube {
-    /// Kind and name of a snapshot or restore of this cluster that is running. Not read as typed
-    /// objects, so that one that this version cannot read does not affect the cluster.
-    pub(super) async fn running_backup(&self) -> Result<Option<String>, Error> {
-        let running = json!(JobPhase::Running);
-        for resource in [
-            ApiResource::erase::<ConsulSnapshot>(&()),
-            ApiResource::erase::<ConsulRestore>(&()),
-        ] {
-            let client = self.shared.client.clone();
-            let api: Api<DynamicObject> = Api::namespaced_with(client, &self.namespace, &resource);
-            let all = api.list(&ListParams::default()).await?;
-            let found = all.items.iter().find(|object| {
-                let (spec, status) = (&object.data["spec"], &object.data["status"]);
-                spec["cluster"] == self.name && status["phase"] == running
-            });
-            if let Some(found) = found {
-                return Ok(Some(format!("{} {}", resource.kind, found.name_any())));
-            }
-        }
-        Ok(None)
-    }
-
     /// Removes all client pods. Clients leave when they are stopped.
     pub(super) async fn stop_clients(&self) -> Result<(), Error> {
         if self.cluster.spec.client_daemon_set {

@@ -228,7 +228,7 @@ impl Kube {
         } else {
             CheckSubject::Image
         };
-        for wanted in self.objects.wanted.clone() {
+        for wanted in self.facts.wanted.clone() {
             if !self.needs_check(&wanted, answers) {
                 continue;
             }
@@ -436,7 +436,7 @@ impl Kube {
         let note = format!(
             "the change of the {role} pods was not checked, and one pod tries it first: {why}"
         );
-        self.objects.warnings.push(("CheckSkipped", note));
+        self.warnings.push(("CheckSkipped", note));
     }
 
     /// Creates the Job that is due. If the API server refuses it, records that the check is over.
@@ -483,7 +483,7 @@ impl Kube {
         let CheckJobs { wanted, probe, .. } = &self.objects.check_jobs;
         // A pod of a finished check would take the place that a stopped server frees in a quota.
         let is_recorded = self
-            .objects
+            .facts
             .wanted
             .iter()
             .all(|wanted| self.checked().contains(&wanted.check));

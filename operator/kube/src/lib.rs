@@ -1,8 +1,13 @@
 //! Driver for agents as pods of a Kubernetes cluster.
 //!
-//! A [`Kube`] value is used for one reconciliation of one cluster. It reads the resource and all
-//! its objects from the API server, never from a cache, queries the agents, and carries out one
-//! step. No decision depends on anything remembered from an earlier reconciliation.
+//! A reconcile of one cluster has four stages. No decision depends on anything remembered from an earlier reconcile.
+//!
+//! | stage | from | to | effects |
+//! | --- | --- | --- | --- |
+//! | [`read()`] | API objects, the agents' answers | [`Snapshot`] | only reads |
+//! | [`observe()`] | [`Snapshot`] | [`Observation`] | pure |
+//! | [`Kube::plan`] | the desired and the observed state | a step | pure |
+//! | [`Kube::apply`] | the step | requests | [`Kube`] is the only writer |
 
 pub mod agents;
 mod api_writes;
@@ -41,6 +46,7 @@ mod rollout;
 mod safety_snapshot;
 mod security;
 mod services;
+mod snapshot;
 mod spec_warnings;
 pub mod steady_check;
 pub mod stop_lock;
@@ -53,7 +59,6 @@ mod upkeep;
 mod volumes;
 mod warnings;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
@@ -64,30 +69,29 @@ use agents::{Agents, Target};
 pub use api_writes::{delete_params, if_unchanged, ignore_not_found, patch_params, post_params};
 pub use error::Error;
 pub use external_access::recorded_address;
-use objects::{Kind, PodRole, Workload as _};
-use observe::KubeObjects;
-use ownership::Ownership;
+use objects::Kind;
+pub use observe::{Facts, Observation, observe};
 pub use ownership::foreign_service;
 pub use pod_status::{is_ready, running};
-pub use read::pod_refusal;
+use read::Reader;
+pub use read::{pod_refusal, read};
 pub use security::{
     SecurityOutcome, are_former_tokens_revoked, credentials_by_pod, read_cluster_secrets,
 };
+pub use snapshot::Snapshot;
+use snapshot::{KubeObjects, SecretProblem};
 use steady_check::{SteadyCheck, Versions};
 pub use targets::{find_secrets, find_server, is_running, is_serving, target};
-use trial::Fallback;
 
 use operator_api::crd::{
-    ConsulCluster, ConsulClusterStatus, ConsulRestore, JobPhase, Restored, Stage, condition,
+    ConsulCluster, ConsulClusterStatus, ConsulRestore, JobPhase, Restored, condition,
 };
 use operator_api::names;
 use operator_backup::initial_restore;
-use operator_driver::Driver;
-use operator_plan::live_settings::Settings;
 use operator_plan::observe::Observed;
-use operator_plan::plan::{Desired, Mode, Stall, Step, plan};
+use operator_plan::plan::{Desired, Stall, Step, plan};
 use operator_plan::problem::Problem;
-use operator_plan::security::{AgentAcl, ClusterSecrets, UserSecrets};
+use operator_plan::security::{ClusterSecrets, UserSecrets};
 
 /// What all reconciliations share.
 pub struct Shared {
@@ -115,7 +119,7 @@ impl Shared {
     }
 }
 
-/// Reconciles one cluster once.
+/// The apply stage of one reconcile, and its only writer.
 pub struct Kube {
     shared: Arc<Shared>,
     namespace: String,
@@ -123,8 +127,10 @@ pub struct Kube {
     /// The resource with its defaults.
     cluster: ConsulCluster,
     desired: Desired,
+    /// The objects of the snapshot. A write replaces its object, so that the next write is based on it.
     objects: KubeObjects,
-    steady_check: Option<SteadyCheck>,
+    facts: Facts,
+    steady_check: SteadyCheck,
     /// Status as stored by the API server.
     stored: Option<ConsulClusterStatus>,
     /// Keys, certificates and tokens, if the cluster has any.
@@ -137,7 +143,11 @@ pub struct Kube {
     watched_secrets: Versions,
     user_secrets: UserSecrets,
     /// Why no change is allowed: the Secret of the cluster is missing or damaged.
-    secrets_problem: Option<String>,
+    secrets_problem: Option<SecretProblem>,
+    /// Reasons and notes of the guards that this reconcile had to do without.
+    warnings: Vec<(&'static str, String)>,
+    /// Why a pod of the DaemonSet is pending.
+    daemon_problem: Option<String>,
     /// What the agents of the DaemonSet have yet to do.
     awaited: Option<String>,
     /// What is impossible. None if that is not known, because the operator is paused or a request
@@ -149,33 +159,62 @@ pub struct Kube {
 }
 
 impl Kube {
-    /// Reads the resource with that name.
+    /// The writer for the cluster of this snapshot. `desired` and `facts` are from its observation.
+    pub fn new(shared: Arc<Shared>, snapshot: &Snapshot, desired: Desired, facts: Facts) -> Self {
+        let secrets = snapshot.secrets.clone();
+        let problems = match &secrets.problem {
+            Some(SecretProblem::Foreign(problem)) => Some(vec![(**problem).clone()]),
+            Some(SecretProblem::Unusable(_)) | None => None,
+        };
+        let secrets_api = Api::namespaced(shared.client.clone(), &snapshot.namespace);
+
+        Kube {
+            shared,
+            namespace: snapshot.namespace.clone(),
+            name: snapshot.name.clone(),
+            cluster: snapshot.cluster.clone(),
+            desired,
+            objects: snapshot.objects.clone(),
+            facts,
+            steady_check: SteadyCheck::new(secrets_api, snapshot),
+            stored: snapshot.stored_status.clone(),
+            secrets: secrets.own,
+            secrets_version: secrets.version,
+            secrets_owners: secrets.owners,
+            watched_secrets: secrets.watched,
+            user_secrets: secrets.user,
+            secrets_problem: secrets.problem,
+            warnings: Vec::new(),
+            daemon_problem: None,
+            awaited: None,
+            problems,
+            workloads_applied: false,
+        }
+    }
+
+    /// Adds the checks and the trials of a change to the observation. Reads their Jobs and pods, and writes nothing.
     ///
     /// # Errors
-    /// It does not exist or cannot be read.
-    pub async fn new(shared: Arc<Shared>, namespace: &str, name: &str) -> Result<Self, Error> {
-        let api: Api<ConsulCluster> = Api::namespaced(shared.client.clone(), namespace);
-        let cluster = api.get_opt(name).await?.ok_or(Error::Gone)?;
-        let desired = Desired::new(&cluster, |_, _| String::new());
-        Ok(Kube {
-            shared,
-            namespace: namespace.to_owned(),
-            name: name.to_owned(),
-            stored: cluster.status.clone(),
-            secrets: None,
-            secrets_version: None,
-            secrets_owners: Vec::new(),
-            watched_secrets: Versions::new(),
-            user_secrets: UserSecrets::default(),
-            secrets_problem: None,
-            awaited: None,
-            problems: None,
-            workloads_applied: false,
-            cluster,
-            desired,
-            objects: KubeObjects::default(),
-            steady_check: None,
-        })
+    /// Transient API errors.
+    pub async fn observe_change(
+        &mut self,
+        snapshot: &Snapshot,
+        observed: &mut Observed,
+    ) -> Result<(), Error> {
+        if observed.foreign_volumes.is_none()
+            && let Some(check) = Box::pin(self.observe_checks(&snapshot.answers)).await?
+        {
+            let held = observe(snapshot, Some(check.clone()))?;
+            self.objects.image_check = Some(check);
+            self.desired = held.desired;
+            self.facts = held.facts;
+            *observed = held.observed;
+        }
+
+        Box::pin(self.observe_rollout(observed)).await?;
+        // The first clients have no former template to start with.
+        observed.clients_refused = observed.holds_spec() && self.objects.clients.is_none();
+        Ok(())
     }
 
     /// The current time.
@@ -198,7 +237,7 @@ impl Kube {
         match &self.secrets_problem {
             Some(problem) => Step::Stalled(Stall::Refused {
                 step: "reach the agents".to_owned(),
-                error: problem.clone(),
+                error: problem.to_string(),
             }),
             None => plan(&self.desired, observed),
         }
@@ -235,8 +274,8 @@ impl Kube {
     }
 
     /// The agents' answers and the Secrets of the last observation, for the next quick check.
-    pub fn steady_check(&self) -> Option<&SteadyCheck> {
-        self.steady_check.as_ref()
+    pub fn steady_check(&self) -> &SteadyCheck {
+        &self.steady_check
     }
 
     /// The status for this observation and step.
@@ -292,7 +331,7 @@ impl Kube {
             add_to_reconciling(&mut status, text);
             status.message = Some(format!("{step}; {text}"));
         }
-        status.copied.clone_from(&self.objects.copied);
+        status.copied.clone_from(&self.facts.copied);
         if let (Some(wanted), Some(copied)) = (&self.desired.copies_from, &status.copied)
             && copied.from.as_ref().is_some_and(|source| source != wanted)
         {
@@ -367,49 +406,25 @@ impl Kube {
         Api::namespaced(self.shared.client.clone(), &self.namespace)
     }
 
-    /// Agent image: from the spec once it is checked, else the last one that was ready, so that a new
-    /// operator restarts nothing, else the operator's default. Until the servers are back from a
-    /// hibernation, nothing is started with it.
-    fn image(&self) -> Result<String, Error> {
-        let live = || match &self.objects.servers {
-            Some(set) => Fallback::next(set).image,
-            None => self
-                .orphans()
-                .find_map(|(_, pod)| pod_status::agent_image(pod.spec.as_ref()))
-                .map(str::to_owned),
-        };
-        let wanted = self.cluster.spec.image.clone();
-        let image = wanted
-            .filter(|_| self.objects.image_check.is_none())
-            .or_else(live)
-            .or_else(|| self.shared.image.clone());
-        image.ok_or_else(|| {
-            Error::Incomplete(
-                "spec.image is missing, and this operator was started without --agent-image"
-                    .to_owned(),
-            )
-        })
+    /// For what has to be read after a write, or only for one step.
+    fn reader(&self) -> Reader<'_> {
+        Reader::new(&self.shared, &self.namespace, &self.cluster)
     }
 
-    /// Checks that an existing object belongs to this cluster.
-    ///
-    /// # Errors
-    /// It belongs to somebody else, or is about to be deleted with an earlier resource of the same
-    /// name. Until then it must not be used.
+    /// See [`observe::desired::image`].
+    fn image(&self) -> Result<String, Error> {
+        let is_held = self.objects.image_check.is_some();
+        observe::desired::image(
+            &self.cluster,
+            &self.objects,
+            self.shared.image.as_deref(),
+            is_held,
+        )
+    }
+
+    /// See [`ownership::check`].
     fn check_ownership(&self, kind: Kind, name: &str, found: &ObjectMeta) -> Result<(), Error> {
-        let object = format!("{kind:?} {name}");
-        match ownership::ownership(found, &self.cluster) {
-            Ownership::Ours => Ok(()),
-            Ownership::Earlier => Err(Error::Changed(format!(
-                "{object} still belongs to an earlier ConsulCluster {}",
-                self.name
-            ))),
-            Ownership::Foreign(owner) => {
-                let blocks = kind.blocks(name, &self.name);
-                let problem = Problem::foreign_object(object, owner.as_deref(), blocks);
-                Err(Error::Impossible(Box::new(problem)))
-            }
-        }
+        ownership::check(&self.cluster, kind, name, found)
     }
 
     /// The error of a request about one object. If the API server refuses it until somebody changes
@@ -431,43 +446,12 @@ impl Kube {
 
     /// All pods with an agent that can be queried.
     fn targets(&self) -> Vec<Target> {
-        let credentials = self.credentials_by_pod();
-        let pods = self.objects.pods.iter();
-        let running = pods.filter(|pod| targets::is_running(pod));
-        running
-            .filter_map(|pod| target(&self.cluster, &self.namespace, pod, &credentials))
-            .collect()
-    }
-
-    /// The desired state with the current addresses: the pod IP, or the DNS name of a pod that has
-    /// none yet. Also the labels of server pods that differ from it in the agent's resources alone.
-    fn desired_state(&self) -> (Desired, Vec<String>) {
-        let (server, client) = (names::server(&self.name), names::client(&self.name));
-        let mut desired = Desired::new(&self.cluster, |mode, number| {
-            let set = match mode {
-                Mode::Server => &server,
-                Mode::Client => &client,
-            };
-            let pod = self.objects.pod(set, number);
-            let address = pod.and_then(|pod| pod.status.as_ref()?.pod_ip.clone());
-            address.unwrap_or_else(|| format!("{set}-{number}.{server}.{}.svc", self.namespace))
-        });
-        let is_held = self.objects.image_check.is_some();
-        let revision = |mode, role| match (self.objects.set(mode), self.wanted(role)) {
-            (Some(set), _) if is_held => set.revision(),
-            (_, Some(wanted)) => wanted.revision.clone(),
-            _ => String::new(),
-        };
-        desired.revision = revision(Mode::Server, PodRole::Servers);
-        desired.client_revision = revision(Mode::Client, PodRole::Clients);
-        desired.live_settings = Settings::of(&self.cluster).live_hash();
-        desired.is_federated =
-            operator_plan::security::federation::is_active(&self.cluster, self.secrets.as_ref());
-        let has_token = operator_plan::security::stages(&self.cluster).acl > Stage::Disabled;
-        desired.lacks_token = !has_token && AgentAcl::of(&self.cluster.spec).denies();
-        let servers = self.objects.wanted.first().filter(|_| !is_held);
-        let resizable = servers.map(|wanted| wanted.resizable.clone());
-        (desired, resizable.unwrap_or_default())
+        targets::running(
+            &self.cluster,
+            &self.namespace,
+            &self.objects.pods,
+            self.secrets.as_ref(),
+        )
     }
 }
 
@@ -476,57 +460,5 @@ fn add_to_reconciling(status: &mut ConsulClusterStatus, text: &str) {
     let mut all = status.conditions.iter_mut();
     if let Some(found) = all.find(|found| found.type_ == condition::RECONCILING) {
         found.message = format!("{}; {text}", found.message);
-    }
-}
-
-impl Driver for Kube {
-    type Error = Error;
-
-    async fn observe(&mut self) -> Result<Observed, Error> {
-        self.objects = self.read().await?;
-        defaults::fill_in(&mut self.cluster, &self.objects);
-        self.objects.balancers = self.observe_balancers().await?;
-        self.load_secrets().await?;
-        let leader = targets::recorded_leader(&self.cluster);
-        let targets = self.targets();
-        let answers = match self.secrets_problem {
-            None => {
-                let agents = &self.shared.agents;
-                let asked = agents.ask_all_with_silences(&targets, leader);
-                let (answers, silences) = asked.await;
-                self.objects.silences = silences;
-                answers
-            }
-            // No agent would accept a request.
-            Some(_) => BTreeMap::new(),
-        };
-        let foreign_volumes = self.observe_volumes(&answers).await?;
-        self.objects.wanted = self.wanted_revisions()?;
-        if foreign_volumes.is_none() {
-            self.objects.image_check = Box::pin(self.observe_checks(&answers)).await?;
-        }
-        (self.objects.copy, self.objects.copied) = self.observe_copy().await?;
-        (self.desired, self.objects.resizable) = self.desired_state();
-        let versions = self.watched_secrets.clone();
-        let check = SteadyCheck::new(self.api(), versions, targets, &answers, self.agent_token());
-        self.steady_check = Some(check);
-        if foreign_volumes.is_some() {
-            self.objects.client_agents = self.daemon_pods().await?;
-        }
-        let now = self.now();
-        let objects = &self.objects;
-        let mut observed = objects.observed(&self.cluster, &self.desired, answers, now);
-        observed.foreign_volumes = foreign_volumes;
-        self.add_addresses(&mut observed);
-        Box::pin(self.observe_rollout(&mut observed)).await?;
-        // The first clients have no former template to start with.
-        observed.clients_refused = observed.holds_spec() && self.objects.clients.is_none();
-        observed.safety_snapshot = self.observe_safety_snapshot().await?;
-        observed.federation = self.observe_federation(&observed).await;
-        Ok(observed)
-    }
-
-    async fn apply(&mut self, step: &Step) -> Result<(), Error> {
-        self.carry_out(step).await
     }
 }

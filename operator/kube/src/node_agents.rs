@@ -74,7 +74,7 @@ impl Kube {
 
         // A pod that was refused has no name, so it goes by that of the DaemonSet.
         if status.current_number_scheduled < status.desired_number_scheduled
-            && let Some(start_problem) = self.lasting_refusal(set).await?
+            && let Some(start_problem) = self.reader().lasting_refusal(set).await?
         {
             let agent = running_agent(Running {
                 revision: tried,

@@ -1,22 +1,28 @@
-//! Derives the [`Observed`] state from Kubernetes objects and the agents' answers. Pure.
+//! The second stage of a reconcile: derives the desired and the observed state from a [`Snapshot`]. Pure.
+
+pub(super) mod data_copy;
+pub(super) mod desired;
+mod federation;
+pub(super) mod foreign_volumes;
+pub(super) mod safety_snapshot;
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
-use k8s_openapi::api::core::v1::{ConfigMap, Event, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Event, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
 use super::agents::Silence;
-use super::external_access::Balancers;
-use super::image_check::CheckJobs;
+use super::external_access::{self, Balancers};
 use super::objects::{Workload as _, replica_count};
 use super::revisions::Wanted;
-use super::{names, pod_status, resize, rollout, trial};
+use super::snapshot::{KubeObjects, Snapshot};
+use super::{Error, names, pod_status, resize, rollout, trial};
 use operator_api::crd::{ConsulCluster, ConsulClusterSpec, Copied};
 use operator_plan::observe::{
-    Agent, Answers, BootstrapState, CopyState, Hibernation, ImageCheck, Observed, Process,
-    RaftData, Running, Start,
+    Addresses, Agent, BootstrapState, ImageCheck, Observed, Process, RaftData, Rollout, Running,
+    Start,
 };
 use operator_plan::plan::{Desired, Mode};
 
@@ -33,59 +39,87 @@ const START_TIME: std::time::Duration = std::time::Duration::from_secs(10);
 /// Part of the message with which OpenShift refuses a pod, among others because of its user.
 const OPENSHIFT_REFUSAL: &str = "security context constraint";
 
-/// The objects of one cluster in the API server, read at one time.
-#[derive(Debug, Clone, Default)]
-pub(super) struct KubeObjects {
-    /// StatefulSet of the servers.
-    pub servers: Option<StatefulSet>,
-    /// StatefulSet of the clients.
-    pub clients: Option<StatefulSet>,
-    /// Pods of servers and clients.
-    pub pods: Vec<Pod>,
-    /// Pods of the DaemonSet. Only read when they are to be stopped.
-    pub client_agents: Vec<Pod>,
-    /// Pods that check another image.
-    pub checks: Vec<Pod>,
-    /// Check of a change. While there is one, no template and no configuration file changes.
-    pub image_check: Option<ImageCheck>,
-    /// Its Jobs.
-    pub check_jobs: CheckJobs,
-    /// The revisions that the spec asks for.
-    pub wanted: Vec<Wanted>,
-    /// All ConfigMaps.
-    pub config_maps: Vec<ConfigMap>,
-    /// Reasons and notes of the guards that this reconcile had to do without.
-    pub warnings: Vec<(&'static str, String)>,
-    /// The DaemonSet of client agents, if the spec asks for one.
-    pub daemon_set: Option<DaemonSet>,
-    /// Why one of its pods is pending.
-    pub daemon_problem: Option<String>,
-    /// Pods that copy the data of another cluster.
-    pub copies: Vec<Pod>,
-    /// State of that copy.
-    pub copy: CopyState,
-    /// Its record for the status.
-    pub copied: Option<Copied>,
+/// Everything that follows from a [`Snapshot`].
+pub struct Observation {
+    /// What the spec asks for.
+    pub desired: Desired,
+    /// What exists.
+    pub observed: Observed,
+    /// What only the apply stage needs.
+    pub facts: Facts,
+}
+
+/// Facts about Kubernetes that the apply stage needs, and the planner does not.
+pub struct Facts {
+    /// The revisions that the spec asks for, the servers' first.
+    pub(super) wanted: Vec<Wanted>,
     /// Labels of server pods that differ from the spec in the agent's resources alone.
-    pub resizable: Vec<String>,
-    /// Volume claims of the servers.
-    pub claims: Vec<PersistentVolumeClaim>,
-    /// A snapshot or restore that is running. Only read before a hibernation.
-    pub backup: Option<String>,
-    /// Why the StatefulSet cannot create server pods.
-    pub refusal: Option<String>,
-    /// Why the StatefulSet of the clients cannot create pods.
-    pub client_refusal: Option<String>,
-    /// Why agents do not respond, by node name.
-    pub silences: BTreeMap<String, Silence>,
-    /// Why claims have no volume, by claim name.
-    pub claim_refusals: BTreeMap<String, String>,
-    /// Why pods do not get their volumes, by pod name.
-    pub mount_refusals: BTreeMap<String, String>,
-    /// When the agents' configuration last changed.
-    pub config_changed: Option<Timestamp>,
+    pub(super) resizable: Vec<String>,
     /// Load balancers of the servers.
-    pub balancers: Balancers,
+    pub(super) balancers: Balancers,
+    /// The status of the copy of another cluster's data.
+    pub(super) copied: Option<Copied>,
+    /// Node names of the agents that present an expired certificate.
+    expired: Vec<String>,
+}
+
+impl Facts {
+    /// Whether the certificate of this agent has expired.
+    pub(super) fn has_expired(&self, node: &str) -> bool {
+        self.expired.iter().any(|expired| expired == node)
+    }
+}
+
+/// Observes a cluster. While there is an `image_check`, the change of the spec is held: the agents should keep the
+/// revision and the image that they have.
+///
+/// # Errors
+/// Neither the spec nor the operator names an agent image.
+pub fn observe(snapshot: &Snapshot, image_check: Option<ImageCheck>) -> Result<Observation, Error> {
+    let Snapshot {
+        cluster, objects, ..
+    } = snapshot;
+    let is_held = image_check.is_some();
+    let image = snapshot.image(is_held)?;
+    let wanted = desired::wanted_revisions(snapshot)?;
+    let desired = desired::desired_state(snapshot, &wanted, is_held);
+    let (copy, copied) = data_copy::observe(snapshot, &image);
+
+    let facts = Facts {
+        resizable: desired::resizable(&wanted, is_held),
+        wanted,
+        balancers: Balancers::new(cluster, objects, &snapshot.services, &snapshot.addresses),
+        copied,
+        expired: expired(snapshot),
+    };
+
+    let addresses = external_access::addresses(snapshot, &desired, &facts.balancers);
+    let observed = Observed {
+        bootstrap: bootstrap_state(cluster),
+        servers: servers(snapshot, &desired, &facts, &addresses),
+        clients: clients(snapshot),
+        image_check,
+        hibernation: objects.hibernation(),
+        backup: snapshot.running_backup.clone(),
+        safety_snapshot: safety_snapshot::observe(snapshot, &image),
+        copy,
+        foreign_volumes: foreign_volumes::observe(snapshot),
+        clients_refused: false,
+        transfer_refused: false,
+        addresses,
+        expired: if has_valid_certificates(snapshot) {
+            facts.expired.clone()
+        } else {
+            Vec::new()
+        },
+        federation: federation::observe(snapshot),
+        rollout: Rollout::default(),
+    };
+    Ok(Observation {
+        desired,
+        observed,
+        facts,
+    })
 }
 
 /// State of the bootstrap as recorded in the status.
@@ -110,198 +144,136 @@ pub(super) fn running_agent(running: Running) -> Agent {
     }
 }
 
-impl KubeObjects {
-    /// The StatefulSet of the servers or of the clients.
-    pub(super) fn set(&self, mode: Mode) -> Option<&StatefulSet> {
-        match mode {
-            Mode::Server => self.servers.as_ref(),
-            Mode::Client => self.clients.as_ref(),
-        }
-    }
+/// The servers that exist or have left a volume, by node name.
+fn servers(
+    snapshot: &Snapshot,
+    desired: &Desired,
+    facts: &Facts,
+    addresses: &Addresses,
+) -> BTreeMap<String, Agent> {
+    let Snapshot {
+        cluster,
+        objects,
+        now,
+        ..
+    } = snapshot;
+    let own = name(&cluster.metadata.name);
+    let set = names::server(own);
+    let bootstrap = bootstrap_state(cluster);
+    let changed = objects.changed_containers(Mode::Server);
+    let is_formed = snapshot
+        .answers
+        .values()
+        .any(|answers| answers.cluster.is_some());
+    let is_hibernated = objects.hibernation().is_some();
 
-    /// Number of replicas of that StatefulSet, or 0 if there is none.
-    pub(super) fn replicas(&self, mode: Mode) -> usize {
-        self.set(mode).map_or(0, replica_count)
-    }
-
-    /// Whether the template of the servers has `-bootstrap`.
-    pub(super) fn has_bootstrap_template(&self) -> bool {
-        let servers = self.servers.as_ref();
-        servers.is_some_and(pod_status::has_bootstrap_template)
-    }
-
-    /// Keeps the result of a write, on which the next one is based.
-    pub(super) fn store_set(&mut self, mode: Mode, set: StatefulSet) {
-        match mode {
-            Mode::Server => self.servers = Some(set),
-            Mode::Client => self.clients = Some(set),
-        }
-    }
-
-    /// Why the StatefulSet cannot create pods.
-    pub(super) fn pod_refusal(&self, set: &StatefulSet) -> Option<&String> {
-        let is_servers = |servers: &StatefulSet| servers.metadata.name == set.metadata.name;
-        if self.servers.as_ref().is_some_and(is_servers) {
-            self.refusal.as_ref()
-        } else {
-            self.client_refusal.as_ref()
-        }
-    }
-
-    /// Whether the certificate of this agent has expired.
-    pub(super) fn has_expired(&self, node: &str) -> bool {
-        self.silences.get(node) == Some(&Silence::Expired)
-    }
-
-    /// Pod of a StatefulSet by ordinal.
-    pub(super) fn pod(&self, set: &str, number: usize) -> Option<&Pod> {
-        let is = |pod: &&Pod| names::number(set, name(&pod.metadata.name)) == Some(number);
-        self.pods.iter().find(is)
-    }
-
-    /// Pod of this StatefulSet by ordinal.
-    pub(super) fn pod_of(&self, set: &StatefulSet, number: usize) -> Option<&Pod> {
-        self.pod(name(&set.metadata.name), number)
-    }
-
-    /// Pods of the servers with their ordinals.
-    pub(super) fn server_pods(&self, cluster: &str) -> impl Iterator<Item = (usize, &Pod)> {
-        let set = names::server(cluster);
-        let numbered = move |pod| Some((names::number(&set, pod_name(pod))?, pod));
-        self.pods.iter().filter_map(numbered)
-    }
-
-    /// Volume claim of a server by ordinal.
-    pub(super) fn claim(&self, cluster: &str, number: usize) -> Option<&PersistentVolumeClaim> {
-        let wanted = names::claim(cluster, number);
-        self.claims
-            .iter()
-            .find(|claim| name(&claim.metadata.name) == wanted)
-    }
-
-    /// Record of the servers that `spec.hibernate` stopped.
-    pub(super) fn hibernation(&self) -> Option<Hibernation> {
-        let notes = self.servers.as_ref()?.metadata.annotations.as_ref()?;
-        Some(Hibernation {
-            servers: notes.get(names::HIBERNATED)?.parse().ok()?,
-            woken_revision: notes.get(names::WOKEN).cloned(),
-        })
-    }
-
-    /// UIDs and names of the pending claims, if a pod is waiting.
-    pub(super) fn claims_pending(&self) -> BTreeMap<String, String> {
-        if self
-            .pods
-            .iter()
-            .all(|pod| pod_status::agent_container(pod).is_some())
-        {
-            return BTreeMap::new();
-        }
-        let pending = |claim: &PersistentVolumeClaim| {
-            let phase = claim.status.as_ref()?.phase.as_deref()?;
-            (phase == "Pending").then_some((claim.uid()?, claim.name_any()))
-        };
-        self.claims.iter().filter_map(pending).collect()
-    }
-
-    /// UIDs and names of the pods that may lack a volume.
-    pub(super) fn pods_delayed(&self, now: Timestamp) -> BTreeMap<String, String> {
-        let pods = self.pods.iter().chain(&self.checks);
-        pods.filter(|pod| pod_status::is_delayed(pod, now))
-            .filter_map(|pod| Some((pod.uid()?, pod.name_any())))
-            .collect()
-    }
-
-    /// The observed state.
-    pub(super) fn observed(
-        &self,
-        cluster: &ConsulCluster,
-        desired: &Desired,
-        mut answers: BTreeMap<String, Answers>,
-        now: Timestamp,
-    ) -> Observed {
-        let own = name(&cluster.metadata.name);
-        let bootstrap_state = bootstrap_state(cluster);
-        let mut observed = Observed {
-            bootstrap: bootstrap_state.clone(),
-            image_check: self.image_check.clone(),
-            hibernation: self.hibernation(),
-            backup: self.backup.clone(),
-            copy: self.copy.clone(),
-            ..Observed::default()
-        };
-        let security = cluster.status.as_ref().and_then(|s| s.security.as_ref());
-        let valid_until = security.and_then(|security| security.certificates_end.as_ref());
-        if valid_until.is_some_and(|end| end.0 > now) {
-            let expired = self.silences.keys().filter(|node| self.has_expired(node));
-            observed.expired = expired.cloned().collect();
-        }
-        let changed = self.changed_containers(Mode::Server);
-        let server_set = names::server(own);
-        let is_formed = answers.values().any(|one| one.cluster.is_some());
-        for (number, slot) in desired.server_slots.iter().enumerate() {
-            let pod = self.pod(&server_set, number);
-            let mut process = self.process(self.servers.as_ref(), pod, number, now);
-            if let (Process::Running(running), Some(pod)) = (&mut process, pod) {
-                resize::observe(running, pod, &desired.revision, &self.resizable, now);
+    let mut servers = BTreeMap::new();
+    for (number, slot) in desired.server_slots.iter().enumerate() {
+        let pod = objects.pod(&set, number);
+        let mut process = objects.process(objects.servers.as_ref(), pod, number, *now);
+        if let Process::Running(running) = &mut process {
+            if let Some(pod) = pod {
+                resize::observe(running, pod, &desired.revision, &facts.resizable, *now);
             }
-            if let Process::Running(running) = &mut process
-                && !running.start_problem.is_empty()
-                && let Some(why) = self.claim_refusals.get(&names::claim(own, number))
+            if !running.start_problem.is_empty()
+                && let Some(why) = objects.claim_refusals.get(&names::claim(own, number))
             {
                 running.start_problem = format!("{why} ({})", running.start_problem);
             }
-            self.complete_problem(&mut process, &slot.name, pod);
-            if let Process::Running(running) = &mut process
-                && observed.hibernation.is_some()
-            {
-                // Kubernetes deletes pods that are no replicas any more in a moment.
-                running.stopping |= number >= self.replicas(Mode::Server);
-            }
-            let agent = Agent {
-                crash: pod.and_then(|pod| pod_status::last_crash(pod, &changed)),
-                silence: self.silence(&process, &slot.name),
-                process,
-                raft_data: self.raft_data(cluster, &bootstrap_state, &slot.name, number, is_formed),
-                moved_aside: self.moved_aside(own, number),
-                answers: answers.remove(&slot.name),
-            };
-            if agent != Agent::default() {
-                observed.servers.insert(slot.name.clone(), agent);
+            // Kubernetes deletes pods that are no replicas any more in a moment.
+            running.stopping |= is_hibernated && number >= objects.replicas(Mode::Server);
+            if addresses.lost.contains(&slot.name) {
+                running.revision.push_str("-former");
+                running.resize = None;
             }
         }
-        let changed = self.changed_containers(Mode::Client);
-        let client_set = names::client(own);
-        let prefix = cluster.spec.prefix(own);
-        let promised = self.replicas(Mode::Client);
-        let pods = self
-            .pods
-            .iter()
-            .filter_map(|pod| names::number(&client_set, name(&pod.metadata.name)));
-        let count = pods.max().map_or(0, |last| last + 1).max(promised);
-        for number in 0..count.min(CLIENTS_MAX) {
-            let slot = format!("{prefix}-client-{number}");
-            let pod = self.pod(&client_set, number);
-            let mut process = self.process(self.clients.as_ref(), pod, number, now);
-            self.complete_problem(&mut process, &slot, pod);
-            let agent = Agent {
-                crash: pod.and_then(|pod| pod_status::last_crash(pod, &changed)),
-                silence: self.silence(&process, &slot),
-                process,
-                answers: answers.remove(&slot),
-                ..Agent::default()
-            };
-            if agent != Agent::default() {
-                observed.clients.insert(slot, agent);
-            }
+        objects.complete_problem(&mut process, &slot.name, pod);
+
+        let agent = Agent {
+            crash: pod.and_then(|pod| pod_status::last_crash(pod, &changed)),
+            silence: silence(snapshot, &process, &slot.name),
+            process,
+            raft_data: objects.raft_data(cluster, &bootstrap, &slot.name, number, is_formed),
+            moved_aside: objects.moved_aside(own, number),
+            answers: snapshot.answers.get(&slot.name).cloned(),
+        };
+        if agent != Agent::default() {
+            servers.insert(slot.name.clone(), agent);
         }
-        for pod in &self.client_agents {
-            let agent = running_agent(pod_status::running(pod, now));
-            observed.clients.insert(pod.name_any(), agent);
+    }
+    servers
+}
+
+/// The clients of the StatefulSet by node name, and the node agents that are to be stopped by pod name.
+fn clients(snapshot: &Snapshot) -> BTreeMap<String, Agent> {
+    let Snapshot {
+        cluster,
+        objects,
+        now,
+        ..
+    } = snapshot;
+    let own = name(&cluster.metadata.name);
+    let set = names::client(own);
+    let prefix = cluster.spec.prefix(own);
+    let changed = objects.changed_containers(Mode::Client);
+    let ordinals = objects
+        .pods
+        .iter()
+        .filter_map(|pod| names::number(&set, pod_name(pod)));
+    let with_pods = ordinals.max().map_or(0, |last| last + 1);
+    let count = with_pods.max(objects.replicas(Mode::Client));
+
+    let mut clients = BTreeMap::new();
+    for number in 0..count.min(CLIENTS_MAX) {
+        let node = format!("{prefix}-client-{number}");
+        let pod = objects.pod(&set, number);
+        let mut process = objects.process(objects.clients.as_ref(), pod, number, *now);
+        objects.complete_problem(&mut process, &node, pod);
+
+        let agent = Agent {
+            crash: pod.and_then(|pod| pod_status::last_crash(pod, &changed)),
+            silence: silence(snapshot, &process, &node),
+            process,
+            answers: snapshot.answers.get(&node).cloned(),
+            ..Agent::default()
+        };
+        if agent != Agent::default() {
+            clients.insert(node, agent);
         }
-        observed
     }
 
+    for pod in &objects.client_agents {
+        let agent = running_agent(pod_status::running(pod, *now));
+        clients.insert(pod.name_any(), agent);
+    }
+    clients
+}
+
+/// Why an agent does not respond, once it has had the time to start.
+fn silence(snapshot: &Snapshot, process: &Process, node: &str) -> String {
+    let has_started =
+        matches!(process, Process::Running(running) if running.uptime() >= START_TIME);
+    match snapshot.silences.get(node) {
+        Some(silence) if has_started => silence.to_string(),
+        _ => String::new(),
+    }
+}
+
+/// Node names of the agents that present an expired certificate.
+fn expired(snapshot: &Snapshot) -> Vec<String> {
+    let silences = snapshot.silences.iter();
+    let expired = silences.filter(|(_, silence)| **silence == Silence::Expired);
+    expired.map(|(node, _)| node.clone()).collect()
+}
+
+/// Whether an agent that starts now gets a certificate that has not expired.
+fn has_valid_certificates(snapshot: &Snapshot) -> bool {
+    let status = snapshot.cluster.status.as_ref();
+    let end = status.and_then(|status| status.security.as_ref()?.certificates_end.as_ref());
+    end.is_some_and(|end| end.0 > snapshot.now)
+}
+
+impl KubeObjects {
     fn changed_containers(&self, mode: Mode) -> Vec<String> {
         self.set(mode)
             .map(rollout::changed_containers)
@@ -345,14 +317,6 @@ impl KubeObjects {
             start_problem: refusal.cloned().unwrap_or_default(),
             ..Running::default()
         })
-    }
-
-    /// Why an agent does not respond, once it has had the time to start.
-    fn silence(&self, process: &Process, node: &str) -> String {
-        let has_started =
-            matches!(process, Process::Running(running) if running.uptime() >= START_TIME);
-        let why = self.silences.get(node).filter(|_| has_started);
-        why.map(Silence::to_string).unwrap_or_default()
     }
 
     /// Adds to what is known of an agent that does not start.

@@ -2,7 +2,8 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
-use super::names;
+use super::objects::Kind;
+use super::{Error, names};
 use operator_api::crd::ConsulCluster;
 use operator_plan::problem::{Blocks, Problem};
 
@@ -59,6 +60,37 @@ pub(super) fn ownership(object: &ObjectMeta, cluster: &ConsulCluster) -> Ownersh
         .as_ref()
         .and_then(|all| all.get(HELM_RELEASE));
     Ownership::Foreign(release.map(|release| format!("Helm release {release}")))
+}
+
+/// Checks that an existing object belongs to this cluster.
+///
+/// # Errors
+/// It belongs to somebody else, or is about to be deleted with an earlier resource of the same
+/// name. Until then it must not be used.
+pub(super) fn check(
+    cluster: &ConsulCluster,
+    kind: Kind,
+    name: &str,
+    found: &ObjectMeta,
+) -> Result<(), Error> {
+    let own = cluster.metadata.name.as_deref().unwrap_or_default();
+    let object = format!("{kind:?} {name}");
+    match ownership(found, cluster) {
+        Ownership::Ours => Ok(()),
+        Ownership::Earlier => Err(Error::Changed(format!(
+            "{object} still belongs to an earlier ConsulCluster {own}"
+        ))),
+        Ownership::Foreign(owner) => {
+            let blocks = kind.blocks(name, own);
+            let problem = Problem::foreign_object(object, owner.as_deref(), blocks);
+            Err(Error::Impossible(Box::new(problem)))
+        }
+    }
+}
+
+/// How claims and volumes name the ConsulCluster that owns their data.
+pub(super) fn volume_owner(namespace: &str, cluster: &str) -> String {
+    format!("{namespace}/{cluster}")
 }
 
 /// The problem if a Service with the name of one of the cluster's belongs to somebody else.

@@ -1,19 +1,182 @@
-//! Reads the objects of a cluster from the API server, and the Events that explain what is missing.
+//! The first stage of a reconcile: reads a [`Snapshot`] from the API server and the agents. It writes to neither.
+
+mod backups;
+pub(super) mod federation;
+pub(super) mod secrets;
 
 use std::collections::BTreeMap;
 
+use futures::future::{BoxFuture, FutureExt as _};
 use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
-use k8s_openapi::api::core::v1::{ConfigMap, Event, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Event, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::ListParams;
-use kube::{Api, ResourceExt as _};
+use kube::api::{ApiResource, DynamicObject, ListParams};
+use kube::{Api, Client, ResourceExt as _};
 
+use super::agents::Agents;
 use super::objects::{Kind, replica_count};
-use super::observe::{self, KubeObjects};
+use super::observe::{self, foreign_volumes};
 use super::rollout::stored_trial;
-use super::{Error, Kube, data_copy, image_check, names, pod_status, targets};
+use super::snapshot::{FederationAnswers, KubeObjects, SafetySnapshotLookup, Snapshot};
+use super::{
+    Error, Kube, Shared, data_copy, defaults, image_check, names, ownership, pod_status, targets,
+};
+use operator_api::crd::{ConsulCluster, ExternalAccess};
 use operator_plan::problem::{Blocks, Problem};
+
+/// Reads the resource with this name and everything that belongs to it, from the API server and never from a cache.
+/// An agent that does not respond is part of the snapshot, not an error.
+///
+/// # Errors
+/// The resource does not exist, or the API server does not respond.
+pub fn read<'a>(
+    shared: &'a Shared,
+    namespace: &'a str,
+    name: &'a str,
+) -> BoxFuture<'a, Result<Snapshot, Error>> {
+    async move {
+        let api: Api<ConsulCluster> = Api::namespaced(shared.client.clone(), namespace);
+        let resource = api.get_opt(name).await?.ok_or(Error::Gone)?;
+        let reader = Reader::new(shared, namespace, &resource);
+        reader.snapshot(shared.image.clone()).await
+    }
+    .boxed()
+}
+
+/// Sends the read requests about one cluster.
+pub(super) struct Reader<'a> {
+    client: &'a Client,
+    agents: &'a Agents,
+    clock: &'a (dyn Fn() -> Timestamp + Send + Sync),
+    namespace: &'a str,
+    name: &'a str,
+    cluster: &'a ConsulCluster,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(shared: &'a Shared, namespace: &'a str, cluster: &'a ConsulCluster) -> Self {
+        Reader {
+            client: &shared.client,
+            agents: &shared.agents,
+            clock: &*shared.clock,
+            namespace,
+            name: cluster.metadata.name.as_deref().unwrap_or_default(),
+            cluster,
+        }
+    }
+
+    async fn snapshot(&self, default_image: Option<String>) -> Result<Snapshot, Error> {
+        let objects = self.objects().boxed().await?;
+        let running_backup = self.running_backup(&objects).await?;
+        let (services, addresses) = self.load_balancers().await?;
+        let secrets = self.secrets(&objects).boxed().await?;
+
+        let mut cluster = self.cluster.clone();
+        defaults::fill_in(&mut cluster, &objects);
+        secrets::record_stages(&mut cluster, &secrets);
+
+        let targets = targets::running(
+            &cluster,
+            self.namespace,
+            &objects.pods,
+            secrets.own.as_ref(),
+        );
+        let (answers, silences) = if secrets.problem.is_some() {
+            // No agent would accept a request.
+            Default::default()
+        } else {
+            let leader = targets::recorded_leader(&cluster);
+            self.agents.ask_all_with_silences(&targets, leader).await
+        };
+        let original = self.original(&objects).await?;
+        let copy = self.copy().await?;
+
+        let mut snapshot = Snapshot {
+            now: self.now(),
+            namespace: self.namespace.to_owned(),
+            name: self.name.to_owned(),
+            cluster,
+            stored_status: self.cluster.status.clone(),
+            default_image,
+            objects,
+            services,
+            addresses,
+            secrets,
+            targets,
+            answers,
+            silences,
+            running_backup,
+            original,
+            copy,
+            safety_snapshot: SafetySnapshotLookup::Skipped,
+            federation: FederationAnswers::default(),
+        };
+
+        // The rest is only read if the part above shows a need for it.
+        if self.cluster.spec.hibernate || foreign_volumes::observe(&snapshot).is_some() {
+            snapshot.objects.client_agents = self.daemon_pods().await?;
+        }
+        snapshot.safety_snapshot = self.safety_snapshot(&snapshot).boxed().await;
+        snapshot.federation = self.federation(&snapshot).boxed().await?;
+        Ok(snapshot)
+    }
+
+    /// The cluster's Services and the recorded addresses of its load balancers, if the spec asks for some.
+    async fn load_balancers(&self) -> Result<(Vec<Service>, BTreeMap<String, String>), Error> {
+        let access = self.cluster.spec.external_access.as_ref();
+        if access.and_then(ExternalAccess::service).is_none() {
+            return Ok(Default::default());
+        }
+
+        let own = ListParams::default().labels(&names::selector(self.name));
+        let services = self.api::<Service>().list(&own).await?.items;
+        let map = self
+            .api::<ConfigMap>()
+            .get_opt(&names::addresses(self.name))
+            .await?;
+        Ok((services, map.and_then(|map| map.data).unwrap_or_default()))
+    }
+
+    /// An older ConsulCluster with the cluster ID of claims that name no owner. Only searched before
+    /// servers start, so that a new operator stops none.
+    async fn original(&self, objects: &KubeObjects) -> Result<Option<String>, Error> {
+        let has_servers = objects.server_pods(self.name).next().is_some();
+        if has_servers || self.cluster.spec.hibernate {
+            return Ok(None);
+        }
+        let Some(id) = foreign_volumes::unowned_cluster(objects) else {
+            return Ok(None);
+        };
+
+        let resource = ApiResource::erase::<ConsulCluster>(&());
+        let api: Api<DynamicObject> = Api::all_with(self.client.clone(), &resource);
+        let Ok(all) = or_refusal(api.list(&ListParams::default()).await)? else {
+            // The operator serves single namespaces.
+            return Ok(None);
+        };
+
+        let created = self.cluster.creation_timestamp();
+        let original = all.iter().find(|other| {
+            other.data["status"]["clusterID"] == id && other.creation_timestamp() < created
+        });
+        Ok(original.map(|other| {
+            ownership::volume_owner(&other.namespace().unwrap_or_default(), &other.name_any())
+        }))
+    }
+
+    fn now(&self) -> Timestamp {
+        (self.clock)()
+    }
+
+    fn api<K>(&self) -> Api<K>
+    where
+        K: kube::Resource<Scope = k8s_openapi::NamespaceResourceScope>,
+        K::DynamicType: Default,
+    {
+        Api::namespaced(self.client.clone(), self.namespace)
+    }
+}
 
 /// Number of pods of the DaemonSet that are read to find out why they are pending. There may be thousands.
 const PENDING_PODS_MAX: u32 = 10;
@@ -51,18 +214,9 @@ pub async fn pod_refusal(api: Api<Event>, workload: &ObjectMeta) -> Result<Optio
 }
 
 impl Kube {
-    /// The DaemonSet of client agents, if the spec asks for one.
-    async fn daemon_set(&self) -> Result<Option<DaemonSet>, Error> {
-        if !self.cluster.spec.client_daemon_set {
-            return Ok(None);
-        }
-        let name = names::client_agent(&self.name);
-        Ok(or_refusal(self.api().get_opt(&name).await)?.unwrap_or_default())
-    }
-
     /// Reads the DaemonSet, after it was applied. Returns the problem of one that cannot create all of its pods.
     pub(super) async fn daemon_refusal(&mut self) -> Result<Option<Problem>, Error> {
-        self.objects.daemon_set = self.daemon_set().await?;
+        self.objects.daemon_set = self.reader().daemon_set().await?;
         let Some(set) = &self.objects.daemon_set else {
             return Ok(None);
         };
@@ -72,7 +226,7 @@ impl Kube {
                 .fields("status.phase=Pending")
                 .limit(PENDING_PODS_MAX);
             let pods = self.api::<Pod>().list(&pending).await?;
-            self.objects.daemon_problem = pods.iter().find_map(|pod| {
+            self.daemon_problem = pods.iter().find_map(|pod| {
                 let problem = pod_status::start_problem(pod, self.now())?;
                 Some(format!("{} does not start: {problem}", pod.name_any()))
             });
@@ -84,13 +238,33 @@ impl Kube {
         let object = format!("Pod of DaemonSet {}", set.name_any());
         Ok(refusal.map(|refusal| Problem::refused(object, &refusal, Blocks::Nothing)))
     }
+}
 
-    /// Reads all objects.
-    pub(super) async fn read(&self) -> Result<KubeObjects, Error> {
-        let all = ListParams::default().labels(&names::selector(&self.name));
+impl Reader<'_> {
+    /// The DaemonSet of client agents, if the spec asks for one.
+    async fn daemon_set(&self) -> Result<Option<DaemonSet>, Error> {
+        if !self.cluster.spec.client_daemon_set {
+            return Ok(None);
+        }
+        let name = names::client_agent(self.name);
+        Ok(or_refusal(self.api().get_opt(&name).await)?.unwrap_or_default())
+    }
+
+    /// Pods of the DaemonSet.
+    pub(super) async fn daemon_pods(&self) -> Result<Vec<Pod>, Error> {
+        if !self.cluster.spec.client_daemon_set {
+            return Ok(Vec::new());
+        }
+        let own = targets::pods_of_role(self.name, "client-agent");
+        Ok(self.api().list(&own).await?.items)
+    }
+
+    /// The workloads, their pods, claims and ConfigMaps, and the Events that explain what is missing.
+    async fn objects(&self) -> Result<KubeObjects, Error> {
+        let all = ListParams::default().labels(&names::selector(self.name));
         let agents = format!(
             "{},{} in (server,client,{},{})",
-            names::selector(&self.name),
+            names::selector(self.name),
             names::ROLE,
             names::IMAGE_CHECK,
             names::DATA_COPY
@@ -128,24 +302,18 @@ impl Kube {
         };
         for set in sets.items {
             let name = set.metadata.name.clone().unwrap_or_default();
-            let place = if name == names::server(&self.name) {
+            let place = if name == names::server(self.name) {
                 &mut found.servers
-            } else if name == names::client(&self.name) {
+            } else if name == names::client(self.name) {
                 &mut found.clients
             } else {
                 continue;
             };
-            match self.check_ownership(Kind::StatefulSet, &name, &set.metadata) {
+            match ownership::check(self.cluster, Kind::StatefulSet, &name, &set.metadata) {
                 Ok(()) => *place = Some(set),
                 // Reported when the cluster needs the name.
                 Err(Error::Impossible(_)) => {}
                 Err(error) => return Err(error),
-            }
-        }
-        if self.cluster.spec.hibernate {
-            found.client_agents = self.daemon_pods().await?;
-            if found.hibernation().is_none() {
-                found.backup = self.running_backup().await?;
             }
         }
         found.refusal = self.refusal(&found, found.servers.as_ref()).await?;
@@ -158,7 +326,7 @@ impl Kube {
 
     /// When the agents' configuration last changed. An agent may have ended because of the former one.
     fn config_changed(&self, maps: &[ConfigMap]) -> Option<Timestamp> {
-        let name = names::config(&self.name);
+        let name = names::config(self.name);
         let maps = maps.iter().filter(|map| map.name_any().starts_with(&name));
         let own = maps.flat_map(|map| map.managed_fields()).filter(|write| {
             let manager = write.manager.as_deref();

@@ -65,7 +65,7 @@ impl Kube {
             Ok(nodes) => nodes,
             Err(error) => return Ok(Some(format!("the catalog cannot be read: {error}"))),
         };
-        let mut targets = self.daemons(&self.daemon_pods().await?);
+        let mut targets = self.daemons(&self.reader().daemon_pods().await?);
         targets.retain(|target| nodes.contains(&target.node));
         let Some(first) = targets.first() else {
             // Other nodes, and agents whose pods are gone.

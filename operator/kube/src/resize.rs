@@ -168,7 +168,7 @@ impl Kube {
     /// The API server's, if it may pass.
     pub(super) async fn label_resized(&mut self) -> Result<Vec<Problem>, Error> {
         let (wanted, now) = (self.desired.revision.clone(), self.now());
-        let resizable = &self.objects.resizable;
+        let resizable = &self.facts.resizable;
         let servers = self.objects.server_pods(&self.name);
         let resized = servers.filter(|(_, pod)| need(pod, &wanted, resizable, now) == Need::Label);
         let resized: Vec<_> = resized.map(|(_, pod)| pod.name_any()).collect();

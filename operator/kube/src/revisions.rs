@@ -29,50 +29,14 @@ pub(super) struct Wanted {
 }
 
 impl Kube {
-    /// The revisions of the roles that the spec has, the servers first.
-    pub(super) fn wanted_revisions(&self) -> Result<Vec<Wanted>, Error> {
-        let (cluster, live, image) = (&self.cluster, &self.objects, self.image()?);
-        // An operator before release 0.5.0 removes the ConfigMap from the template, but the pods keep it.
-        let mounted = |revision: &str| {
-            live.pods
-                .iter()
-                .filter(|pod| pod_status::revision(&pod.metadata) == revision)
-                .find_map(|pod| mounted_files(pod.spec.as_ref()))
-        };
-        let wanted = |role, workload: &dyn Workload| Wanted {
-            role,
-            revision: workload.revision(),
-            resizable: objects::resizable(workload),
-            files: workload
-                .files()
-                .or(mounted(&workload.revision()))
-                .map(str::to_owned),
-            check: objects::check_hash(cluster, &image, role),
-        };
-        let servers = objects::servers(cluster, &image, 0, live.servers.as_ref());
-        let mut all = vec![wanted(PodRole::Servers, &servers.typed)];
-        if cluster.spec.clients > 0 || live.clients.is_some() {
-            let clients = objects::client_set(cluster, &image, 0, live.clients.as_ref());
-            all.push(wanted(PodRole::Clients, &clients.typed));
-        }
-        if cluster.spec.client_daemon_set {
-            let daemon = objects::client_daemon(cluster, &image, live.daemon_set.as_ref());
-            all.push(wanted(PodRole::ClientAgents, &daemon.typed));
-        }
-        Ok(all)
-    }
-
     /// The revision that the spec asks for in this role.
     pub(super) fn wanted(&self, role: PodRole) -> Option<&Wanted> {
-        self.objects
-            .wanted
-            .iter()
-            .find(|wanted| wanted.role == role)
+        self.facts.wanted.iter().find(|wanted| wanted.role == role)
     }
 
     /// Whether pods with this label take over the configuration of the spec without a restart.
     fn is_current(&self, revision: &String) -> bool {
-        self.objects
+        self.facts
             .wanted
             .iter()
             .any(|one| one.revision == *revision || one.resizable.contains(revision))
@@ -184,7 +148,7 @@ impl Kube {
         let wanted_revisions = if is_rolled_back {
             &[]
         } else {
-            &self.objects.wanted[..]
+            &self.facts.wanted[..]
         };
         for wanted in wanted_revisions {
             let Some(name) = &wanted.files else { continue };

@@ -71,9 +71,7 @@ impl Kube {
             if let Some(crash) = failure.crash.as_mut().filter(|crash| crash.log.is_empty()) {
                 crash.log = self.read_log(&failure.agent, crash).await;
             }
-            self.objects
-                .warnings
-                .push(("TrialFailed", failure.to_string()));
+            self.warnings.push(("TrialFailed", failure.to_string()));
         }
         Ok(())
     }

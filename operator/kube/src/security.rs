@@ -1,4 +1,4 @@
-//! Reconciles the security of a cluster: reads its Secrets, observes the agents, and carries out
+//! Reconciles the security of a cluster: saves its Secret, observes the agents, and carries out
 //! the action that [`operator_plan::security`] decides on.
 
 mod apply;
@@ -55,13 +55,6 @@ impl Kube {
     /// See [`credentials_by_pod`].
     pub(super) fn credentials_by_pod(&self) -> impl Fn(&Pod, bool) -> Arc<AgentCredentials> {
         credentials_by_pod(&self.cluster, self.secrets.as_ref())
-    }
-
-    /// The token with which agents register themselves. None without ACLs.
-    pub(super) fn agent_token(&self) -> Option<agent_types::Secret> {
-        let secrets = self.secrets.as_ref()?;
-        (secrets.stages.acl > Stage::Disabled)
-            .then(|| agent_types::Secret(secrets.tokens.agent.clone()))
     }
 
     /// Carries out the next security action within this scope.
@@ -176,7 +169,8 @@ pub fn read_cluster_secrets(secret: Secret) -> Result<ClusterSecrets, security::
     ClusterSecrets::read(&annotations, &data(secret))
 }
 
-fn data(secret: Secret) -> Data {
+/// The keys and values of a Secret.
+pub(super) fn data(secret: Secret) -> Data {
     let data = secret.data.unwrap_or_default();
     data.into_iter()
         .map(|(key, bytes)| (key, bytes.0))

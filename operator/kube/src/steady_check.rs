@@ -16,6 +16,8 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 
 use super::agents::{Agents, Target};
+use super::snapshot::Snapshot;
+use operator_api::crd::Stage;
 use operator_driver::agent_query;
 use operator_plan::observe::Answers;
 
@@ -36,20 +38,16 @@ pub struct SteadyCheck {
 }
 
 impl SteadyCheck {
-    pub(super) fn new(
-        secrets: Api<Secret>,
-        versions: Versions,
-        targets: Vec<Target>,
-        answers: &BTreeMap<String, Answers>,
-        agent_token: Option<Token>,
-    ) -> Self {
+    pub(super) fn new(secrets: Api<Secret>, snapshot: &Snapshot) -> Self {
+        let own = snapshot.secrets.own.as_ref();
+        let with_acls = own.filter(|own| own.stages.acl > Stage::Disabled);
         SteadyCheck {
             secrets,
-            versions,
-            targets: targets.into(),
-            leader: agent_query::leader(answers),
-            digest: digest(answers),
-            agent_token,
+            versions: snapshot.secrets.watched.clone(),
+            targets: snapshot.targets.as_slice().into(),
+            leader: agent_query::leader(&snapshot.answers),
+            digest: digest(&snapshot.answers),
+            agent_token: with_acls.map(|own| Token(own.tokens.agent.clone())),
         }
     }
 

@@ -2,7 +2,6 @@
 //!
 //! A claim template cannot change. So the StatefulSet is deleted without its pods and claims, and created again.
 
-use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::PropagationPolicy;
 
@@ -12,13 +11,6 @@ use operator_plan::observe::Observed;
 use operator_plan::plan::{ClusterState, Mode};
 
 impl Kube {
-    /// The server pods that a deleted StatefulSet has left running.
-    pub(super) fn orphans(&self) -> impl Iterator<Item = (usize, &Pod)> {
-        self.objects.server_pods(&self.name).filter(|(_, pod)| {
-            pod.owner_references().is_empty() && pod.metadata.deletion_timestamp.is_none()
-        })
-    }
-
     /// Takes the next of both steps.
     ///
     /// # Errors
@@ -66,7 +58,11 @@ impl Kube {
                 PropagationPolicy::Orphan,
             )
             .await?;
-        } else if let Some(last) = self.orphans().map(|(ordinal, _)| ordinal).max()
+        } else if let Some(last) = self
+            .objects
+            .orphans(&self.name)
+            .map(|(ordinal, _)| ordinal)
+            .max()
             && (self.skips_trial() || keeps_pods()?)
         {
             self.scale(Mode::Server, self.with_volumes().max(last + 1))

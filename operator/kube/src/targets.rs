@@ -10,6 +10,8 @@ use rand::seq::IndexedRandom as _;
 use super::agents::{AgentCredentials, AgentError, Target};
 use super::{Error, credentials_by_pod, names, pod_status, read_cluster_secrets};
 use operator_api::crd::ConsulCluster;
+use operator_plan::observe::Observed;
+use operator_plan::plan::{ClusterState, Desired};
 use operator_plan::security::ClusterSecrets;
 
 /// The agent in a pod of a StatefulSet, whether it runs or not. None if the pod has no address.
@@ -35,6 +37,32 @@ pub fn target(
         namespace: namespace.to_owned(),
         address: pod.status.as_ref()?.pod_ip.clone()?,
     })
+}
+
+/// The agents in these pods that can be queried.
+pub(super) fn running(
+    cluster: &ConsulCluster,
+    namespace: &str,
+    pods: &[Pod],
+    secrets: Option<&ClusterSecrets>,
+) -> Vec<Target> {
+    let credentials = credentials_by_pod(cluster, secrets);
+    pods.iter()
+        .filter(|pod| is_running(pod))
+        .filter_map(|pod| target(cluster, namespace, pod, &credentials))
+        .collect()
+}
+
+/// The observed leader among these agents.
+pub(super) fn leader(
+    targets: Vec<Target>,
+    desired: &Desired,
+    observed: &Observed,
+) -> Option<Target> {
+    let leader = ClusterState::new(desired, observed).leader?.slot;
+    targets
+        .into_iter()
+        .find(|target| target.node == leader.name)
 }
 
 /// Selects the pods of a cluster that have this role.

@@ -30,7 +30,7 @@ impl Kube {
         }
         let mut set = objects::servers(&self.cluster, &image, replicas, live);
         let checked: Vec<_> = self
-            .objects
+            .facts
             .wanted
             .iter()
             .map(|one| one.check.as_str())
@@ -103,7 +103,7 @@ impl Kube {
     fn warn_unguarded(&mut self, why: &str) {
         let note =
             format!("a deleted pod gets the new template before the rollout reaches it: {why}");
-        self.objects.warnings.push(("UnguardedRollout", note));
+        self.warnings.push(("UnguardedRollout", note));
     }
 
     /// Makes the present template `status.currentRevision`, which under `OnDelete` stays the first one, with `-bootstrap`.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::objects::{Pools, Workload, replica_count};
-use super::observe::KubeObjects;
+use super::snapshot::KubeObjects;
 use super::{names, pod_status};
 use operator_api::k8s::annotate;
 

@@ -35,7 +35,6 @@ impl Kube {
         let updated = pod_status::updated_pods(set);
         let name = names::client_agent(&self.name);
         let cause = self
-            .objects
             .daemon_problem
             .as_ref()
             .map(|why| format!("; {why}"))

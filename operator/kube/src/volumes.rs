@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 
-use super::observe::KubeObjects;
+use super::snapshot::KubeObjects;
 use super::{names, objects};
 use operator_api::crd::{ConsulCluster, quantity};
 use operator_plan::problem::Problem;

@@ -20,7 +20,7 @@ impl Kube {
             .chain(starves)
             .chain(former)
             .chain(spec_warnings::all(&self.cluster, self.secrets.as_ref()))
-            .chain(self.objects.warnings.iter().cloned())
+            .chain(self.warnings.iter().cloned())
             .map(|(reason, note)| warning(reason, note))
             .collect()
     }

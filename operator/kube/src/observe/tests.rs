@@ -56,9 +56,9 @@ fn with_set(servers: StatefulSet, pods: Vec<Pod>) -> KubeObjects {
     }
 }
 
-fn observe(cluster: &ConsulCluster, snapshot: &KubeObjects) -> Observed {
-    let desired = Desired::new(cluster, |_, _| String::new());
-    snapshot.observed(cluster, &desired, BTreeMap::new(), now())
+fn observe(cluster: &ConsulCluster, objects: &KubeObjects) -> Observed {
+    let snapshot = fixtures::snapshot(cluster.clone(), objects.clone());
+    super::observe(&snapshot, None).unwrap().observed
 }
 
 fn process(snapshot: &KubeObjects) -> Process {

@@ -79,7 +79,7 @@ impl Kube {
                     .map(drop)
             }
             Action::Restart(names) => {
-                for pod in self.daemon_pods().await? {
+                for pod in self.reader().daemon_pods().await? {
                     if names.contains(&pod.name_any()) && pod.metadata.deletion_timestamp.is_none()
                     {
                         self.delete_found(Kind::Pod, &pod.metadata).await?;
@@ -90,7 +90,7 @@ impl Kube {
             Action::Reload(agents) => {
                 self.check_leadership()?;
                 let mut targets = self.targets();
-                targets.extend(self.daemons(&self.daemon_pods().await?));
+                targets.extend(self.daemons(&self.reader().daemon_pods().await?));
                 for target in targets.iter().filter(|t| agents.contains(&t.node)) {
                     let agents = &self.shared.agents;
                     // Agents that fail to reload are asked again at the next reconciliation.

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::super::agents::{Agents, TOKEN_SELF, Target};
 use super::super::{Error, Kube, Shared, names, pod_status};
-use crate::targets::{pods_of_role, ready_servers, recorded_leader};
+use crate::targets::{ready_servers, recorded_leader};
 use operator_api::crd::{ConsulCluster, Stage};
 use operator_plan::observe::{GossipStatus, Observed, tls_files};
 use operator_plan::plan::Scope;
@@ -113,7 +113,7 @@ impl Kube {
         if !rolled {
             evidence.unknown.push(format!("DaemonSet {name}"));
         }
-        let Ok(pods) = self.daemon_pods().await else {
+        let Ok(pods) = self.reader().daemon_pods().await else {
             evidence.unknown.push(format!("DaemonSet {name}"));
             return Vec::new();
         };
@@ -136,15 +136,6 @@ impl Kube {
         pods.iter()
             .filter_map(|pod| self.daemon_node(pod))
             .collect()
-    }
-
-    /// Pods of the DaemonSet.
-    pub(crate) async fn daemon_pods(&self) -> Result<Vec<Pod>, Error> {
-        if !self.cluster.spec.client_daemon_set {
-            return Ok(Vec::new());
-        }
-        let own = pods_of_role(&self.name, "client-agent");
-        Ok(self.api().list(&own).await?.items)
     }
 
     /// Node name of an agent of the DaemonSet. None before its pod is scheduled.

@@ -1,0 +1,79 @@
+//! How far the copy of another cluster's data is, for `spec.bootstrap.from`.
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
+
+use super::bootstrap_state;
+use crate::objects::{self, Object as _};
+use crate::pod_status;
+use crate::snapshot::Snapshot;
+use operator_api::crd::{BootstrapSource, ConsulCluster, Copied};
+use operator_backup::data_copy;
+use operator_plan::observe::{BootstrapState, CopyState};
+use operator_plan::status::completed_copy;
+
+/// The source of the data, while a formed cluster waits for its copy.
+pub(crate) fn awaited_source(cluster: &ConsulCluster) -> Option<&BootstrapSource> {
+    let is_formed = matches!(bootstrap_state(cluster), BootstrapState::Done(_));
+    if !is_formed || finished(cluster).is_some() {
+        return None;
+    }
+    cluster.spec.copies_from()
+}
+
+/// The state of the copy, and its record for the status. There is no record if the spec asks for no copy and none was
+/// done.
+pub(super) fn observe(snapshot: &Snapshot, image: &str) -> (CopyState, Option<Copied>) {
+    let Snapshot { cluster, copy, .. } = snapshot;
+    let Some(from) = cluster.spec.copies_from() else {
+        return (
+            CopyState::Due,
+            completed_copy(cluster.status.as_ref()).cloned(),
+        );
+    };
+    if let Some(record) = finished(cluster) {
+        return (CopyState::Done, Some(record));
+    }
+
+    let pods = snapshot.objects.copies.as_slice();
+    let mut state = copy.job.as_ref().map_or(CopyState::Due, |job| {
+        let uid = cluster.metadata.uid.as_deref().unwrap_or_default();
+        let wanted = objects::data_copy(cluster, from, image);
+        let revision = pod_status::revision(wanted.metadata());
+        data_copy::state(job, pods, uid, &revision, snapshot.now)
+    });
+    // Without its Secrets, a pod would not start, and only its Events would say why.
+    if state == CopyState::Due
+        && awaited_source(cluster).is_some()
+        && let Some(missing) = missing_secret(from, &copy.secrets)
+    {
+        state = CopyState::Failed(missing);
+    }
+
+    let job = copy.job.as_ref().map(|job| (job, pods));
+    let record = data_copy::record(&from.address, &state, job);
+    (state, Some(record))
+}
+
+/// The record of a copy that was completed or skipped.
+fn finished(cluster: &ConsulCluster) -> Option<Copied> {
+    let status = cluster.status.as_ref();
+    completed_copy(status)
+        .cloned()
+        .or_else(|| data_copy::skipped(status))
+}
+
+/// What is missing in the Secrets that the spec names.
+fn missing_secret(from: &BootstrapSource, secrets: &[Secret]) -> Option<String> {
+    from.secrets().find_map(|(field, name, key)| {
+        let Some(secret) = secrets.iter().find(|secret| secret.name_any() == name) else {
+            return Some(format!(
+                "{field}: there is no Secret \"{name}\" in this namespace: create it"
+            ));
+        };
+        let value = secret.data.as_ref().and_then(|data| data.get(key));
+        value.is_none_or(|value| value.0.is_empty()).then(|| {
+            format!("{field}: the Secret \"{name}\" has no value for the key \"{key}\": add it")
+        })
+    })
+}

@@ -1,0 +1,124 @@
+//! What the spec asks for: the agent image, the revision of each role, and the planner's [`Desired`].
+
+use kube::ResourceExt as _;
+
+use crate::objects::{self, PodRole, Workload, mounted_files};
+use crate::revisions::Wanted;
+use crate::snapshot::{KubeObjects, Snapshot};
+use crate::trial::Fallback;
+use crate::{Error, names, pod_status};
+use operator_api::crd::{ConsulCluster, Stage};
+use operator_plan::live_settings::Settings;
+use operator_plan::plan::{Desired, Mode};
+use operator_plan::security::{self, AgentAcl};
+
+/// The agent image: from the spec unless its check holds the change, else the last one that was ready, so that a new
+/// operator restarts nothing, else the operator's default.
+pub(crate) fn image(
+    cluster: &ConsulCluster,
+    objects: &KubeObjects,
+    default: Option<&str>,
+    is_held: bool,
+) -> Result<String, Error> {
+    if !is_held && let Some(image) = &cluster.spec.image {
+        return Ok(image.clone());
+    }
+
+    let live = match &objects.servers {
+        Some(set) => Fallback::next(set).image,
+        None => objects
+            .orphans(&cluster.name_any())
+            .find_map(|(_, pod)| pod_status::agent_image(pod.spec.as_ref()))
+            .map(str::to_owned),
+    };
+    live.or_else(|| default.map(str::to_owned)).ok_or_else(|| {
+        Error::Incomplete(
+            "spec.image is missing, and this operator was started without --agent-image".to_owned(),
+        )
+    })
+}
+
+/// The revisions of the roles that the spec has, the servers first. A check does not change them.
+pub(super) fn wanted_revisions(snapshot: &Snapshot) -> Result<Vec<Wanted>, Error> {
+    let Snapshot {
+        cluster,
+        objects: live,
+        ..
+    } = snapshot;
+    let image = snapshot.image(false)?;
+
+    // An operator before release 0.5.0 removes the ConfigMap from the template, but the pods keep it.
+    let mounted = |revision: &str| {
+        live.pods
+            .iter()
+            .filter(|pod| pod_status::revision(&pod.metadata) == revision)
+            .find_map(|pod| mounted_files(pod.spec.as_ref()))
+    };
+    let wanted = |role, workload: &dyn Workload| Wanted {
+        role,
+        revision: workload.revision(),
+        resizable: objects::resizable(workload),
+        files: workload
+            .files()
+            .or(mounted(&workload.revision()))
+            .map(str::to_owned),
+        check: objects::check_hash(cluster, &image, role),
+    };
+
+    let servers = objects::servers(cluster, &image, 0, live.servers.as_ref());
+    let mut all = vec![wanted(PodRole::Servers, &servers.typed)];
+    if cluster.spec.clients > 0 || live.clients.is_some() {
+        let clients = objects::client_set(cluster, &image, 0, live.clients.as_ref());
+        all.push(wanted(PodRole::Clients, &clients.typed));
+    }
+    if cluster.spec.client_daemon_set {
+        let daemon = objects::client_daemon(cluster, &image, live.daemon_set.as_ref());
+        all.push(wanted(PodRole::ClientAgents, &daemon.typed));
+    }
+    Ok(all)
+}
+
+/// Labels of server pods that differ from the spec in the agent's resources alone.
+pub(super) fn resizable(wanted: &[Wanted], is_held: bool) -> Vec<String> {
+    match wanted.first() {
+        Some(servers) if !is_held => servers.resizable.clone(),
+        _ => Vec::new(),
+    }
+}
+
+/// The desired state. While the change is held, each StatefulSet should keep the revision of its template.
+pub(super) fn desired_state(snapshot: &Snapshot, wanted: &[Wanted], is_held: bool) -> Desired {
+    let Snapshot {
+        cluster, objects, ..
+    } = snapshot;
+    let revision = |mode, role| {
+        let wanted = wanted.iter().find(|wanted| wanted.role == role);
+        match (objects.set(mode), wanted) {
+            (Some(set), _) if is_held => set.revision(),
+            (_, Some(wanted)) => wanted.revision.clone(),
+            _ => String::new(),
+        }
+    };
+    let has_token = security::stages(cluster).acl > Stage::Disabled;
+
+    Desired {
+        revision: revision(Mode::Server, PodRole::Servers),
+        client_revision: revision(Mode::Client, PodRole::Clients),
+        live_settings: Settings::of(cluster).live_hash(),
+        is_federated: snapshot.is_federated(),
+        lacks_token: !has_token && AgentAcl::of(&cluster.spec).denies(),
+        ..Desired::new(cluster, |mode, number| address(snapshot, mode, number))
+    }
+}
+
+/// The IP address of an agent's pod, or the DNS name of a pod that has none yet.
+fn address(snapshot: &Snapshot, mode: Mode, number: usize) -> String {
+    let service = names::server(&snapshot.name);
+    let set = match mode {
+        Mode::Server => names::server(&snapshot.name),
+        Mode::Client => names::client(&snapshot.name),
+    };
+    let pod = snapshot.objects.pod(&set, number);
+    let ip = pod.and_then(|pod| pod.status.as_ref()?.pod_ip.clone());
+    ip.unwrap_or_else(|| format!("{set}-{number}.{service}.{}.svc", snapshot.namespace))
+}

@@ -1,0 +1,101 @@
+//! Asks the leader about the other datacenters.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::Reader;
+use crate::agents::{AgentCredentials, Target};
+use crate::observe::{Observation, observe};
+use crate::snapshot::{FederationAnswers, Snapshot};
+use crate::{Error, targets};
+use operator_plan::observe::{Datacenter, Replication};
+use operator_plan::problem::one_line;
+use operator_plan::security::federation::DATACENTERS_MAX;
+
+/// Time limit for a request that involves another datacenter, so that one that is away does not delay
+/// the steps for this one.
+pub(crate) const REMOTE_TIME_MAX: Duration = Duration::from_secs(3);
+
+impl Reader<'_> {
+    /// The federation as the leader sees it.
+    pub(super) async fn federation(&self, snapshot: &Snapshot) -> Result<FederationAnswers, Error> {
+        let mut answers = FederationAnswers::default();
+        let Some(leader) = federated_leader(snapshot)? else {
+            return Ok(answers);
+        };
+
+        answers.datacenters = self.datacenters(&leader).await;
+        if self.cluster.spec.secondary_of().is_some() {
+            let status = self.query(&leader, "/v1/acl/replication").await;
+            answers.replication =
+                status.map_or(Replication::Pending, |status| Replication::of(&status));
+        }
+        Ok(answers)
+    }
+
+    /// The response to a query that may involve another datacenter, or why there is none.
+    pub(crate) async fn query(&self, target: &Target, path: &str) -> Result<Value, String> {
+        let answer = timeout(REMOTE_TIME_MAX, self.agents.get(target, path)).await;
+        let answer = answer.map_err(|_| silence())?;
+        let text = answer.map_err(|error| one_line(&error.reason))?;
+        serde_json::from_str(&text).map_err(|error| error.to_string())
+    }
+
+    /// The datacenters in the WAN pool, each with the result of a request.
+    async fn datacenters(&self, leader: &Target) -> Option<BTreeMap<String, Datacenter>> {
+        let members = self.query(leader, "/v1/agent/members?wan=1").await.ok()?;
+        let own = self.cluster.spec.agent_datacenter();
+        let mut all = Datacenter::all_of(&members);
+        let mut requests = Vec::new();
+        for (name, datacenter) in &mut all {
+            if *name != own && requests.len() < DATACENTERS_MAX {
+                requests.push(self.check_request(leader, name, datacenter));
+            }
+        }
+        join_all(requests).await;
+        Some(all)
+    }
+
+    /// Sends a request to the leader of another datacenter, and notes why it fails.
+    async fn check_request(&self, leader: &Target, name: &str, datacenter: &mut Datacenter) {
+        let query = agent_client::query([("dc", Some(name))]);
+        datacenter.error = match self
+            .query(leader, &format!("/v1/status/leader{query}"))
+            .await
+        {
+            Ok(address) if address == "" => Some("it has no leader".to_owned()),
+            answer => answer.err(),
+        };
+    }
+}
+
+/// The leader of a federated cluster, without the management token: a new secondary datacenter does not know that
+/// token, and these queries need none.
+fn federated_leader(snapshot: &Snapshot) -> Result<Option<Target>, Error> {
+    if !snapshot.is_federated() {
+        return Ok(None);
+    }
+
+    let Observation {
+        desired, observed, ..
+    } = observe(snapshot, None)?;
+    let leader = targets::leader(snapshot.targets.clone(), &desired, &observed);
+    Ok(leader.map(|leader| Target {
+        credentials: Arc::new(AgentCredentials {
+            management: None,
+            operator: None,
+            ..(*leader.credentials).clone()
+        }),
+        ..leader
+    }))
+}
+
+/// The error of a request that has reached [`REMOTE_TIME_MAX`].
+pub(crate) fn silence() -> String {
+    format!("no response within {} s", REMOTE_TIME_MAX.as_secs())
+}
