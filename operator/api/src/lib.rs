@@ -4,8 +4,8 @@ pub mod crd;
 pub mod k8s;
 pub mod names;
 
-/// The parts of the agent's crates that need no network. Crates that decide import them from here, so that they cannot
-/// name the agent's client or runtime.
+/// The parts of the agent's crates that need no network, clock or random source. Crates that decide import them from
+/// here, so that they cannot name the agent's client or runtime.
 pub mod agent {
     pub use agent_client::{Address, escape_path};
     pub use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory};
@@ -13,6 +13,11 @@ pub mod agent {
 
     /// Certificates.
     pub mod tls {
-        pub use agent_client::tls::{digest, digest_of, issue, pem};
+        pub use agent_client::tls::{digest, digest_of, pem};
+
+        /// Only the types: the functions that issue certificates generate keys.
+        pub mod issue {
+            pub use agent_client::tls::issue::{Authority, Names, Pair};
+        }
     }
 }

@@ -76,7 +76,7 @@ pub use pod_status::{is_ready, running};
 use read::Reader;
 pub use read::{pod_refusal, read};
 pub use security::{
-    SecurityOutcome, are_former_tokens_revoked, credentials_by_pod, read_cluster_secrets,
+    OsIssuer, SecurityOutcome, are_former_tokens_revoked, credentials_by_pod, read_cluster_secrets,
 };
 pub use snapshot::Snapshot;
 use snapshot::{KubeObjects, SecretProblem};

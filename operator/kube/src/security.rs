@@ -2,6 +2,7 @@
 //! the action that [`operator_plan::security`] decides on.
 
 mod apply;
+mod issuer;
 mod observe;
 mod secrets;
 
@@ -13,6 +14,7 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 
 use super::agents::AgentCredentials;
 use super::{Error, Kube, names, pod_status};
+pub use issuer::OsIssuer;
 pub use observe::are_former_tokens_revoked;
 use operator_api::crd::{ConsulCluster, ConsulClusterStatus, Stage, condition};
 use operator_plan::observe::Observed;
@@ -74,12 +76,19 @@ impl Kube {
         } = self;
         let evidence = self.evidence(observed, secrets, scope).await;
         let action = match scope {
-            Scope::All | Scope::WithoutRestarts => {
-                decide(cluster, secrets, user_secrets, &evidence, &OsRandom)
+            Scope::All | Scope::WithoutRestarts => decide(
+                cluster,
+                secrets,
+                user_secrets,
+                &evidence,
+                &OsRandom,
+                &OsIssuer,
+            ),
+            Scope::Renewal => {
+                security::decide_renewal(cluster, secrets, user_secrets, &evidence, &OsIssuer)
             }
-            Scope::Renewal => security::decide_renewal(cluster, secrets, user_secrets, &evidence),
             Scope::Hibernated => {
-                security::decide_at_rest(cluster, secrets, user_secrets, evidence.now)
+                security::decide_at_rest(cluster, secrets, user_secrets, evidence.now, &OsIssuer)
             }
         };
 

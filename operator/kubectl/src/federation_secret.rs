@@ -11,6 +11,7 @@ use serde_json::json;
 use super::access::{self, AclApi};
 use super::read::KubeContext;
 use operator_api::typed;
+use operator_kube::OsIssuer;
 use operator_plan::security;
 use operator_plan::security::federation::{DATACENTERS_MAX, Export, Record, policy_name};
 
@@ -58,8 +59,9 @@ pub(super) async fn run(context: &KubeContext, args: &ExportArgs) -> anyhow::Res
         );
     }
     let addresses = access::server_addresses(context, &cluster, access, 8302).await?;
-    let mut export =
-        Export::new(&cluster, &secrets, secondary, &addresses).map_err(|why| anyhow!(why))?;
+    let now = Timestamp::now().as_second();
+    let mut export = Export::new(&cluster, &secrets, secondary, &addresses, now, &OsIssuer)
+        .map_err(|why| anyhow!(why))?;
 
     let api = AclApi::new(context, &cluster).await?;
     let policies = api.call(Method::GET, "policies", None).await?;
@@ -68,7 +70,7 @@ pub(super) async fn run(context: &KubeContext, args: &ExportArgs) -> anyhow::Res
         if Record::listed(&policies).count() >= DATACENTERS_MAX {
             bail!("a federation has at most {DATACENTERS_MAX} datacenters");
         }
-        let record = export.expected_record(Timestamp::now().as_second());
+        let record = export.expected_record(now);
         api.call(Method::PUT, "policy", Some(&record.policy(secondary, &own)))
             .await?;
     }

@@ -28,7 +28,7 @@ pub use cluster_secrets::{
 };
 pub use decide::{Action, Evidence, decide, decide_at_rest, decide_renewal, unapplied};
 pub use gossip_key::{KeyOp, Keyring, is_key_pending, rotation_in_progress};
-pub use issue::{issue, issues_certificates, reissue};
+pub use issue::{Issuer, issue, issues_certificates, reissue};
 pub use rebuild::rebuild;
 pub use stages::{Stages, next, wanted};
 pub use user_secrets::{Data, UserSecrets, names as user_secret_names};

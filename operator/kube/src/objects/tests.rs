@@ -268,7 +268,15 @@ fn the_secret_outlives_the_resource_if_the_volumes_do() {
         let given = operator_plan::security::UserSecrets::default();
         let random = agent_env::SeededRandom::new(1);
         let now = 1_800_000_000;
-        let made = operator_plan::security::issue(&cluster, &given, stages, now, &random).unwrap();
+        let made = operator_plan::security::issue(
+            &cluster,
+            &given,
+            stages,
+            now,
+            &random,
+            &crate::OsIssuer,
+        )
+        .unwrap();
         let object = cluster_secrets(&cluster, &made);
         assert_eq!(object.metadata.owner_references.is_some(), owned);
         assert_eq!(object.name(), "demo-security");

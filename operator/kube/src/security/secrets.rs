@@ -7,7 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 use super::super::events::{ClusterEvent, warning};
-use super::super::{Error, Kube, names, objects};
+use super::super::{Error, Kube, OsIssuer, names, objects};
 use crate::objects::Object as _;
 use crate::read::secrets::{mounted_secrets, record_stages};
 use operator_api::crd::Retention;
@@ -16,9 +16,11 @@ use operator_plan::security::{self, ClusterSecrets, RebuildState, Stages, is_tem
 impl Kube {
     /// Creates the Secret of a cluster that is about to be formed, unless it exists.
     pub(crate) async fn create_initial_secrets(&mut self) -> Result<(), Error> {
+        let now = Timestamp::now().as_second();
         if let Some(earlier) = &self.secrets
-            && let Some(secrets) = security::reissue(&self.cluster, &self.user_secrets, earlier)
-                .map_err(Error::Incomplete)?
+            && let Some(secrets) =
+                security::reissue(&self.cluster, &self.user_secrets, earlier, now, &OsIssuer)
+                    .map_err(Error::Incomplete)?
         {
             return self.save_secrets(&secrets).await;
         }
@@ -31,8 +33,15 @@ impl Kube {
 
     pub(crate) async fn create_secrets(&mut self, stages: Stages) -> Result<(), Error> {
         let now = Timestamp::now().as_second();
-        let secrets = security::issue(&self.cluster, &self.user_secrets, stages, now, &OsRandom)
-            .map_err(Error::Incomplete)?;
+        let secrets = security::issue(
+            &self.cluster,
+            &self.user_secrets,
+            stages,
+            now,
+            &OsRandom,
+            &OsIssuer,
+        )
+        .map_err(Error::Incomplete)?;
         self.store_new_secrets(&secrets).await?;
         tracing::info!(
             cluster = self.name,

@@ -5,6 +5,7 @@ use agent_env::SeededRandom;
 
 use super::*;
 use operator_api::crd::Security;
+use operator_kube::OsIssuer;
 use operator_plan::security::{Stages, UserSecrets};
 
 fn arguments(node: &str) -> JoinArgs {
@@ -31,7 +32,7 @@ fn cluster(more: &str) -> (ConsulCluster, ClusterSecrets) {
         ..Security::default()
     });
     let (user, random) = (UserSecrets::default(), SeededRandom::new(1));
-    let secrets = security::issue(&cluster, &user, stages, 0, &random).unwrap();
+    let secrets = security::issue(&cluster, &user, stages, 0, &random, &OsIssuer).unwrap();
     (cluster, secrets)
 }
 

@@ -2,11 +2,12 @@
 //! stop trusting the old authority.
 
 use operator_api::agent::tls::digest_of;
+use operator_api::agent::tls::issue::Pair;
 use operator_api::agent::tls::pem::{self, Validity};
 
 use super::decide::{Action, Evidence, rotation_request};
 use super::{
-    ClusterSecrets, NextCertificates, RebuildState, UserSecrets, bundle, holds_all, issue,
+    ClusterSecrets, Issuer, NextCertificates, RebuildState, UserSecrets, bundle, holds_all, issue,
 };
 use operator_api::crd::{ConsulCluster, Stage};
 
@@ -15,6 +16,15 @@ pub(super) const ROTATE_CERTIFICATES: &str = "consulcluster.dev/rotate-certifica
 /// Annotation that requests a new certificate authority.
 pub(super) const ROTATE_AUTHORITY: &str = "consulcluster.dev/rotate-authority";
 
+/// A rotation that has to start.
+struct DueRotation<'a> {
+    /// The authority that signs the new certificates. None for a new one, or for certificates of the user.
+    signer: Option<&'a Pair>,
+    why: &'static str,
+    /// The requests that it fulfils.
+    requests: Vec<(String, String)>,
+}
+
 /// Whether a rotation is requested, due or in progress.
 pub fn are_certificates_pending(
     cluster: &ConsulCluster,
@@ -22,7 +32,7 @@ pub fn are_certificates_pending(
     user_secrets: &UserSecrets,
     now: i64,
 ) -> bool {
-    secrets.next.is_some() || start(cluster, secrets, user_secrets, now).is_some()
+    secrets.next.is_some() || due(cluster, secrets, user_secrets, now).is_some()
 }
 
 /// Starts a rotation that was requested, or that is due.
@@ -31,7 +41,23 @@ pub(super) fn start(
     secrets: &ClusterSecrets,
     user_secrets: &UserSecrets,
     now: i64,
+    issuer: &dyn Issuer,
 ) -> Option<Action> {
+    let rotation = due(cluster, secrets, user_secrets, now)?;
+    let next = issue::certificates(cluster, user_secrets, rotation.signer, now, issuer).ok()?;
+
+    let mut kept = secrets.clone();
+    kept.next = Some(next);
+    kept.done.extend(rotation.requests);
+    Some(Action::save(kept, rotation.why))
+}
+
+fn due<'a>(
+    cluster: &ConsulCluster,
+    secrets: &'a ClusterSecrets,
+    user_secrets: &UserSecrets,
+    now: i64,
+) -> Option<DueRotation<'a>> {
     let new_authority = rotation_request(cluster, secrets, ROTATE_AUTHORITY);
     let new_certificates = rotation_request(cluster, secrets, ROTATE_CERTIFICATES);
     let (signer, why) = if issue::issues_certificates(cluster) {
@@ -63,7 +89,7 @@ pub(super) fn start(
     } else {
         // Certificates of the user are only replaced by valid ones; problems are reported in the
         // status.
-        let found = issue::certificates(cluster, user_secrets, None).ok()?;
+        let found = issue::user_certificates(user_secrets).ok()??;
         if found.server == secrets.server
             && found.client == secrets.client
             && found.authorities == secrets.authorities
@@ -72,12 +98,12 @@ pub(super) fn start(
         }
         (None, "the certificates in the user's Secrets changed")
     };
-    let next_certificates = issue::certificates(cluster, user_secrets, signer).ok()?;
-    let mut kept = secrets.clone();
-    kept.next = Some(next_certificates);
-    kept.done
-        .extend(new_authority.into_iter().chain(new_certificates));
-    Some(Action::save(kept, why))
+    let requests = new_authority.into_iter().chain(new_certificates).collect();
+    Some(DueRotation {
+        signer,
+        why,
+        requests,
+    })
 }
 
 /// Agents with outdated certificates reload them, and those with expired ones restart as soon as there is a valid one.

@@ -10,8 +10,8 @@ use super::federation::{self, Record, Records};
 use super::gossip_key::{self, KeyOp, Keyring, ROTATE_KEY};
 use super::token_rotation::{self, KnownToken, TokenOp};
 use super::{
-    ClusterSecrets, RebuildState, Stages, UserSecrets, certificate_rotation, external_agents, next,
-    wanted,
+    ClusterSecrets, Issuer, RebuildState, Stages, UserSecrets, certificate_rotation,
+    external_agents, next, wanted,
 };
 use operator_api::crd::{ConsulCluster, Stage};
 
@@ -113,6 +113,7 @@ pub fn decide(
     user_secrets: &UserSecrets,
     evidence: &Evidence,
     random: &dyn Random,
+    issuer: &dyn Issuer,
 ) -> Action {
     let stages = secrets.stages;
     if stages.acl > Stage::Disabled && !evidence.tokens_known {
@@ -143,7 +144,7 @@ pub fn decide(
     if let Some(stages) = next(&cluster.spec, stages) {
         return advance_stages(cluster, secrets, stages, evidence);
     }
-    certificate_rotation::start(cluster, secrets, user_secrets, evidence.now)
+    certificate_rotation::start(cluster, secrets, user_secrets, evidence.now, issuer)
         .or_else(|| federation::publish(cluster, secrets, evidence))
         .or_else(|| token_rotation::next(cluster, secrets, user_secrets, evidence, random))
         .or(key_wait)
@@ -191,9 +192,10 @@ pub fn decide_renewal(
     secrets: &ClusterSecrets,
     user_secrets: &UserSecrets,
     evidence: &Evidence,
+    issuer: &dyn Issuer,
 ) -> Action {
     certificate_rotation::reload_outdated(secrets, evidence)
-        .unwrap_or_else(|| decide_at_rest(cluster, secrets, user_secrets, evidence.now))
+        .unwrap_or_else(|| decide_at_rest(cluster, secrets, user_secrets, evidence.now, issuer))
 }
 
 /// Decides on the next action while no agent runs, because the cluster is hibernated. Certificates
@@ -204,13 +206,14 @@ pub fn decide_at_rest(
     secrets: &ClusterSecrets,
     user_secrets: &UserSecrets,
     now: i64,
+    issuer: &dyn Issuer,
 ) -> Action {
     match &secrets.next {
         Some(next) if federation::wait_for_trust(cluster, secrets, next, None).is_some() => {
             Action::Nothing
         }
         Some(next) => certificate_rotation::continue_rotation(secrets, next),
-        None => certificate_rotation::start(cluster, secrets, user_secrets, now)
+        None => certificate_rotation::start(cluster, secrets, user_secrets, now, issuer)
             .unwrap_or(Action::Nothing),
     }
 }

@@ -1,12 +1,13 @@
 //! Issues keys, certificates and tokens.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use agent_types::GossipKey;
 use operator_api::agent::Random;
-use operator_api::agent::tls::issue::{self, Authority, Names, Pair};
+use operator_api::agent::tls::issue::{Authority, Names, Pair};
 use operator_api::agent::tls::pem;
 
 use super::federation::Export;
@@ -23,6 +24,28 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// Lifetime of the certificate authority.
 const AUTHORITY_DAYS: u32 = 3650;
 
+/// Generates key pairs and signs their certificates. The driver provides it, because that needs the operating system's
+/// random numbers. `now` is in seconds since 1970, and the lifetime counts from then.
+pub trait Issuer {
+    /// A self-signed certificate authority.
+    ///
+    /// # Errors
+    /// A name is invalid.
+    fn authority(&self, asked: &Authority, now: i64) -> Result<Pair, Box<dyn Error>>;
+
+    /// A certificate signed by `signer`.
+    ///
+    /// # Errors
+    /// A name is invalid, or the signer cannot be parsed.
+    fn certificate(
+        &self,
+        signer: &Pair,
+        names: &Names,
+        lifetime: Duration,
+        now: i64,
+    ) -> Result<Pair, Box<dyn Error>>;
+}
+
 /// Creates all secrets of a new cluster, with those that the user provides.
 ///
 /// # Errors
@@ -33,12 +56,13 @@ pub fn issue(
     stages: Stages,
     now: i64,
     random: &dyn Random,
+    issuer: &dyn Issuer,
 ) -> Result<ClusterSecrets, String> {
     if let Some(problem) = user_secrets.problem() {
         return Err(problem);
     }
     let export = user_secrets.federation.clone().transpose()?;
-    let mut first = certificates(cluster, user_secrets, None)?;
+    let mut first = certificates(cluster, user_secrets, None, now, issuer)?;
     if let Some(export) = &export {
         first = export.first_certificates(cluster, first, now)?;
     }
@@ -86,29 +110,46 @@ pub(super) fn certificates(
     cluster: &ConsulCluster,
     user_secrets: &UserSecrets,
     signer: Option<&Pair>,
+    now: i64,
+    issuer: &dyn Issuer,
 ) -> Result<NextCertificates, String> {
-    if let Some(servers) = &user_secrets.servers {
-        let UserCertificate { authorities, pair } = servers.clone()?;
-        let clients = user_secrets.clients.clone().transpose()?;
-        // Servers and clients trust both authorities.
-        let more = clients.as_ref().map_or("", |clients| &clients.authorities);
-        return Ok(NextCertificates {
-            authorities: super::bundle(&authorities, more),
-            signer: None,
-            server: pair,
-            client: clients.map(|clients| clients.pair),
-        });
+    if let Some(given) = user_certificates(user_secrets)? {
+        return Ok(given);
     }
+
     let signer = match signer {
         Some(signer) => signer.clone(),
-        None => authority(cluster)?,
+        None => authority(cluster, now, issuer)?,
     };
     Ok(NextCertificates {
         authorities: signer.cert.clone(),
-        server: certificate(cluster, &signer, true)?,
-        client: Some(certificate(cluster, &signer, false)?),
+        server: certificate(cluster, &signer, true, now, issuer)?,
+        client: Some(certificate(cluster, &signer, false, now, issuer)?),
         signer: Some(signer),
     })
+}
+
+/// The certificates in the user's Secrets. None if the spec names none.
+///
+/// # Errors
+/// A Secret of the user is invalid.
+pub(super) fn user_certificates(
+    user_secrets: &UserSecrets,
+) -> Result<Option<NextCertificates>, String> {
+    let Some(servers) = &user_secrets.servers else {
+        return Ok(None);
+    };
+
+    let UserCertificate { authorities, pair } = servers.clone()?;
+    let clients = user_secrets.clients.clone().transpose()?;
+    // Servers and clients trust both authorities.
+    let more = clients.as_ref().map_or("", |clients| &clients.authorities);
+    Ok(Some(NextCertificates {
+        authorities: super::bundle(&authorities, more),
+        signer: None,
+        server: pair,
+        client: clients.map(|clients| clients.pair),
+    }))
 }
 
 /// The Secret of an earlier cluster with new certificates, if its own are for another datacenter or domain.
@@ -119,11 +160,13 @@ pub fn reissue(
     cluster: &ConsulCluster,
     user_secrets: &UserSecrets,
     earlier: &ClusterSecrets,
+    now: i64,
+    issuer: &dyn Issuer,
 ) -> Result<Option<ClusterSecrets>, String> {
     if pem::has_dns_name(&earlier.server.cert, &certificate_name(cluster, true)) {
         return Ok(None);
     }
-    let issued = certificates(cluster, user_secrets, earlier.signer.as_ref())?;
+    let issued = certificates(cluster, user_secrets, earlier.signer.as_ref(), now, issuer)?;
     Ok(Some(ClusterSecrets {
         authorities: issued.authorities,
         signer: issued.signer,
@@ -134,7 +177,7 @@ pub fn reissue(
     }))
 }
 
-fn authority(cluster: &ConsulCluster) -> Result<Pair, String> {
+fn authority(cluster: &ConsulCluster, now: i64, issuer: &dyn Issuer) -> Result<Pair, String> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let namespace = cluster.metadata.namespace.as_deref().unwrap_or_default();
     let asked = Authority {
@@ -142,7 +185,9 @@ fn authority(cluster: &ConsulCluster) -> Result<Pair, String> {
         lifetime: DAY * AUTHORITY_DAYS,
         ..Authority::default()
     };
-    issue::authority(&asked).map_err(|error| format!("cannot create a CA: {error}"))
+    issuer
+        .authority(&asked, now)
+        .map_err(|error| format!("cannot create a CA: {error}"))
 }
 
 fn cluster_domain(cluster: &ConsulCluster) -> &str {
@@ -184,7 +229,13 @@ pub(super) fn has_external_names(cluster: &ConsulCluster, certificate: &str) -> 
 }
 
 /// All servers share one certificate, and so do all clients, because pods come and go.
-fn certificate(cluster: &ConsulCluster, signer: &Pair, server: bool) -> Result<Pair, String> {
+fn certificate(
+    cluster: &ConsulCluster,
+    signer: &Pair,
+    server: bool,
+    now: i64,
+    issuer: &dyn Issuer,
+) -> Result<Pair, String> {
     let role_name = certificate_name(cluster, server);
     let mut dns = vec![role_name, "localhost".to_owned()];
     let mut ips = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
@@ -205,7 +256,7 @@ fn certificate(cluster: &ConsulCluster, signer: &Pair, server: bool) -> Result<P
             format!("*.{set}.{namespace}.svc.{domain}"),
         ]);
     }
-    sign(cluster, signer, dns, ips)
+    sign(cluster, signer, dns, ips, now, issuer)
 }
 
 /// A certificate for the first start of the servers or clients of another datacenter.
@@ -214,12 +265,14 @@ pub(super) fn for_datacenter(
     signer: &Pair,
     datacenter: &str,
     server: bool,
+    now: i64,
+    issuer: &dyn Issuer,
 ) -> Result<Pair, String> {
     let dns = vec![
         super::name_in_datacenter(cluster, datacenter, server),
         "localhost".to_owned(),
     ];
-    sign(cluster, signer, dns, Vec::new())
+    sign(cluster, signer, dns, Vec::new(), now, issuer)
 }
 
 /// Issues a certificate for these names. The first one is its common name.
@@ -228,6 +281,8 @@ fn sign(
     signer: &Pair,
     dns: Vec<String>,
     ips: Vec<IpAddr>,
+    now: i64,
+    issuer: &dyn Issuer,
 ) -> Result<Pair, String> {
     let names = Names {
         common_name: dns.first().cloned().unwrap_or_default(),
@@ -238,7 +293,8 @@ fn sign(
     };
     let days = cluster.spec.tls.clone().unwrap_or_default();
     let days = u32::try_from(days.certificate_days).unwrap_or(1).max(1);
-    issue::certificate(signer, &names, DAY * days)
+    issuer
+        .certificate(signer, &names, DAY * days, now)
         .map_err(|error| format!("cannot issue a certificate: {error}"))
 }
 

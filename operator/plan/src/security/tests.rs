@@ -9,10 +9,13 @@ use super::*;
 use operator_api::crd::{ConsulCluster, Stage};
 
 mod external_agents;
+mod issuer;
 mod rebuild;
 mod rotation;
 mod upkeep;
 mod user_secrets;
+
+pub(super) use issuer::TestIssuer;
 
 #[allow(
     clippy::disallowed_methods,
@@ -29,7 +32,15 @@ pub(super) fn cluster(spec: &str) -> ConsulCluster {
 
 fn made(cluster: &ConsulCluster, stages: Stages) -> ClusterSecrets {
     let random = SeededRandom::new(7);
-    issue(cluster, &UserSecrets::default(), stages, now(), &random).unwrap()
+    issue(
+        cluster,
+        &UserSecrets::default(),
+        stages,
+        now(),
+        &random,
+        &TestIssuer,
+    )
+    .unwrap()
 }
 
 fn all(stage: Stage) -> Stages {
@@ -177,6 +188,7 @@ impl World {
             &self.user_secrets,
             &evidence,
             &random,
+            &TestIssuer,
         )
     }
 

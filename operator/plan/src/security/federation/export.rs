@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::{Record, State, Trusted, digest_of, digests};
 use crate::security::cluster_secrets::SecretData;
 use crate::security::{
-    ClusterSecrets, Data, InvalidSecret, NextCertificates, certificate_name, issue,
+    ClusterSecrets, Data, InvalidSecret, Issuer, NextCertificates, certificate_name, issue,
 };
 use operator_api::crd::ConsulCluster;
 
@@ -45,9 +45,13 @@ impl Export {
         secrets: &ClusterSecrets,
         datacenter: &str,
         addresses: &[SocketAddr],
+        now: i64,
+        issuer: &dyn Issuer,
     ) -> Result<Self, String> {
         let certificates = secrets.signer.as_ref().map(|signer| {
-            let issue = |server: bool| issue::for_datacenter(primary, signer, datacenter, server);
+            let issue = |server: bool| {
+                issue::for_datacenter(primary, signer, datacenter, server, now, issuer)
+            };
             Ok::<_, String>((issue(true)?, issue(false)?))
         });
         Ok(Export {

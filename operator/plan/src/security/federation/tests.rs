@@ -6,7 +6,7 @@ use operator_api::agent::tls::issue::Pair;
 use operator_api::agent::{Random as _, SeededRandom};
 
 use super::*;
-use crate::security::tests::now;
+use crate::security::tests::{TestIssuer, now};
 use crate::security::{Data, KeyOp, Stages, certificate_name, decide, decide_at_rest, issue};
 
 const TOKEN: &str = "8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11";
@@ -63,8 +63,15 @@ impl World {
 
     fn export(&mut self, datacenter: &str) -> BTreeMap<String, Data> {
         let (primary, address) = (&self.sites[0], "192.0.2.1:8302".parse().unwrap());
-        let mut export =
-            Export::new(&primary.cluster, &primary.secrets, datacenter, &[address]).unwrap();
+        let mut export = Export::new(
+            &primary.cluster,
+            &primary.secrets,
+            datacenter,
+            &[address],
+            now(),
+            &TestIssuer,
+        )
+        .unwrap();
         export.replication_token = TOKEN.to_owned();
         let policy = export.expected_record(now()).policy(datacenter, "dc1");
         self.records
@@ -76,7 +83,7 @@ impl World {
         let cluster = cluster(datacenter);
         let user = UserSecrets::read(&cluster, secrets, now());
         let stages = Stages::initial(&cluster.spec);
-        let secrets = issue(&cluster, &user, stages, now(), &self.random)?;
+        let secrets = issue(&cluster, &user, stages, now(), &self.random, &TestIssuer)?;
         let files = (secrets.server_authorities(), secrets.server.clone());
         self.sites.push(Site {
             cluster,
@@ -135,6 +142,7 @@ impl World {
             &UserSecrets::default(),
             &evidence,
             &self.random,
+            &TestIssuer,
         );
         match action.clone() {
             Action::Save(saved, _) => *secrets = *saved,
@@ -264,7 +272,9 @@ fn a_hibernated_datacenter_does_not_switch_to_a_ca_that_others_lack() {
     world.request(0, "authority");
     let site = &mut world.sites[0];
     let user = UserSecrets::default();
-    while let Action::Save(saved, _) = decide_at_rest(&site.cluster, &site.secrets, &user, now()) {
+    while let Action::Save(saved, _) =
+        decide_at_rest(&site.cluster, &site.secrets, &user, now(), &TestIssuer)
+    {
         site.secrets = *saved;
     }
     assert_eq!(site.secrets.server.cert, site.files.1.cert);

@@ -63,7 +63,13 @@ fn node_agents_with_an_expired_certificate_restart_when_there_is_a_valid_one() {
         let mut evidence = world.evidence();
         (evidence.expired, evidence.now) = (pods.clone(), world.now + days * DAY);
         let (cluster, secrets) = (&world.cluster, &world.secrets);
-        let next = decide_renewal(cluster, secrets, &world.user_secrets, &evidence);
+        let next = decide_renewal(
+            cluster,
+            secrets,
+            &world.user_secrets,
+            &evidence,
+            &TestIssuer,
+        );
         assert_eq!(next == Action::Restart(pods.clone()), restarts, "{next}");
     }
 }
@@ -73,7 +79,13 @@ fn certificates_of_a_hibernated_cluster_are_replaced_without_its_agents() {
     let world = World::settled("{tls: {certificateDays: 90}}");
     let before = world.secrets.clone();
     let next = |secrets: &ClusterSecrets, now: i64| {
-        decide_at_rest(&world.cluster, secrets, &world.user_secrets, now)
+        decide_at_rest(
+            &world.cluster,
+            secrets,
+            &world.user_secrets,
+            now,
+            &TestIssuer,
+        )
     };
     assert!(next(&before, world.now) == Action::Nothing);
     let (mut secrets, mut now) = (before.clone(), world.now + 61 * DAY);
@@ -100,7 +112,13 @@ fn a_renewal_that_is_due_does_not_wait_for_an_absent_agent() {
     let mut secrets = world.secrets.clone();
     assert!(!is_renewing(&secrets, world.now) && is_renewing(&secrets, evidence.now));
     while secrets.server == world.secrets.server {
-        match decide_renewal(&world.cluster, &secrets, &world.user_secrets, &evidence) {
+        match decide_renewal(
+            &world.cluster,
+            &secrets,
+            &world.user_secrets,
+            &evidence,
+            &TestIssuer,
+        ) {
             Action::Save(kept, _) => secrets = *kept,
             other => panic!("{other}"),
         }
@@ -110,15 +128,22 @@ fn a_renewal_that_is_due_does_not_wait_for_an_absent_agent() {
 
 #[test]
 fn certificates_whose_ca_has_expired_are_replaced_although_no_agent_responds() {
-    use operator_api::agent::tls::issue::{Authority, authority};
+    use operator_api::agent::tls::issue::Authority;
     let world = World::settled("{}");
-    let brief = authority(&Authority {
+    let asked = Authority {
         common_name: "Agents of prod/demo".to_owned(),
         lifetime: std::time::Duration::from_secs(3600),
         ..Authority::default()
-    })
+    };
+    let brief = TestIssuer.authority(&asked, world.now).unwrap();
+    let old = issue::certificates(
+        &world.cluster,
+        &world.user_secrets,
+        Some(&brief),
+        world.now,
+        &TestIssuer,
+    )
     .unwrap();
-    let old = issue::certificates(&world.cluster, &world.user_secrets, Some(&brief)).unwrap();
     let mut secrets = ClusterSecrets {
         authorities: old.authorities,
         signer: None,
@@ -131,7 +156,13 @@ fn certificates_whose_ca_has_expired_are_replaced_although_no_agent_responds() {
         ..Evidence::default()
     };
     while secrets.server == old.server {
-        match decide_renewal(&world.cluster, &secrets, &world.user_secrets, &evidence) {
+        match decide_renewal(
+            &world.cluster,
+            &secrets,
+            &world.user_secrets,
+            &evidence,
+            &TestIssuer,
+        ) {
             Action::Save(kept, _) => secrets = *kept,
             other => panic!("{other}"),
         }

@@ -62,7 +62,17 @@ fn valid_user_secrets_are_applied_and_invalid_ones_change_nothing() {
         let problem = world.user_secrets.problem().unwrap_or_default();
         assert!(problem.contains(expected), "{expected}: {problem}");
         let (user, random) = (&world.user_secrets, SeededRandom::new(1));
-        assert!(issue(&world.cluster, user, all(Stage::Full), world.now, &random).is_err());
+        assert!(
+            issue(
+                &world.cluster,
+                user,
+                all(Stage::Full),
+                world.now,
+                &random,
+                &TestIssuer
+            )
+            .is_err()
+        );
         world.settle();
         if problem.starts_with("Secret mine") {
             assert_eq!(world.secrets.gossip_key, before.gossip_key, "{problem}");
