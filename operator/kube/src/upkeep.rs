@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use k8s_openapi::jiff::Timestamp;
 
 use super::security::{LATER, SOON};
 use super::{Error, Kube, SecurityOutcome};
@@ -23,8 +22,7 @@ impl Kube {
             secrets: self.secrets.as_ref(),
             user_secrets: &self.user_secrets,
             may_change: self.may_change(),
-            // Certificates are issued and verified with the system's clock.
-            now: Timestamp::now().as_second(),
+            now: self.now().as_second(),
         }
     }
 

@@ -60,7 +60,7 @@ pub(crate) type Objects = BTreeMap<Key, Arc<Value>>;
 pub(crate) struct World {
     pub(crate) objects: Objects,
     pub(crate) agents: Fake,
-    /// The clock of Kubernetes and the operator. Certificates and the stop lock use the real one.
+    /// The clock of Kubernetes and the operator. The stop lock uses the real one.
     pub(crate) now: Timestamp,
     /// The containers of each agent's pod, by its name.
     sandboxes: BTreeMap<String, kubelet::Sandbox>,

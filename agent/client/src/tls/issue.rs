@@ -64,7 +64,15 @@ pub struct Names {
 /// # Errors
 /// The library's error, mostly for invalid names.
 pub fn authority(asked: &Authority) -> Result<Pair, rcgen::Error> {
-    let mut params = params(asked.lifetime, &asked.common_name);
+    authority_at(asked, SystemTime::now())
+}
+
+/// As [`authority`], with a lifetime that counts from `now`.
+///
+/// # Errors
+/// As for [`authority`].
+pub fn authority_at(asked: &Authority, now: SystemTime) -> Result<Pair, rcgen::Error> {
+    let mut params = params(now, asked.lifetime, &asked.common_name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![
         KeyUsagePurpose::KeyCertSign,
@@ -108,9 +116,22 @@ pub fn certificate(
     names: &Names,
     lifetime: Duration,
 ) -> Result<Pair, rcgen::Error> {
+    certificate_at(authority, names, lifetime, SystemTime::now())
+}
+
+/// As [`certificate`], with a lifetime that counts from `now`.
+///
+/// # Errors
+/// As for [`certificate`].
+pub fn certificate_at(
+    authority: &Pair,
+    names: &Names,
+    lifetime: Duration,
+    now: SystemTime,
+) -> Result<Pair, rcgen::Error> {
     let (der, key) = read(authority)?;
     let issuer = Issuer::new(&der, key)?;
-    let mut params = params(lifetime, &names.common_name);
+    let mut params = params(now, lifetime, &names.common_name);
     let dns = names
         .dns
         .iter()
@@ -144,8 +165,7 @@ fn read(authority: &Pair) -> Result<(CertificateDer<'static>, KeyPair), rcgen::E
     Ok((chain.swap_remove(0), key))
 }
 
-fn params(lifetime: Duration, common_name: &str) -> CertificateParams {
-    let now = SystemTime::now();
+fn params(now: SystemTime, lifetime: Duration, common_name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.not_before = (now - BACKDATED).into();
     params.not_after = (now + lifetime).into();

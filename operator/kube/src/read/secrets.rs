@@ -32,7 +32,7 @@ impl Reader<'_> {
             .map(|secret| secret.metadata.clone())
             .unwrap_or_default();
 
-        let now = Timestamp::now().as_second();
+        let now = self.now().as_second();
         let (user, mut watched) = self.user_secrets(now).await?;
         let own = match stored {
             Some(secret) => self.parse_secrets(secret).map(Some),

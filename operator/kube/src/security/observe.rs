@@ -7,7 +7,6 @@ use futures::FutureExt as _;
 use http::Method;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
 use super::super::agents::{Agents, TOKEN_SELF, Target};
@@ -28,7 +27,7 @@ impl Kube {
         scope: Scope,
     ) -> Evidence {
         let mut evidence = Evidence {
-            now: Timestamp::now().as_second(),
+            now: self.now().as_second(),
             ..Evidence::default()
         };
         if scope == Scope::Hibernated {

@@ -3,7 +3,6 @@
 use agent_env::OsRandom;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use k8s_openapi::jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 use super::super::events::{ClusterEvent, warning};
@@ -16,7 +15,7 @@ use operator_plan::security::{self, ClusterSecrets, RebuildState, Stages, is_tem
 impl Kube {
     /// Creates the Secret of a cluster that is about to be formed, unless it exists.
     pub(crate) async fn create_initial_secrets(&mut self) -> Result<(), Error> {
-        let now = Timestamp::now().as_second();
+        let now = self.now().as_second();
         if let Some(earlier) = &self.secrets
             && let Some(secrets) =
                 security::reissue(&self.cluster, &self.user_secrets, earlier, now, &OsIssuer)
@@ -32,7 +31,7 @@ impl Kube {
     }
 
     pub(crate) async fn create_secrets(&mut self, stages: Stages) -> Result<(), Error> {
-        let now = Timestamp::now().as_second();
+        let now = self.now().as_second();
         let secrets = security::issue(
             &self.cluster,
             &self.user_secrets,

@@ -17,12 +17,8 @@ mod user_secrets;
 
 pub(super) use issuer::TestIssuer;
 
-#[allow(
-    clippy::disallowed_methods,
-    reason = "certificates carry the real time"
-)]
 pub(super) fn now() -> i64 {
-    k8s_openapi::jiff::Timestamp::now().as_second()
+    1_700_000_000
 }
 
 pub(super) fn cluster(spec: &str) -> ConsulCluster {

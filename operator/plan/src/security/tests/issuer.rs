@@ -1,7 +1,8 @@
 //! Real keys and certificates for the tests.
 
 use std::error::Error;
-use std::time::Duration;
+use std::num::TryFromIntError;
+use std::time::{Duration, SystemTime};
 
 use agent_client::tls::issue::{self, Authority, Names, Pair};
 
@@ -10,8 +11,8 @@ use crate::security::Issuer;
 pub(in crate::security) struct TestIssuer;
 
 impl Issuer for TestIssuer {
-    fn authority(&self, asked: &Authority, _now: i64) -> Result<Pair, Box<dyn Error>> {
-        Ok(issue::authority(asked)?)
+    fn authority(&self, asked: &Authority, now: i64) -> Result<Pair, Box<dyn Error>> {
+        Ok(issue::authority_at(asked, system_time(now)?)?)
     }
 
     fn certificate(
@@ -19,8 +20,17 @@ impl Issuer for TestIssuer {
         signer: &Pair,
         names: &Names,
         lifetime: Duration,
-        _now: i64,
+        now: i64,
     ) -> Result<Pair, Box<dyn Error>> {
-        Ok(issue::certificate(signer, names, lifetime)?)
+        Ok(issue::certificate_at(
+            signer,
+            names,
+            lifetime,
+            system_time(now)?,
+        )?)
     }
+}
+
+fn system_time(seconds: i64) -> Result<SystemTime, TryFromIntError> {
+    Ok(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds.try_into()?))
 }

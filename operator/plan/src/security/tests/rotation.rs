@@ -47,12 +47,11 @@ fn old_keys_and_certificates_are_rotated() {
     world.settle();
     assert_ne!(world.secrets.gossip_key, first.gossip_key);
     assert_eq!(world.secrets.server, first.server);
-    // Certificates are issued with the real clock, so new ones would be as old as the first.
+
     world.now += 30 * DAY;
-    let Action::Save(kept, why) = world.next_action() else {
-        panic!("certificates are not replaced");
-    };
-    assert!(kept.next.is_some() && why.contains("certificates"), "{why}");
+    world.settle();
+    let renewed = pem::validity(&world.secrets.server.cert).unwrap();
+    assert_eq!(renewed.ends, world.now + 90 * DAY);
 }
 
 #[test]
@@ -88,13 +87,13 @@ fn certificates_of_a_hibernated_cluster_are_replaced_without_its_agents() {
         )
     };
     assert!(next(&before, world.now) == Action::Nothing);
-    let (mut secrets, mut now) = (before.clone(), world.now + 61 * DAY);
+    let now = world.now + 61 * DAY;
+    let mut secrets = before.clone();
     for _ in 0..10 {
         let Action::Save(kept, _) = next(&secrets, now) else {
             break;
         };
-        // Certificates are issued with the real clock, so the new ones are valid from now on.
-        (secrets, now) = (*kept, world.now);
+        secrets = *kept;
     }
     assert!(next(&secrets, now) == Action::Nothing);
     assert!(secrets.next.is_none() && secrets.server != before.server);
