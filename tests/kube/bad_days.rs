@@ -9,6 +9,7 @@ use tests::{
 };
 
 use crate::backup::{claim_destination, has, put};
+use crate::limits::short_deadline;
 
 /// The first fenced block under a heading of a page.
 pub(crate) fn block(page: &str, heading: &str) -> String {
@@ -171,7 +172,7 @@ fn a_claim_with_a_misspelt_class_is_named_and_retention_follows_the_spec() {
     let env = TestEnv::new("misspelt");
     env.apply(
         "c",
-        json!({"servers": 1, "storage": {"storageClassName": "standart"}}),
+        json!({"servers": 1, "storage": {"storageClassName": "standart"}, "updatePolicy": short_deadline()}),
     );
     assert_eq!(
         health(&wait_reason(&env, Resource::CLUSTERS, "c", "Stuck")),
@@ -229,7 +230,7 @@ fn a_server_on_a_dead_node_is_named_and_replaced_as_the_page_says() {
         ..Default::default()
     };
     let env = TestEnv::with("dead-node", &options);
-    env.apply("c", json!({"servers": 3}));
+    env.apply("c", json!({"servers": 3, "updatePolicy": short_deadline()}));
     env.wait_ready("c");
     env.wait_pods_ready("c", 3);
     put(&env, "c-server-0", "before");

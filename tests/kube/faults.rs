@@ -276,11 +276,13 @@ fn a_missing_image_stops_the_update_at_the_first_server() {
             "updatePolicy": {"checkImage": false},
         }),
     );
-    let stalled = env.wait_condition("c", "Stalled", "True");
-    assert!(
-        stalled.to_string().contains("no-such-tag"),
-        "the message does not name the image: {stalled:#}"
-    );
+    wait_for("a server waits for the image", || {
+        let reconciling = env
+            .condition("c", "Reconciling", "True")
+            .unwrap_or_default();
+        let text = reconciling["message"].to_string();
+        text.contains("no-such-tag").then_some(()).ok_or(text)
+    });
     let waiting = |pod: &serde_json::Value| {
         pod["status"]["containerStatuses"][0]["state"]["waiting"]["reason"].is_string()
     };

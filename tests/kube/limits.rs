@@ -6,6 +6,11 @@ use tests::{Resource, TestEnv, wait_for};
 
 const QUOTAS: Resource = Resource::new("api/v1", "resourcequotas");
 
+/// An `updatePolicy` with which a wait for Kubernetes soon becomes a stall.
+pub(crate) fn short_deadline() -> Value {
+    json!({"progressDeadlineSeconds": 10})
+}
+
 /// Waits until the cluster is Stalled with a message that contains `part`, and checks that an Event contains it, too.
 fn wait_until_stalled_with(env: &TestEnv, part: &str) {
     wait_for(&format!("Stalled, with {part:?}"), || {
@@ -27,7 +32,7 @@ fn a_missing_storage_class_is_reported() {
     let env = TestEnv::new("no-class");
     env.apply(
         "c",
-        json!({"servers": 1, "storage": {"storageClassName": "no-such-class"}}),
+        json!({"servers": 1, "storage": {"storageClassName": "no-such-class"}, "updatePolicy": short_deadline()}),
     );
     wait_until_stalled_with(&env, "no-such-class");
 }
@@ -52,7 +57,7 @@ fn an_exceeded_quota_is_reported_until_it_is_raised() {
         let counts = object["status"]["hard"]["pods"] == "2";
         counts.then_some(()).ok_or(object["status"].to_string())
     });
-    env.apply("c", json!({"servers": 3}));
+    env.apply("c", json!({"servers": 3, "updatePolicy": short_deadline()}));
     wait_until_stalled_with(&env, "exceeded quota");
     env.kube.apply(&path, &quota(20)).expect("applied");
     env.wait_ready("c");

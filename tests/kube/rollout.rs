@@ -44,6 +44,18 @@ fn wait_stalled(env: &TestEnv, cause: &str) {
     });
 }
 
+/// Waits until the cluster is stalled because of this cause, or waits for its end.
+fn wait_reported(env: &TestEnv, cause: &str) {
+    wait_for(&format!("a report of {cause}"), || {
+        let text = env
+            .condition("c", "Stalled", "True")
+            .or_else(|| env.condition("c", "Reconciling", "True"))
+            .unwrap_or_default()
+            .to_string();
+        text.contains(cause).then_some(()).ok_or(text)
+    });
+}
+
 /// Kills the agent, which the kubelet restarts in the same pod.
 fn crash(env: &TestEnv, pod: &str) {
     testbed(&["kill", &env.namespace, pod]).expect("the agent is killed");
@@ -79,7 +91,7 @@ fn comes_back(env: &TestEnv, harm: impl Fn(&str)) {
 /// Makes a mistake, lets a second server crash and be deleted while no operator runs, and reverts the mistake.
 fn survives(env: &TestEnv, mistake: Value, cause: &str) {
     env.apply("c", mistake);
-    wait_stalled(env, cause);
+    wait_reported(env, cause);
     run(
         env,
         "kubectl scale deployment consulcluster-operator --replicas=0",
@@ -299,7 +311,7 @@ fn unchecked_image() -> Value {
 fn servers_that_are_scaled_to_0_in_a_trial_come_back_with_the_former_template() {
     let env = start("scaled-trial", &json!({"servers": 3}));
     env.apply("c", unchecked_image());
-    wait_stalled(&env, "no-such-tag");
+    wait_reported(&env, "no-such-tag");
     comes_back(&env, |_| {
         drop(run(&env, "kubectl scale statefulset c-server --replicas=0"))
     });

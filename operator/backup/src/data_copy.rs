@@ -128,6 +128,7 @@ pub fn record(from: &str, state: &CopyState, job: Option<(&Job, &[Pod])>) -> Cop
             (JobPhase::Running, "copying".to_owned())
         }
         CopyState::Running(problem) => (JobPhase::Running, problem.clone()),
+        CopyState::Blocked(cause) => (JobPhase::Pending, cause.clone()),
         CopyState::Failed(error) => (JobPhase::Pending, format!("failed: {error}")),
         CopyState::Done if report.message.is_empty() => (JobPhase::Completed, "copied".to_owned()),
         CopyState::Done => (JobPhase::Completed, report.message),

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use operator_api::crd::{Alarm, ConsulClusterStatus, Remedy};
+use operator_api::crd::{Alarm, ConsulCluster, ConsulClusterStatus, Remedy};
 use operator_kube::converge::SupportState;
 use operator_kube::events::ClusterEvent;
 use operator_kube::relabel::RelabelState;
 use operator_kube::steady_check::SteadyCheck;
-use operator_plan::plan::{Progress, Step};
+use operator_plan::plan::{Progress, Report, Step};
 use operator_plan::problem::Problem;
 use operator_runtime::{Key, locked};
 
@@ -41,8 +41,7 @@ pub(super) enum Repeat {
 struct CacheEntry {
     published: BTreeSet<(Repeat, &'static str, String)>,
     last_step: Option<Step>,
-    /// The progress towards one generation of the spec, and when it was last recorded.
-    progress: Option<(Option<i64>, Progress, Instant)>,
+    progress: Option<Progress>,
     /// `status.operator` at the last reconcile; `None` before the first one.
     writer: Option<Option<String>>,
     /// The fields of the last written status that the API server dropped, because its CRD is older.
@@ -214,14 +213,17 @@ impl ClusterCache {
         locked(&self.0).entry(key.clone()).or_default().relabeled = state;
     }
 
-    /// Records a step. Returns the time spent in it since the cluster last made progress.
-    pub(super) fn spent(&self, key: &Key, generation: Option<i64>, step: &Step) -> Duration {
+    /// Calls `record` with the progress towards the current generation of the spec.
+    pub(super) fn with_progress(
+        &self,
+        key: &Key,
+        cluster: &ConsulCluster,
+        record: impl FnOnce(&mut Progress) -> Report,
+    ) -> Report {
         let mut all = locked(&self.0);
-        let current = &mut all.entry(key.clone()).or_default().progress;
-        current.take_if(|(known, ..)| *known != generation);
-        let now = Instant::now();
-        let (_, progress, at) = current.get_or_insert((generation, Progress::default(), now));
-        progress.record(step, now - std::mem::replace(at, now))
+        let progress = &mut all.entry(key.clone()).or_default().progress;
+        progress.take_if(|progress| !progress.is_current(cluster));
+        record(progress.get_or_insert_with(|| Progress::new(cluster)))
     }
 
     /// Whether `status.operator` has changed since the last reconcile.

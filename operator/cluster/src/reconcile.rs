@@ -12,7 +12,10 @@ use super::cluster_cache::{Repeat, Versions};
 use operator_api::crd::ConsulClusterStatus;
 use operator_kube::{Error, Kube, Observation, SecurityOutcome, events, observe, read};
 use operator_plan::observe::Observed;
-use operator_plan::plan::{STEPS_PER_OBSERVATION_MAX, Stall, Step, after_refusal, overdue};
+use operator_plan::plan::{
+    Outcome, Report, STEPS_PER_OBSERVATION_MAX, Step, Waiting, after_refusal,
+};
+use operator_plan::status::add_deadline;
 use operator_runtime::{Key, requeue};
 
 /// Age at which a full reconcile writes an unchanged status. A steady cluster has one every ten minutes.
@@ -169,19 +172,33 @@ fn report<'a>(
         }
         let unfinished = driver.unfinished().filter(|_| *step == Step::Steady);
         let step = &unfinished.map_or_else(|| step.clone(), Step::Wait);
-        let spent = worker
-            .cache
-            .spent(key, driver.cluster().metadata.generation, step);
-        // Rejected steps are reported; all other errors are expected to pass.
-        let shown = match applied {
-            Err(error) if error.is_reported(worker.cache.failures(key)) => {
-                Step::Stalled(Stall::refused(step, error.to_string()))
-            }
-            // The cluster is not Ready for a spec whose objects may be missing.
-            Err(_) if *step == Step::Steady && !driver.has_tried_all_objects() => return Ok(false),
-            _ => overdue(step, spent, observed).map_or_else(|| step.clone(), Step::Stalled),
+        let outcome = match applied {
+            Ok(_) => Outcome::Applied,
+            Err(error) => error.outcome(step, worker.cache.failures(key)),
         };
+        let Report {
+            step: shown,
+            deadline,
+        } = worker
+            .cache
+            .with_progress(key, driver.cluster(), |progress| {
+                progress.record(step, outcome, observed, driver.now())
+            });
+        // The cluster is not Ready for a spec whose objects may be missing.
+        if shown == Step::Steady && applied.is_err() && !driver.has_tried_all_objects() {
+            return Ok(false);
+        }
+        // A stall that was planned has been announced.
+        if shown != *step
+            && let Some(event) = events::step(&shown, observed)
+        {
+            worker.publish_once(key, &reference, event).await;
+        }
+
         let mut status = driver.status(observed, &shown, driver.now());
+        if let Some(deadline) = deadline {
+            add_deadline(&mut status, deadline);
+        }
         let restoring = driver.reconcile_initial_restore(&mut status).await?;
         driver.add_problem_status(&mut status);
         let is_protected = driver
@@ -190,7 +207,7 @@ fn report<'a>(
             .await;
         if let Ok(security) = applied {
             driver.add_security_status(&mut status, security.message.clone());
-        } else if matches!(shown, Step::Stalled(_))
+        } else if matches!(shown, Step::Stalled(_) | Step::Wait(Waiting::Blocked(_)))
             && let Some(waiting) = driver.upkeep(observed).waiting_rotations(&[])
         {
             driver.add_security_status(&mut status, Some(waiting));

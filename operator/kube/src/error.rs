@@ -6,7 +6,7 @@ use std::time::Duration;
 use kube::core::Status;
 
 use super::agents::AgentError;
-use operator_plan::plan::{Refusal, RefusedObjects};
+use operator_plan::plan::{Outcome, Refusal, RefusedObjects, Stall, Step};
 use operator_plan::problem::Problem;
 
 /// Number of consecutive failures to reach the API server that are not reported. With the delays
@@ -36,6 +36,9 @@ pub enum Error {
     /// An administrator has to complete or correct something.
     #[error("{0}")]
     Incomplete(String),
+    /// Something is missing that may arrive by itself, such as a Secret that the spec names.
+    #[error("{0}")]
+    NotYet(String),
     /// One object is impossible until somebody changes something. Others do not need it.
     #[error("{0}")]
     Impossible(Box<Problem>),
@@ -75,7 +78,9 @@ impl Error {
             // Conflicts, failed preconditions, and a disruption budget that does not allow an
             // eviction yet.
             Error::Api(_) => matches!(self.status().map(|s| s.code), Some(404 | 409 | 429)),
-            Error::Agent(_) | Error::Incomplete(_) | Error::Impossible(_) => false,
+            Error::Agent(_) | Error::Incomplete(_) | Error::NotYet(_) | Error::Impossible(_) => {
+                false
+            }
         }
     }
 
@@ -83,10 +88,33 @@ impl Error {
     /// something. Timeouts, conflicts and errors of the server pass by themselves.
     pub fn refusal(&self) -> Option<&str> {
         let status = self.status()?;
-        let is_refusal = matches!(status.code, 400 | 403 | 405 | 406 | 413 | 415 | 422)
-            // An unknown field, for which the API server has no better code than 500.
-            || status.message.starts_with("failed to create typed patch object");
+        let is_refusal = matches!(status.code, 400 | 403 | 405 | 406 | 415) || is_invalid(status);
         is_refusal.then_some(&status.message)
+    }
+
+    /// Whether the error proves that a person must act. Webhooks and quotas refuse with 400 or 403, and may relent.
+    pub(super) fn is_permanent(&self) -> bool {
+        match self {
+            Error::Api(_) => self.status().is_some_and(is_invalid),
+            Error::Impossible(problem) => problem.is_permanent,
+            Error::Incomplete(_) => true,
+            Error::Agent(_)
+            | Error::NotYet(_)
+            | Error::Changed(_)
+            | Error::Gone
+            | Error::Deposed => false,
+        }
+    }
+
+    /// What the error of this step means for the status, after that many consecutive failures before it.
+    pub fn outcome(&self, step: &Step, failures: u32) -> Outcome {
+        if self.is_permanent() {
+            Outcome::Failed(Stall::refused(step, self.to_string()))
+        } else if self.is_reported(failures) || self.status().is_some_and(is_about_budget) {
+            Outcome::Failed(Stall::request_failed(step, self.to_string()))
+        } else {
+            Outcome::Interrupted
+        }
     }
 
     /// Whether requests about other objects may still succeed.
@@ -94,7 +122,11 @@ impl Error {
         match self {
             Error::Changed(_) | Error::Impossible(_) => true,
             Error::Api(_) => self.status().is_some(),
-            Error::Agent(_) | Error::Gone | Error::Incomplete(_) | Error::Deposed => false,
+            Error::Agent(_)
+            | Error::Gone
+            | Error::Incomplete(_)
+            | Error::NotYet(_)
+            | Error::Deposed => false,
         }
     }
 
@@ -146,13 +178,25 @@ impl Error {
             // the client library drops.
             return Duration::from_secs(u64::from(status.code == 429));
         };
-        let mut causes = details.causes.iter();
-        if causes.any(|cause| cause.reason == "DisruptionBudget") {
+        if is_about_budget(status) {
             // This is about one pod, not about the API server, and mostly passes at once.
             return Duration::ZERO;
         }
         Duration::from_secs(details.retry_after_seconds.into()).min(RETRY_AFTER_MAX)
     }
+}
+
+/// Whether the API server rejects the object itself.
+fn is_invalid(status: &Status) -> bool {
+    matches!(status.code, 413 | 422)
+        // An unknown field, for which the API server has no better code than 500.
+        || status.message.starts_with("failed to create typed patch object")
+}
+
+/// Whether a disruption budget refuses an eviction.
+fn is_about_budget(status: &Status) -> bool {
+    let mut causes = status.details.iter().flat_map(|details| &details.causes);
+    causes.any(|cause| cause.reason == "DisruptionBudget")
 }
 
 #[cfg(test)]
@@ -177,6 +221,41 @@ mod tests {
         }
         assert!(refusal(json!({"code": 403})).is_reported(0));
         assert!(!refusal(json!({"code": 409})).is_reported(100));
+    }
+
+    #[test]
+    fn only_an_error_that_needs_a_person_stalls_at_once() {
+        let step = Step::StopClients;
+        let budget = json!({"causes": [{"reason": "DisruptionBudget"}]});
+        let agent = AgentError {
+            node: "a".to_owned(),
+            reason: "leadership transfer timeout".to_owned(),
+            is_forbidden: false,
+            is_internal: true,
+        };
+        for error in [
+            refusal(json!({"code": 400})),
+            refusal(json!({"code": 403})),
+            refusal(json!({"code": 500})),
+            refusal(json!({"code": 503})),
+            refusal(json!({"code": 429, "details": budget})),
+            Error::Agent(agent),
+            Error::NotYet("Secret a is missing".to_owned()),
+        ] {
+            let expected = Outcome::Failed(Stall::request_failed(&step, error.to_string()));
+            assert_eq!(error.outcome(&step, OUTAGE_FAILURES), expected);
+        }
+
+        for error in [
+            refusal(json!({"code": 422})),
+            Error::Incomplete("no image".to_owned()),
+        ] {
+            let expected = Outcome::Failed(Stall::refused(&step, error.to_string()));
+            assert_eq!(error.outcome(&step, 0), expected);
+        }
+
+        let conflict = refusal(json!({"code": 409}));
+        assert_eq!(conflict.outcome(&step, 100), Outcome::Interrupted);
     }
 
     #[test]

@@ -432,16 +432,22 @@ impl Kube {
     fn about(&self, kind: Kind, name: &str, error: impl Into<Error>) -> Error {
         let error = error.into();
         match error.refusal() {
-            Some(refusal) => self.impossible(kind, name, refusal),
+            Some(refusal) => Error::Impossible(Box::new(Problem {
+                is_permanent: error.is_permanent(),
+                ..self.refused(kind, name, refusal)
+            })),
             None => error,
         }
     }
 
     /// The error of an object that the API server refuses with this message.
     fn impossible(&self, kind: Kind, name: &str, refusal: &str) -> Error {
+        Error::Impossible(Box::new(self.refused(kind, name, refusal)))
+    }
+
+    fn refused(&self, kind: Kind, name: &str, refusal: &str) -> Problem {
         let blocks = kind.blocks(name, &self.name);
-        let problem = Problem::refused(format!("{kind:?} {name}"), refusal, blocks);
-        Error::Impossible(Box::new(problem))
+        Problem::refused(format!("{kind:?} {name}"), refusal, blocks)
     }
 
     /// All pods with an agent that can be queried.

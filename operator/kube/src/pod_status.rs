@@ -285,6 +285,7 @@ pub fn running(pod: &Pod, now: Timestamp) -> Running {
         lost: lost(pod, now).unwrap_or_default(),
         resize: None,
         start: match (run, agent.and_then(|status| status.started)) {
+            (None, _) if is_failing(pod) => Start::Failing,
             (None, _) => Start::Waiting,
             (Some(_), Some(false)) => Start::Loading,
             (Some(_), _) => Start::Complete,
@@ -292,6 +293,21 @@ pub fn running(pod: &Pod, now: Timestamp) -> Running {
         ready_seconds: ready.map(|at| age_seconds(at, now)),
         sidecar_problem: run.and_then(|_| sidecar_problem(pod)),
     }
+}
+
+/// Whether the agent or an init container exits again and again, or can never be created.
+fn is_failing(pod: &Pod) -> bool {
+    let init = pod
+        .status
+        .iter()
+        .flat_map(|status| status.init_container_statuses.iter().flatten());
+    init.chain(agent_container(pod)).any(|status| {
+        match waiting(status).and_then(|waiting| waiting.reason.as_deref()) {
+            Some("CrashLoopBackOff" | "RunContainerError") => status.restart_count >= RESTARTS_MAX,
+            Some("InvalidImageName") => true,
+            _ => false,
+        }
+    })
 }
 
 fn sidecar_problem(pod: &Pod) -> Option<String> {

@@ -41,7 +41,7 @@ impl Kube {
                 Err(error) => Error::from(error),
             };
             Err(match error.refusal() {
-                Some(refusal) => Error::Incomplete(format!(
+                Some(refusal) => Error::NotYet(format!(
                     "{refusal}; set spec.updatePolicy.snapshotBeforeChange to false to continue without it"
                 )),
                 None => error,

@@ -188,6 +188,8 @@ pub enum CopyState {
     Due,
     /// It runs. The text says why it makes no progress, and is empty if nothing is known.
     Running(String),
+    /// It cannot be started yet, because a Secret is missing, as the text says.
+    Blocked(String),
     /// It failed or cannot be started, for this reason. It becomes due by itself.
     Failed(String),
     /// It was done once, or is not needed because the servers had data before.
@@ -427,6 +429,11 @@ pub struct Peer {
 }
 
 impl Observed {
+    /// The server or client with this node name.
+    pub(crate) fn agent(&self, name: &str) -> Option<&Agent> {
+        self.servers.get(name).or(self.clients.get(name))
+    }
+
     /// Whether the spec is kept from all agents: it has not passed its check, or has failed on a server.
     pub fn holds_spec(&self) -> bool {
         self.image_check.is_some() || self.rollout.is_rolled_back(Role::Servers)
@@ -480,6 +487,12 @@ impl Agent {
     pub fn stuck(&self) -> Option<&str> {
         let start_problem = self.running()?.start_problem.as_str();
         (self.answers.is_none() && !start_problem.is_empty()).then_some(start_problem)
+    }
+
+    /// Whether it is [stuck](Self::stuck) for a cause that no wait cures. Otherwise a stuck agent waits for the platform.
+    pub fn is_broken(&self) -> bool {
+        let waits = self.is(|running| matches!(running.start, Start::Uncreated | Start::Waiting));
+        self.stuck().is_some() && !waits
     }
 
     /// What to do, if it does not respond and its machine is lost.

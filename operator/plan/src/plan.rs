@@ -10,6 +10,7 @@ mod clients;
 mod cluster_state;
 mod data_copy;
 mod desired;
+mod evidence;
 mod external_access;
 mod federation;
 mod foreign_volumes;
@@ -38,7 +39,7 @@ pub use federation::FEDERATED;
 pub use federation::FederationCheck;
 pub use health::RaisedAlarm;
 use healthy::Healthy;
-pub use overdue::{Progress, overdue};
+pub use overdue::{Outcome, Progress, Report};
 pub use refusal::{Refusal, RefusedObjects, STEPS_PER_OBSERVATION_MAX, after_refusal};
 use rollout::{Role, check};
 pub use step::{KeepReason, Launch, QuorumRecovery, RecoveryOffer, Stall, Step, Waiting};
@@ -78,7 +79,8 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Step {
             Err(waiting) => Step::Wait(waiting),
         });
     let step = external_access::wait_for_address(&step, observed).unwrap_or(step);
-    reload::instead_of_waiting(&state, step)
+    let step = reload::instead_of_waiting(&state, step);
+    evidence::wait_without_evidence(step, observed)
 }
 
 /// Establishes which cluster this is, or forms it.

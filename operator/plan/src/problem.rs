@@ -13,6 +13,8 @@ const REFUSAL_CHARS_MAX: usize = 500;
 pub struct Problem {
     /// Kind of the problem.
     pub kind: ProblemKind,
+    /// Whether only a person can end it. A quota or a webhook may relent by itself.
+    pub is_permanent: bool,
     /// Kind and name of the Kubernetes object.
     pub object: String,
     /// What is wrong.
@@ -130,6 +132,7 @@ impl Problem {
         let owner = owner.unwrap_or("another application");
         Problem {
             kind: ProblemKind::ForeignObject,
+            is_permanent: true,
             object,
             message: format!(
                 "it belongs to {owner}, not to this ConsulCluster, and is left unchanged"
@@ -143,6 +146,7 @@ impl Problem {
     pub fn ca_not_published(object: String, why: &str, remedy: &str) -> Self {
         Problem {
             kind: ProblemKind::CaNotPublished,
+            is_permanent: false,
             object,
             message: one_line(why),
             remedy: remedy.to_owned(),
@@ -154,6 +158,7 @@ impl Problem {
     pub fn foreign_claim(claim: &str, label: &str) -> Self {
         Problem {
             kind: ProblemKind::ForeignObject,
+            is_permanent: true,
             object: format!("PersistentVolumeClaim {claim}"),
             message: "it belongs to another application, according to its labels, and the volume is not used".to_owned(),
             remedy: format!(
@@ -182,6 +187,7 @@ impl Problem {
         };
         Problem {
             kind: ProblemKind::ForeignObject,
+            is_permanent: true,
             object: format!("PersistentVolumeClaim {claim}"),
             message: format!(
                 "an earlier ConsulCluster left it with the StorageClass \"{class}\", and it was never bound to a volume"
@@ -208,6 +214,7 @@ impl Problem {
         };
         Problem {
             kind: ProblemKind::NoAddress,
+            is_permanent: false,
             object: format!("Service {service}"),
             message,
             remedy: remedy.to_owned(),
@@ -219,6 +226,7 @@ impl Problem {
     pub fn refused(object: String, refusal: &str, blocks: Blocks) -> Self {
         Problem {
             kind: ProblemKind::Refused,
+            is_permanent: false,
             object,
             message: format!("the API server rejected it: {}", one_line(refusal)),
             remedy:
@@ -255,6 +263,7 @@ impl Problem {
         }
         Problem {
             kind: ProblemKind::VolumeCannotGrow,
+            is_permanent: false,
             object: format!("PersistentVolumeClaim {}", claims.join(", ")),
             message: format!("cannot grow to {wanted}: {}", one_line(refusal)),
             remedy,
@@ -272,6 +281,7 @@ impl Problem {
         };
         Problem {
             kind: ProblemKind::VolumeCannotGrow,
+            is_permanent: false,
             object: format!("PersistentVolumeClaim {claim}"),
             message: format!("its volume still has {size}: {}", one_line(why)),
             remedy: remedy.to_owned(),
@@ -283,6 +293,7 @@ impl Problem {
     pub fn volumes_cannot_shrink(claim: &str, size: &str, wanted: &str) -> Self {
         Problem {
             kind: ProblemKind::VolumeCannotShrink,
+            is_permanent: true,
             object: format!("PersistentVolumeClaim {claim}"),
             message: format!("has {size}, storage.size is {wanted}, and volumes cannot shrink"),
             remedy: format!("set storage.size to at least {size}"),

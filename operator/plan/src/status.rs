@@ -6,14 +6,14 @@ mod conditions;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::observe::{Answers, BootstrapState, GossipStatus, Observed, RaftRole};
-use crate::plan::{ClusterState, Desired, Slot, Step, Waiting};
+use crate::plan::{ClusterState, Desired, Slot, Stall, Step, Waiting};
 use operator_api::crd::{
     BootstrapRecord, ConsulCluster, ConsulClusterStatus, Copied, Foreign, JobPhase, MemberRole,
     MemberStatus, Phase,
 };
 use operator_api::k8s::non_empty;
 
-pub use conditions::{add_problems, deletion_protected};
+pub use conditions::{add_deadline, add_problems, deletion_protected};
 
 /// The status for this observation and step.
 ///
@@ -262,6 +262,15 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
                 Phase::Settling
             }
             Waiting::Federation(_) => Phase::Settling,
+            Waiting::Blocked(stall) => match **stall {
+                Stall::CopyFailed { .. } => Phase::Settling,
+                Stall::RequestFailed { .. } if forming => Phase::Preparing,
+                _ if forming && !flagged && has_data(state) => Phase::Adopting,
+                _ if forming => Phase::Bootstrapping,
+                _ if flagged => Phase::Expanding,
+                Stall::Stuck { .. } | Stall::NodeLost { .. } => Phase::Healing,
+                _ => Phase::Updating,
+            },
             Waiting::Address(_) if forming => Phase::Preparing,
             Waiting::Address(_) => Phase::Updating,
             Waiting::Death(_) => Phase::Scaling,

@@ -260,7 +260,7 @@ fn reason(error: &Error) -> String {
         Error::Agent(_) => "AgentRefused".to_owned(),
         Error::Changed(_) => "Changed".to_owned(),
         Error::Gone => "Gone".to_owned(),
-        Error::Incomplete(_) => "Incomplete".to_owned(),
+        Error::Incomplete(_) | Error::NotYet(_) => "Incomplete".to_owned(),
         Error::Impossible(problem) => problem.kind.reason().to_owned(),
         Error::Deposed => "Deposed".to_owned(),
     }

@@ -59,6 +59,8 @@ pub fn after(step: &Step, same: u32) -> Duration {
     match step {
         Step::Steady | Step::Hibernated { .. } => jitter(STEADY),
         Step::Stalled(_) | Step::Wait(Waiting::Paused | Waiting::PausedBefore(_)) => jitter(IDLE),
+        // Watches report most of what Kubernetes does about the cause.
+        Step::Wait(Waiting::Blocked(_)) => jitter(WAIT_MAX),
         Step::Wait(Waiting::Trial { .. }) if same < 200 => TRIAL,
         // Short delays for half a minute, then longer ones.
         Step::Wait(_) => match same.checked_sub(200) {

@@ -5,6 +5,7 @@ use operator::plan::{Stall, Step, Waiting};
 use serde_json::{Value, json};
 
 use super::{ended, three};
+use crate::deadlines::assert_stalls_at_deadline;
 use crate::fake_kube::FakeKube;
 use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
@@ -157,10 +158,10 @@ async fn a_missing_secret_is_named_and_waited_for() {
         platform.world().store("secrets", "old-token", secret);
     };
     let operator = platform.operator();
-    run_until(&platform, "missing", has_failed).await;
-    let said = platform.world().condition("Stalled");
+    let is_blocked = |step: &Step| matches!(step, Step::Wait(Waiting::Blocked(_)));
+    run_until(&platform, "missing", is_blocked).await;
     let expected = "tokenSecret: there is no Secret \"old-token\" in this namespace: create it";
-    assert!(said.contains(expected), "{said}");
+    assert_stalls_at_deadline(&platform, "CopyFailed", expected).await;
     store("password");
     platform.round(&operator).await;
     let said = platform.world().condition("Stalled");

@@ -17,6 +17,7 @@ mod common_metadata;
 mod config_check;
 mod consul_objects;
 mod data_copy;
+mod deadlines;
 mod defaults;
 mod foreign_volumes;
 mod hibernation;
@@ -45,7 +46,7 @@ use std::cell::Cell;
 
 use fake_kube::{Cut, FakeKube, PLACE};
 use image_check::settled;
-use operator::plan::{Stall, Step};
+use operator::plan::Step;
 use serde_json::{Value, json};
 
 #[global_allocator]
@@ -305,14 +306,10 @@ async fn a_bad_image_stops_at_one_server_and_recovers_when_it_is_fixed() {
     let operator = platform.operator();
     assert!(platform.settle(&operator).await);
     platform.world().change("image", json!("bad"));
-    let last = image_check::rounds(&platform, 20).await;
+    image_check::rounds(&platform, 20).await;
+    let text = platform.world().condition("Reconciling");
     assert!(
-        matches!(last, Some(Step::Stalled(Stall::Stuck { .. }))),
-        "{last:?}"
-    );
-    let text = platform.world().condition("Stalled");
-    assert!(
-        text.starts_with("True Stuck") && text.contains("ErrImagePull: not found"),
+        text.starts_with("True Waiting") && text.contains("ErrImagePull: not found"),
         "{text}"
     );
     let untouched = platform
@@ -340,11 +337,7 @@ async fn a_bad_image_stops_at_one_server_and_recovers_when_it_is_fixed() {
 async fn a_first_server_that_cannot_start_recovers_when_its_image_is_fixed() {
     let platform = FakeKube::new(json!({"servers": 3, "image": "bad"}));
     let operator = platform.operator();
-    for _ in 0..30 {
-        platform.round(&operator).await;
-    }
-    let text = platform.world().condition("Stalled");
-    assert!(text.starts_with("True Stuck"), "{text}");
+    deadlines::assert_stalls_at_deadline(&platform, "Stuck", "ErrImagePull").await;
     platform.world().change("image", json!("agent:2"));
     assert!(
         platform.settle(&operator).await,
@@ -360,14 +353,7 @@ async fn a_cluster_that_openshift_refuses_forms_after_the_change_that_its_status
     let platform = FakeKube::new(three());
     platform.world().is_openshift = true;
     let operator = platform.operator();
-    for _ in 0..30 {
-        platform.round(&operator).await;
-    }
-    let text = platform.world().condition("Stalled");
-    assert!(
-        text.starts_with("True Stuck") && text.contains("set spec.openshift: true"),
-        "{text}"
-    );
+    deadlines::assert_stalls_at_deadline(&platform, "Stuck", "set spec.openshift: true").await;
     platform.world().change("openshift", json!(true));
     assert!(
         platform.settle(&operator).await,

@@ -3,6 +3,7 @@
 use operator::plan::{Stall, Step, Waiting};
 use serde_json::{Value, json};
 
+use crate::deadlines::assert_stalls_at_deadline;
 use crate::fake_kube::FakeKube;
 use crate::image_check::settled;
 
@@ -129,7 +130,5 @@ async fn a_snapshot_that_is_refused_names_the_way_out() {
     let platform = scheduled().await;
     platform.world().forbidden = SNAPSHOTS;
     platform.world().change("servers", json!(1));
-    platform.round(&platform.operator()).await;
-    let said = platform.world().condition("Stalled");
-    assert!(said.contains("snapshotBeforeChange to false"), "{said}");
+    assert_stalls_at_deadline(&platform, "Refused", "snapshotBeforeChange to false").await;
 }

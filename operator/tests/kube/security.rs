@@ -280,10 +280,11 @@ async fn no_pod_starts_before_the_secrets_of_the_spec_are_valid() {
         }
         let world = platform.world();
         assert!(
-            world.condition("Stalled").contains(expected),
+            world.condition("Reconciling").contains(expected),
             "{}",
-            world.condition("Stalled")
+            world.condition("Reconciling")
         );
+        assert!(world.condition("Stalled").starts_with("False"));
         assert!(world.list("statefulsets").next().is_none());
     }
     put(key);

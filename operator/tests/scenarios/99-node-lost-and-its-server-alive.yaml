@@ -24,6 +24,7 @@ observed:
       raftData: present
     demo-server-2: *lost
 expect:
-  stalled:
-    nodeLost: {server: demo-server-1, remedy: "its node does not report"}
+  wait:
+    blocked:
+      nodeLost: {server: demo-server-1, remedy: "its node does not report"}
 says: "demo-server-1 is lost"

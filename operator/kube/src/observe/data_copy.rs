@@ -47,7 +47,7 @@ pub(super) fn observe(snapshot: &Snapshot, image: &str) -> (CopyState, Option<Co
         && awaited_source(cluster).is_some()
         && let Some(missing) = missing_secret(from, &copy.secrets)
     {
-        state = CopyState::Failed(missing);
+        state = CopyState::Blocked(missing);
     }
 
     let job = copy.job.as_ref().map(|job| (job, pods));

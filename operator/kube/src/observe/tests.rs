@@ -221,8 +221,10 @@ fn an_init_container_is_a_problem_if_it_fails() {
             json!([{"name": "vault", "restartCount": 4, "state": init}]);
         let snapshot = with_set(set(1, json!([])), vec![parse(pod)]);
         let observed = observe(&done(), &snapshot);
-        assert_eq!(first_agent(&snapshot).start, Start::Waiting);
-        observed.servers["demo-server-0"].stuck().map(str::to_owned)
+        let agent = &observed.servers["demo-server-0"];
+        assert!(first_agent(&snapshot).start.is_down());
+        assert_eq!(agent.is_broken(), agent.stuck().is_some());
+        agent.stuck().map(str::to_owned)
     };
     assert_eq!(problem(json!({"running": {}})), None);
     assert_eq!(
@@ -246,6 +248,20 @@ fn other_containers_say_nothing_about_the_agent() {
     assert_eq!(pod_status::agent_address(&pod), Some("10.0.0.1"));
     let running = pod_status::running(&pod, now());
     assert!(!running.bootstrap && running.start_problem.is_empty());
+}
+
+#[test]
+fn a_container_is_failing_only_if_no_wait_cures_it() {
+    for (reason, expected) in [
+        ("ContainerCreating", Start::Waiting),
+        ("ImagePullBackOff", Start::Waiting),
+        ("CreateContainerConfigError", Start::Waiting),
+        ("CrashLoopBackOff", Start::Failing),
+        ("InvalidImageName", Start::Failing),
+    ] {
+        let pods = vec![pod(0, json!({"waiting": {"reason": reason}}))];
+        assert_eq!(first_agent(&with_pods(pods)).start, expected, "{reason}");
+    }
 }
 
 #[test]

@@ -64,6 +64,8 @@ pub enum Start {
     Uncreated,
     /// Its container does not run.
     Waiting,
+    /// Its container exits again and again, or can never be created.
+    Failing,
     /// It runs, and has not opened its ports yet.
     Loading,
     /// It has started.
@@ -79,6 +81,13 @@ pub enum Resize {
     Due,
     /// The platform has not completed it, for this reason.
     Pending(String),
+}
+
+impl Start {
+    /// Whether its pod exists, and its container does not run.
+    pub fn is_down(self) -> bool {
+        matches!(self, Start::Waiting | Start::Failing)
+    }
 }
 
 impl Running {

@@ -12,7 +12,9 @@ pub(super) fn copy(state: &ClusterState<'_>) -> Option<Step> {
     match state.observed.copy.clone() {
         CopyState::Due => Some(Step::StartCopy { from }),
         CopyState::Running(problem) => Some(Step::Wait(Waiting::Copy { from, problem })),
-        CopyState::Failed(error) => Some(Step::Stalled(Stall::CopyFailed { from, error })),
+        CopyState::Blocked(error) | CopyState::Failed(error) => {
+            Some(Step::Stalled(Stall::CopyFailed { from, error }))
+        }
         CopyState::Done => None,
     }
 }

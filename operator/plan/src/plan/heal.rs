@@ -134,7 +134,7 @@ pub(super) fn join(state: &ClusterState<'_>) -> Option<Step> {
     })
 }
 
-/// Problems that need an administrator. Checked after everything that may heal and before
+/// Problems that the operator cannot repair. Checked after everything that may heal and before
 /// everything that could weaken the cluster.
 pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
     for slot in state.slots() {
@@ -169,7 +169,9 @@ pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
         let agent = slot.name.clone();
         Some(Step::Stalled(Stall::Stuck { agent, error }))
     };
-    if let Some(step) = state.wanted().find_map(stuck) {
+    // A server that only waits must not hide one that is broken.
+    let broken = state.wanted().filter(|slot| state.server(slot).is_broken());
+    if let Some(step) = broken.chain(state.wanted()).find_map(stuck) {
         // Another image in the spec may be the remedy.
         return Some(check::result(state).unwrap_or(step));
     }

@@ -1,75 +1,248 @@
-//! When a wait has lasted so long that somebody has to look. Pure.
+//! The deadlines of waits, repeated steps and failing requests, and the stalls that follow them. Pure.
 
 use std::collections::HashMap;
 use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 
+use k8s_openapi::jiff::Timestamp;
+
 use super::{Stall, Step, Waiting};
-use crate::observe::Observed;
+use crate::observe::{Observed, SILENCE_MAX};
+use operator_api::crd::{ConsulCluster, condition};
 
 const MINUTE: Duration = Duration::from_secs(60);
-
-/// Minutes after which a step that is planned again and again counts as having no effect. A reload takes two.
-const REPEATED_MINUTES_MAX: u32 = 10;
 
 /// Maximum number of remembered steps. A rolling update of 200 clients has as many.
 const STEPS_MAX: usize = 1000;
 
-/// The time spent in each kind of wait, and in each step, since the cluster last made progress. A step that was taken
-/// before is no progress, so a loop of steps and waits becomes overdue like a single wait.
-#[derive(Debug, Default)]
-pub struct Progress {
-    spent: HashMap<Activity, Duration>,
-    last: Option<Activity>,
+/// The result of carrying out a step.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Outcome {
+    /// All requests succeeded.
+    Applied,
+    /// A transient error, such as a conflict. It neither starts nor ends a failure.
+    Interrupted,
+    /// A request failed.
+    Failed(Stall),
 }
 
+/// What the status shows.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Report {
+    /// The planned step, or the wait or stall that takes its place. The operator goes on with the planned step.
+    pub step: Step,
+    /// When this wait becomes a stall. It does not move while the wait lasts.
+    pub deadline: Option<Timestamp>,
+}
+
+/// The time spent in each wait and step since the cluster last made progress towards one generation of its spec.
+///
+/// A step that was taken before is no progress, so a loop of steps and waits becomes overdue like a single wait.
+#[derive(Debug)]
+pub struct Progress {
+    generation: Option<i64>,
+    /// `updatePolicy.progressDeadlineSeconds`.
+    progress_deadline: Duration,
+    /// Reason of the stall that an earlier operator has reported. Its deadline does not start again.
+    inherited_reason: Option<String>,
+    spent: HashMap<Activity, Duration>,
+    /// The activity of the last reconcile, and the time of that reconcile.
+    last: Option<(Activity, Timestamp)>,
+    failure: Option<Failure>,
+}
+
+/// Requests have failed in every reconcile since the first one that failed.
+#[derive(Debug)]
+struct Failure {
+    /// The latest error.
+    stall: Stall,
+    deadline: Timestamp,
+}
+
+/// What time is counted for. It does not depend on the text of a cause.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum Activity {
+    /// The agent with this node name is down, for whatever cause.
+    AgentDown(String),
+    Blocked(Discriminant<Stall>),
     Wait(Discriminant<Waiting>),
     Step(String),
 }
 
 impl Progress {
-    /// Records a planned step, `elapsed` after the one before. Returns the time spent in it without progress.
-    pub fn record(&mut self, step: &Step, elapsed: Duration) -> Duration {
-        if let Some(last) = self.last.take() {
-            *self.spent.entry(last).or_default() += elapsed;
+    /// Starts to count for the current generation of the spec.
+    pub fn new(cluster: &ConsulCluster) -> Self {
+        let generation = cluster.metadata.generation;
+        let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+        let stalled = conditions.find(|found| {
+            found.type_ == condition::STALLED
+                && found.status == "True"
+                && found.observed_generation == generation
+        });
+
+        Progress {
+            generation,
+            progress_deadline: cluster.spec.update_policy.progress_deadline(),
+            inherited_reason: stalled.map(|stalled| stalled.reason.clone()),
+            spent: HashMap::new(),
+            last: None,
+            failure: None,
         }
-        let activity = match step {
-            Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => {
-                self.spent.clear();
-                return Duration::ZERO;
-            }
-            Step::Wait(waiting) => Activity::Wait(discriminant(waiting)),
-            other => Activity::Step(other.to_string()),
+    }
+
+    /// Whether it counts for the current generation of the spec.
+    pub fn is_current(&self, cluster: &ConsulCluster) -> bool {
+        self.generation == cluster.metadata.generation
+    }
+
+    /// Records a planned step and its outcome, and returns what the status shows.
+    pub fn record(
+        &mut self,
+        step: &Step,
+        outcome: Outcome,
+        observed: &Observed,
+        now: Timestamp,
+    ) -> Report {
+        self.count_elapsed_time(now);
+        self.spent.retain(|activity, _| !activity.is_over(observed));
+
+        let planned = self.record_step(step, observed, now);
+        self.record_outcome(outcome, observed, now);
+        self.inherited_reason = None;
+
+        match &self.failure {
+            Some(failure) if now >= failure.deadline => Report::stalled(failure.stall.clone()),
+            // A failure that may pass does not hide a stall.
+            Some(failure) if !matches!(planned.step, Step::Stalled(_)) => Report {
+                step: Step::blocked(failure.stall.clone()),
+                deadline: Some(failure.deadline),
+            },
+            _ => planned,
+        }
+    }
+
+    /// Adds the time since the last reconcile to its activity. A failure has a deadline of its own.
+    fn count_elapsed_time(&mut self, now: Timestamp) {
+        if let Some((activity, since)) = self.last.take()
+            && self.failure.is_none()
+        {
+            let elapsed = Duration::try_from(now.duration_since(since)).unwrap_or_default();
+            *self.spent.entry(activity).or_default() += elapsed;
+        }
+    }
+
+    fn record_step(&mut self, step: &Step, observed: &Observed, now: Timestamp) -> Report {
+        let mut report = Report {
+            step: step.clone(),
+            deadline: None,
+        };
+        let Some(activity) = Activity::of(step) else {
+            self.spent.clear();
+            return report;
         };
         if matches!(activity, Activity::Step(_)) && !self.spent.contains_key(&activity) {
-            if self.spent.len() >= STEPS_MAX {
-                self.spent.clear();
-            }
-            self.spent
-                .values_mut()
-                .for_each(|time| *time = Duration::ZERO);
+            self.restart_clocks();
         }
-        self.last = Some(activity.clone());
-        *self.spent.entry(activity).or_default()
+        self.last = Some((activity.clone(), now));
+
+        let Some(limit) = limit(step, self.progress_deadline) else {
+            return report;
+        };
+        let stall = stall_after(step, limit, observed);
+        let is_inherited = self.is_inherited(&stall);
+        let spent = self.spent.entry(activity).or_default();
+        if is_inherited {
+            *spent = limit;
+        }
+        if *spent >= limit {
+            return Report::stalled(stall);
+        }
+
+        if matches!(step, Step::Wait(_)) {
+            report.deadline = Some(after(now, limit - *spent));
+        }
+        report
+    }
+
+    /// Keeps the known steps, so that taking one of them again is no progress.
+    fn restart_clocks(&mut self) {
+        if self.spent.len() >= STEPS_MAX {
+            self.spent.clear();
+        }
+        for spent in self.spent.values_mut() {
+            *spent = Duration::ZERO;
+        }
+    }
+
+    fn record_outcome(&mut self, outcome: Outcome, observed: &Observed, now: Timestamp) {
+        match outcome {
+            Outcome::Applied => self.failure = None,
+            Outcome::Interrupted => {}
+            Outcome::Failed(stall) => {
+                let deadline = match &self.failure {
+                    _ if stall.is_evidence(observed) || self.is_inherited(&stall) => now,
+                    Some(earlier) => earlier.deadline,
+                    None => after(now, self.progress_deadline),
+                };
+                self.failure = Some(Failure { stall, deadline });
+            }
+        }
+    }
+
+    fn is_inherited(&self, stall: &Stall) -> bool {
+        self.inherited_reason.as_deref() == Some(stall.reason())
     }
 }
 
-/// The stall to report instead of a step in which this much time was spent. The operator goes on with the step.
-pub fn overdue(step: &Step, spent: Duration, observed: &Observed) -> Option<Stall> {
-    if let Step::Wait(waiting) = step {
-        return overdue_wait(waiting, spent, observed);
+impl Report {
+    fn stalled(stall: Stall) -> Self {
+        Report {
+            step: Step::Stalled(stall),
+            deadline: None,
+        }
     }
-    let minutes = REPEATED_MINUTES_MAX;
-    (spent >= MINUTE * minutes).then(|| Stall::WithoutEffect {
-        step: step.to_string(),
-        minutes,
-    })
 }
 
-fn overdue_wait(waiting: &Waiting, waited: Duration, observed: &Observed) -> Option<Stall> {
-    let minutes = match waiting {
+impl Activity {
+    /// None if the operator has nothing to do or to wait for.
+    fn of(step: &Step) -> Option<Self> {
+        Some(match step {
+            Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => return None,
+            Step::Wait(Waiting::Answer(agent) | Waiting::Start { client: agent, .. }) => {
+                Activity::AgentDown(agent.clone())
+            }
+            Step::Wait(Waiting::Blocked(stall)) => match &**stall {
+                Stall::Stuck { agent, .. } | Stall::NodeLost { server: agent, .. } => {
+                    Activity::AgentDown(agent.clone())
+                }
+                other => Activity::Blocked(discriminant(other)),
+            },
+            Step::Wait(waiting) => Activity::Wait(discriminant(waiting)),
+            other => Activity::Step(other.to_string()),
+        })
+    }
+
+    /// Whether the awaited agent works again, so that its next outage gets a new deadline.
+    fn is_over(&self, observed: &Observed) -> bool {
+        let Activity::AgentDown(name) = self else {
+            return false;
+        };
+        observed.agent(name).is_some_and(|agent| {
+            agent.answers.is_some() && agent.is(|running| running.unbroken() >= SILENCE_MAX)
+        })
+    }
+}
+
+/// The time that may be spent in a step without progress. None if there is no limit.
+fn limit(step: &Step, progress_deadline: Duration) -> Option<Duration> {
+    // A short progress deadline does not hurry the agents, and a long one extends every wait.
+    let at_least = |minutes: u32| Some(progress_deadline.max(MINUTE * minutes));
+
+    let Step::Wait(waiting) = step else {
+        // A reload is repeated for two minutes.
+        return at_least(10);
+    };
+    match waiting {
         // Somebody asked for it, or a Job or trial has a time limit of its own.
         Waiting::Paused
         | Waiting::PausedBefore(_)
@@ -77,31 +250,50 @@ fn overdue_wait(waiting: &Waiting, waited: Duration, observed: &Observed) -> Opt
         | Waiting::Copy { .. }
         | Waiting::ImageCheck(_)
         | Waiting::Trial { .. }
-        | Waiting::ConfigCheck => return None,
-        Waiting::Snapshot { problem, .. } if problem.is_empty() => return None,
-        Waiting::Snapshot { .. } => 2,
-        Waiting::Token { .. } | Waiting::RaftConfiguration { .. } => 1,
+        | Waiting::ConfigCheck => None,
+        Waiting::Snapshot { problem, .. } if problem.is_empty() => None,
+        // Kubernetes has named a cause.
+        Waiting::Blocked(_) | Waiting::Snapshot { .. } | Waiting::Start { .. } => {
+            Some(progress_deadline)
+        }
+        // The leader responds and refuses, which no delay in Kubernetes explains.
+        Waiting::Token { .. } => Some(MINUTE),
         Waiting::Answer(_)
         | Waiting::Exit(_)
         | Waiting::Hibernation(_)
         | Waiting::Leader
+        | Waiting::RaftConfiguration { .. }
         | Waiting::Peer(_)
         | Waiting::Voters { .. }
         | Waiting::FlagInGossip { .. }
         | Waiting::Member(_)
         | Waiting::Death(_)
-        | Waiting::Start { .. }
-        | Waiting::NotReady { .. } => 5,
-        Waiting::Address(_) | Waiting::Resize { .. } => 10,
-        Waiting::Federation(_) | Waiting::Replication { .. } | Waiting::Security => 15,
+        | Waiting::NotReady { .. } => at_least(5),
+        Waiting::Address(_) | Waiting::Resize { .. } => at_least(10),
+        Waiting::Federation(_) | Waiting::Replication { .. } | Waiting::Security => at_least(15),
         // `updatePolicy` may ask for long pauses, and a DaemonSet replaces one pod at a time.
-        Waiting::Unsafe(_) | Waiting::NodeAgents(_) => 60,
-    };
-    (waited >= MINUTE * minutes).then(|| Stall::Overdue {
-        waiting: waiting.clone(),
-        silence: waiting.silence(observed).to_owned(),
-        minutes,
-    })
+        Waiting::Unsafe(_) | Waiting::NodeAgents(_) => at_least(60),
+    }
+}
+
+/// The stall of a step that has reached its limit.
+fn stall_after(step: &Step, limit: Duration, observed: &Observed) -> Stall {
+    match step {
+        Step::Wait(Waiting::Blocked(stall)) => (**stall).clone(),
+        Step::Wait(waiting) => Stall::Overdue {
+            waiting: waiting.clone(),
+            silence: waiting.silence(observed).to_owned(),
+            limit,
+        },
+        other => Stall::WithoutEffect {
+            step: other.to_string(),
+            limit,
+        },
+    }
+}
+
+fn after(now: Timestamp, duration: Duration) -> Timestamp {
+    now.checked_add(duration).unwrap_or(Timestamp::MAX)
 }
 
 impl Waiting {
@@ -110,53 +302,9 @@ impl Waiting {
         let Waiting::Answer(name) = self else {
             return "";
         };
-        let agent = observed.servers.get(name).or(observed.clients.get(name));
-        agent.map_or("", |agent| &agent.silence)
+        observed.agent(name).map_or("", |agent| &agent.silence)
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::observe::Agent;
-
-    #[test]
-    fn a_long_wait_is_a_stall_with_its_cause_and_a_pause_is_not() {
-        let agent = Agent {
-            silence: "no response within 3 s".to_owned(),
-            ..Agent::default()
-        };
-        let observed = Observed {
-            servers: [("a".to_owned(), agent)].into(),
-            ..Observed::default()
-        };
-        let waiting = Step::Wait(Waiting::Answer("a".to_owned()));
-        assert_eq!(overdue(&waiting, MINUTE * 4, &observed), None);
-        let said = overdue(&waiting, MINUTE * 5, &observed)
-            .unwrap()
-            .to_string();
-        let wanted =
-            "for more than 5 min, a does not respond yet: no response within 3 s; inspect its pod";
-        assert!(said.starts_with(wanted), "{said}");
-        let paused = Step::Wait(Waiting::Paused);
-        assert_eq!(overdue(&paused, Duration::MAX, &observed), None);
-    }
-
-    #[test]
-    fn only_a_new_step_is_progress() {
-        let restart = |server: &str| Step::ReplaceServer {
-            server: server.to_owned(),
-        };
-        let wait = Step::Wait(Waiting::Leader);
-        let mut progress = Progress::default();
-        for round in 0..=REPEATED_MINUTES_MAX {
-            assert_eq!(progress.record(&restart("a"), MINUTE), MINUTE * round);
-            assert_eq!(progress.record(&wait, MINUTE), MINUTE * round);
-        }
-        let spent = progress.record(&restart("a"), MINUTE);
-        let stall = overdue(&restart("a"), spent, &Observed::default()).unwrap();
-        assert_eq!(stall.reason(), "Overdue");
-        assert_eq!(progress.record(&restart("b"), MINUTE), Duration::ZERO);
-        assert_eq!(progress.record(&wait, MINUTE), Duration::ZERO);
-    }
-}
+mod tests;

@@ -7,7 +7,7 @@ use super::hibernation::takes_changes;
 use super::rollout::Role;
 use super::safety::{StopMode, Unsafe, may_stop};
 use super::{Slot, Stall, Step, Waiting};
-use crate::observe::{Agent, Peer, RaftData, Resize, Running, SILENCE_MAX, Start};
+use crate::observe::{Agent, Peer, RaftData, Resize, Running, SILENCE_MAX};
 use operator_api::crd::PauseBefore;
 
 pub(super) fn paused(state: &ClusterState<'_>, kind: PauseBefore) -> Option<Step> {
@@ -51,7 +51,7 @@ fn abandoned<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
 pub(super) fn replace_abandoned(state: &ClusterState<'_>) -> Option<Step> {
     let is_down = |slot: &&Slot| {
         let agent = state.server(slot);
-        let waits = |running: &Running| running.start == Start::Waiting && !running.stopping;
+        let waits = |running: &Running| running.start.is_down() && !running.stopping;
         state.observed.rollout.abandoned.contains(&slot.name)
             && agent.is_silent()
             && agent.is(waits)

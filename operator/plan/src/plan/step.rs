@@ -1,5 +1,7 @@
 //! The steps, with everything that a driver needs to carry them out. Their sentences are in `text`.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -373,9 +375,12 @@ pub enum Waiting {
     Address(String),
     /// A new secondary datacenter has not passed this check yet.
     Federation(FederationCheck),
+    /// The cause of this stall may end by itself. The stall is reported if it lasts for
+    /// `updatePolicy.progressDeadlineSeconds`.
+    Blocked(Box<Stall>),
 }
 
-/// Why the operator needs an administrator.
+/// Why the operator needs an administrator: at once, or after a deadline, as `evidence` decides.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Stall {
@@ -502,16 +507,23 @@ pub enum Stall {
         /// Why the awaited agent does not respond. Empty if that is unknown, or the wait is for something else.
         silence: String,
         /// The limit.
-        minutes: u32,
+        limit: Duration,
     },
     /// A step has been repeated for too long.
     WithoutEffect {
         /// The step.
         step: String,
         /// The limit.
-        minutes: u32,
+        limit: Duration,
     },
-    /// The platform rejected a step.
+    /// A request of a step failed, and may succeed later.
+    RequestFailed {
+        /// The step.
+        step: String,
+        /// Error message of the platform or the agent.
+        error: String,
+    },
+    /// A step is impossible until somebody changes something.
     Refused {
         /// The step.
         step: String,

@@ -65,6 +65,10 @@ impl Upkeep<'_> {
     pub fn tasks(&self, step: &Step) -> Vec<Task> {
         let tasks = match step {
             _ if !self.may_change => vec![],
+            // The deadline only changes the status.
+            Step::Wait(Waiting::Blocked(stall)) => {
+                return self.tasks(&Step::Stalled((**stall).clone()));
+            }
             // The agents match the spec in all of these.
             Step::Steady
             | Step::Wait(

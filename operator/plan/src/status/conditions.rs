@@ -161,6 +161,16 @@ pub fn add_problems(
     status.conditions.push(found);
 }
 
+/// Adds the deadline of a wait to the condition `Reconciling`. It is a time, so that the status does not change meanwhile.
+pub fn add_deadline(status: &mut ConsulClusterStatus, deadline: Timestamp) {
+    let mut conditions = status.conditions.iter_mut();
+    if let Some(reconciling) = conditions.find(|found| found.type_ == condition::RECONCILING) {
+        let cause = &reconciling.message;
+        reconciling.message =
+            format!("{cause}; the cluster counts as stalled if this lasts until {deadline:.0}");
+    }
+}
+
 /// The condition that says whether Kubernetes enforces `spec.deletionProtection`.
 pub fn deletion_protected(
     is_enforced: bool,

@@ -92,7 +92,7 @@ impl<'a> Member<'a> {
     pub(super) fn problem(&self) -> &'a str {
         let reported = self.agent.running().and_then(Running::problem);
         // The platform reports a failing init container only after several restarts, and only during a back-off.
-        let is_waiting = self.is(|running| running.start == Start::Waiting);
+        let is_waiting = self.is(|running| running.start.is_down());
         let crash = self.agent.crash.as_ref().filter(|_| is_waiting);
         reported
             .or(crash.map(|crash| crash.cause.as_str()))

@@ -143,6 +143,7 @@ fn wait(waiting: &Waiting) -> &'static str {
         Waiting::Federation(_) => {
             "a new secondary datacenter is ready when its federation is verified"
         }
+        Waiting::Blocked(_) => "the cause may end by itself before the progress deadline",
         Waiting::Address(_) => "a server advertises its external address from its start",
         Waiting::Snapshot { .. } => "the change begins when the snapshot is verified",
         Waiting::Backup(_) => "it needs the cluster until it is complete",

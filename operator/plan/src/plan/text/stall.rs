@@ -1,6 +1,7 @@
 //! Why the operator needs an administrator, and what to do.
 
 use std::fmt::{self, Display, Formatter};
+use std::time::Duration;
 
 use crate::plan::rollout::{Failure, Retry};
 use crate::plan::{KeepReason, RecoveryOffer, Stall, Step};
@@ -8,24 +9,16 @@ use operator_api::crd::Remedy;
 use operator_api::names;
 
 impl Stall {
-    /// The platform rejected a request during this step.
+    /// This step is impossible until somebody changes something.
     pub fn refused(step: &Step, error: String) -> Self {
-        let step = match step {
-            Step::Wait(_) | Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => {
-                "apply the Kubernetes objects".to_owned()
-            }
-            Step::RestartFirstWithoutBootstrap { server, .. } => {
-                format!("restart {server} without -bootstrap")
-            }
-            Step::RepairSecondBootstrap { server, .. } => {
-                format!("repair the second bootstrap server {server}")
-            }
-            Step::StopClient { client } => format!("stop client {client}"),
-            Step::StopClients => "stop the clients".to_owned(),
-            Step::EndHibernation => "end the hibernation".to_owned(),
-            other => other.to_string(),
-        };
+        let step = action(step);
         Stall::Refused { step, error }
+    }
+
+    /// A request of this step failed, and may succeed later.
+    pub fn request_failed(step: &Step, error: String) -> Self {
+        let step = action(step);
+        Stall::RequestFailed { step, error }
     }
 
     /// Reason of the conditions.
@@ -48,7 +41,9 @@ impl Stall {
             Stall::ImageRefused { .. } => "ImageRefused",
             Stall::CopyFailed { .. } => "CopyFailed",
             Stall::SnapshotFailed { .. } => "SnapshotFailed",
-            Stall::Refused { .. } | Stall::ConfigRefused { .. } => "Refused",
+            Stall::Refused { .. } | Stall::RequestFailed { .. } | Stall::ConfigRefused { .. } => {
+                "Refused"
+            }
         }
     }
 
@@ -137,6 +132,35 @@ impl Display for Failure {
             Some(crash) => write!(f, " (last log lines: {})", crash.log),
             None => Ok(()),
         }
+    }
+}
+
+/// The step as the words after "cannot".
+fn action(step: &Step) -> String {
+    match step {
+        Step::Wait(_) | Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => {
+            "apply the Kubernetes objects".to_owned()
+        }
+        Step::RestartFirstWithoutBootstrap { server, .. } => {
+            format!("restart {server} without -bootstrap")
+        }
+        Step::RepairSecondBootstrap { server, .. } => {
+            format!("repair the second bootstrap server {server}")
+        }
+        Step::StopClient { client } => format!("stop client {client}"),
+        Step::StopClients => "stop the clients".to_owned(),
+        Step::EndHibernation => "end the hibernation".to_owned(),
+        other => other.to_string(),
+    }
+}
+
+/// A time limit in minutes if they are whole, and otherwise in seconds.
+fn duration(limit: Duration) -> String {
+    let seconds = limit.as_secs();
+    if seconds.is_multiple_of(60) {
+        format!("{} min", seconds / 60)
+    } else {
+        format!("{seconds} s")
     }
 }
 
@@ -230,9 +254,10 @@ impl Display for Cause<'_> {
                 f,
                 "the agents keep their configuration, because the new one failed its check: {error}; correct spec.config, spec.extraArgs or the settings of the pods"
             ),
-            Stall::WithoutEffect { step, minutes } => write!(
+            Stall::WithoutEffect { step, limit } => write!(
                 f,
-                "for more than {minutes} min, this step has had no effect: {step}; read the logs of the agents, and check that they reach each other on ports 8300 and 8301"
+                "for more than {}, this step has had no effect: {step}; read the logs of the agents, and check that they reach each other on ports 8300 and 8301",
+                duration(*limit)
             ),
             Stall::CopyFailed { from, error } => write!(
                 f,
@@ -272,14 +297,17 @@ impl Display for Cause<'_> {
             Stall::Overdue {
                 waiting,
                 silence,
-                minutes,
+                limit,
             } => write!(
                 f,
-                "for more than {minutes} min, {}; {}",
+                "for more than {}, {}; {}",
+                duration(*limit),
                 waiting.with_silence(silence),
                 waiting.remedy()
             ),
-            Stall::Refused { step, error } => write!(f, "cannot {step}: {error}"),
+            Stall::Refused { step, error } | Stall::RequestFailed { step, error } => {
+                write!(f, "cannot {step}: {error}")
+            }
             Stall::StartFails {
                 agent,
                 times,

@@ -53,6 +53,7 @@ impl Waiting {
             }
             Waiting::Replication { .. } => "check its disk and network, and read its log",
             Waiting::Unsafe(_)
+            | Waiting::Blocked(_)
             | Waiting::Paused
             | Waiting::PausedBefore(_)
             | Waiting::Backup(_)
@@ -146,6 +147,7 @@ impl Display for Waiting {
                 }
             }
             Waiting::Federation(check) => write!(f, "{check}"),
+            Waiting::Blocked(stall) => write!(f, "{stall}"),
             Waiting::Address(why) => f.write_str(why),
             Waiting::Hibernation(agent) => {
                 write!(f, "{agent} is stopping, as spec.hibernate requests")

@@ -108,9 +108,7 @@ impl Trial {
         let failed_server = members.iter().find(|other| {
             other.name != member.name
                 && !other.responds
-                && other.is(|running| {
-                    running.unready || lacks_quorum || running.start == Start::Waiting
-                })
+                && other.is(|running| running.unready || lacks_quorum || running.start.is_down())
         });
         let failed_server = failed_server.filter(|_| role == Role::Servers && !was_impaired);
 
@@ -173,7 +171,7 @@ impl Trial {
             _ if works && has_change => AgentState::Working,
             _ if member.is_blameless => AgentState::Blameless,
             Some(Start::Uncreated) => AgentState::Refused,
-            Some(Start::Waiting) | None => AgentState::Waiting,
+            Some(Start::Waiting | Start::Failing) | None => AgentState::Waiting,
             _ if member.responds && !has_change && has_refused => AgentState::Refused,
             // Its reload or resize is still to come.
             _ if works => AgentState::Blameless,

@@ -1,0 +1,52 @@
+fact: "A server that waits for its image is no evidence that a person must act."
+spec: {servers: 3}
+observed:
+  bootstrap:
+    done: 00000000-0000-0000-0000-00000000000a
+  servers:
+    demo-server-0:
+      process:
+        running: {}
+      raftData: present
+      answers:
+        cluster: 00000000-0000-0000-0000-00000000000a
+        raft:
+          lastLogIndex: 100
+          term: 2
+          numPeers: 2
+        members:
+        - {name: demo-server-0}
+        - {name: demo-server-1}
+        - {name: demo-server-2}
+        peers:
+        - {name: demo-server-0, voter: true}
+        - {name: demo-server-1, voter: true}
+        - {name: demo-server-2, voter: true}
+    demo-server-1:
+      process:
+        running: {}
+      raftData: present
+      answers:
+        cluster: 00000000-0000-0000-0000-00000000000a
+        raft:
+          role: leader
+          lastLogIndex: 100
+          term: 2
+          numPeers: 2
+        members:
+        - {name: demo-server-0}
+        - {name: demo-server-1}
+        - {name: demo-server-2}
+        peers:
+        - {name: demo-server-0, voter: true}
+        - {name: demo-server-1, voter: true}
+        - {name: demo-server-2, voter: true}
+    demo-server-2:
+      process:
+        running: {start: waiting, trouble: "ErrImagePull: no such image"}
+      raftData: present
+expect:
+  wait:
+    blocked:
+      stuck: {agent: demo-server-2, error: "ErrImagePull: no such image"}
+says: "wait: demo-server-2 does not start: ErrImagePull: no such image"
