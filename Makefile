@@ -273,7 +273,7 @@ sbom:
 # SBOM_TARGET.
 	$(CARGO) cyclonedx --quiet --format json --spec-version 1.5 --no-build-deps $(if $(SBOM_TARGET),--target $(SBOM_TARGET))
 	@mv agent/agent.cdx.json operator/operator.cdx.json target/sbom/
-	@rm -f agent/*/*.cdx.json operator/*/*.cdx.json tests/*.cdx.json
+	@rm -f agent/*/*.cdx.json operator/*/*.cdx.json operator/*/controller/*.cdx.json tests/*.cdx.json
 	@ls target/sbom/*
 
 ## Builds the images; REGISTRY=ghcr.io/me: with the names of another registry
