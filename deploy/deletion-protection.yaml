@@ -7,16 +7,22 @@ metadata:
     app.kubernetes.io/component: consulcluster-deletion-protection
 spec:
   failurePolicy: Fail
+  # The API server replaces matchConstraints as a whole. Without its defaults, Argo CD would always find a difference.
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
       - apiGroups: [consulcluster.dev]
         apiVersions: ["*"]
         resources: [consulclusters]
         operations: [DELETE]
+        scope: "*"
       - apiGroups: [consulcluster.dev]
         apiVersions: ["*"]
         resources: [consulclusters/status]
         operations: [UPDATE]
+        scope: "*"
   matchConditions:
     - name: protected
       expression: has(oldObject.spec.deletionProtection) && oldObject.spec.deletionProtection
