@@ -139,25 +139,34 @@ pub(super) async fn restart(context: &KubeContext, name: Option<&str>) -> anyhow
 pub(super) async fn retry(context: &KubeContext, name: Option<&str>) -> anyhow::Result<()> {
     let cluster = context.cluster(name).await?;
     let own = cluster.name_any();
-    check_not_paused(&cluster)?;
-    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-    let stalled =
-        conditions.find(|found| found.type_ == condition::STALLED && found.status == "True");
+    if is_up_to_date(&cluster) {
+        return crate::print(&format!(
+            "{own}: nothing to retry: the cluster is up to date\n"
+        ));
+    }
 
-    let text = match stalled.map(|stalled| stalled.reason.as_str()) {
-        Some("RolledBack" | "Refused" | "ImageRefused") => {
-            let patch = json!({"metadata": {"annotations": {names::RETRY: Timestamp::now()}}});
-            write(context, &own, &patch).await?;
-            format!(
-                "trying the change again; follow with `kubectl consulcluster status {own} --watch`"
-            )
-        }
-        Some(reason) => format!(
-            "nothing to retry: the cluster is stalled with the reason {reason}; see `kubectl consulcluster status {own}`"
-        ),
-        None => "nothing to retry: no change was rolled back or refused".to_owned(),
+    let patch = json!({"metadata": {"annotations": {names::RETRY: Timestamp::now()}}});
+    write(context, &own, &patch).await?;
+
+    let text = if cluster.spec.paused {
+        "the cluster is paused; the change is tried again after `kubectl consulcluster resume`"
+            .to_owned()
+    } else {
+        format!("trying the change again; follow with `kubectl consulcluster status {own} --watch`")
     };
     crate::print(&format!("{own}: {text}\n"))
+}
+
+/// Whether the operator has seen the current spec, and has nothing left to do.
+fn is_up_to_date(cluster: &ConsulCluster) -> bool {
+    let Some(status) = &cluster.status else {
+        return false;
+    };
+    let holds = |name| condition::is_true(&status.conditions, name);
+    status.observed_generation == cluster.metadata.generation
+        && holds(condition::READY)
+        && !holds(condition::RECONCILING)
+        && !holds(condition::STALLED)
 }
 
 /// Runs `pause` and `resume`.
@@ -251,9 +260,15 @@ mod tests {
                         json!({"metadata": {}, "items": [schedule]})
                     }
                     Some("consulsnapshots") => json!({"metadata": {"name": "now"}, "spec": spec}),
-                    Some(reason @ ("RolledBack" | "ImageRefused" | "QuorumLost")) => {
-                        let stalled = json!({"type": "Stalled", "status": "True", "reason": reason, "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
-                        json!({"metadata": {"name": reason}, "spec": {}, "status": {"conditions": [stalled]}})
+                    Some(name @ ("Ready" | "Reconciling" | "Stalled" | "edited")) => {
+                        let (holding, generation) = if name == "edited" {
+                            ("Ready", 2)
+                        } else {
+                            (name, 1)
+                        };
+                        let condition = json!({"type": holding, "status": "True", "reason": "Any", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"});
+                        let status = json!({"observedGeneration": 1, "conditions": [condition]});
+                        json!({"metadata": {"name": name, "generation": generation}, "spec": {}, "status": status})
                     }
                     _ => json!({"metadata": {"name": "demo"}, "spec": {"later": 1}}),
                 };
@@ -293,12 +308,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_failed_change_is_retried() {
+    async fn retry_is_refused_only_for_a_cluster_that_is_up_to_date() {
         for (name, is_retried) in [
-            ("RolledBack", true),
-            ("ImageRefused", true),
-            ("QuorumLost", false),
-            ("demo", false),
+            ("Stalled", true),
+            ("Reconciling", true),
+            ("edited", true),
+            ("Ready", false),
         ] {
             let written = Arc::default();
             retry(&newer_server(&written), Some(name)).await.unwrap();

@@ -85,7 +85,7 @@ enum Command {
     Snapshot(edit::SnapshotArgs),
     /// Restart the servers one at a time
     Restart(ClusterArg),
-    /// Try a change again that was rolled back or failed its check
+    /// Try a change again that has not reached all agents
     Retry(ClusterArg),
     /// Transfer the leadership to another server
     TransferLeader(servers::TransferArgs),
