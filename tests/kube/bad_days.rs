@@ -123,7 +123,7 @@ fn snapshots_and_restores_that_are_created_again_do_not_run_again() {
     );
     create_again(&env, Resource::RESTORES, name);
     let waiting = wait_reason(&env, Resource::RESTORES, name, "ConfirmationNeeded");
-    assert_eq!(health(&waiting), "Progressing");
+    assert_eq!(health(&waiting), "Degraded");
     assert!(has(&env, "c-server-0", "newer"));
     run(
         &env,

@@ -3,6 +3,7 @@
 pub mod crd;
 pub mod k8s;
 pub mod names;
+pub mod readiness;
 
 /// The parts of the agent's crates that need no network, clock or random source. Crates that decide import them from
 /// here, so that they cannot name the agent's client or runtime.

@@ -18,8 +18,8 @@ pub mod snapshot;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 
-use operator_api::crd::condition::{self, State};
-use operator_api::crd::{ConsulCluster, JobPhase, Phase};
+use operator_api::crd::{ConsulCluster, JobPhase, Phase, condition};
+use operator_api::readiness::Readiness;
 use operator_plan::problem::Problem;
 
 /// Label: name of the schedule that created the object.
@@ -58,6 +58,14 @@ pub fn not_serving(name: &str, cluster: Option<&ConsulCluster>) -> Option<(&'sta
     None
 }
 
+/// How a resource is doing whose cluster is [`not_serving`]. A cluster that exists reports its own problems.
+pub fn awaiting_cluster(cluster: Option<&ConsulCluster>) -> Readiness {
+    match cluster {
+        Some(_) => Readiness::Waiting,
+        None => Readiness::Blocked,
+    }
+}
+
 /// The cluster and the image for the Job of a snapshot or restore, or why it cannot be started now.
 fn ready_for_jobs<'a>(
     name: &str,
@@ -66,15 +74,18 @@ fn ready_for_jobs<'a>(
     image: Option<&'a str>,
 ) -> Result<(&'a ConsulCluster, &'a str), Summary> {
     if let Some((reason, why)) = not_serving(name, cluster) {
-        return Err(pending(reason, why));
+        return Err(Summary {
+            readiness: awaiting_cluster(cluster),
+            ..pending(reason, why)
+        });
     }
     // Jobs reach the servers through this Service, and would send their token to somebody else.
     if let Some(problem) = foreign_service {
-        return Err(pending("ServiceForeign", problem.to_string()));
+        return Err(blocked("ServiceForeign", problem.to_string()));
     }
     cluster.zip(image).ok_or_else(|| {
         let text = format!("spec.image of the cluster \"{name}\" is missing, and the operator was started without --agent-image");
-        pending("NoImage", text)
+        blocked("NoImage", text)
     })
 }
 
@@ -83,7 +94,7 @@ fn foreign_job(owner: &job::JobOwner<'_>) -> Summary {
     let name = job::name(owner);
     let text =
         format!("Job \"{name}\" already exists and is not owned by this resource: delete it");
-    pending("JobForeign", text)
+    blocked("JobForeign", text)
 }
 
 /// Whether the agents of a cluster are stopped by `spec.hibernate`, or may be at any moment. A
@@ -106,13 +117,21 @@ fn hibernated(name: &str) -> String {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Summary {
     phase: JobPhase,
+    readiness: Readiness,
     reason: &'static str,
     message: String,
 }
 
 fn summary(phase: JobPhase, reason: &'static str, message: impl Into<String>) -> Summary {
+    let readiness = match phase {
+        JobPhase::Completed => Readiness::Ready,
+        JobPhase::Failed => Readiness::Stalled,
+        // A Job has its own time limit.
+        JobPhase::Pending | JobPhase::Running => Readiness::Waiting,
+    };
     Summary {
         phase,
+        readiness,
         reason,
         message: message.into(),
     }
@@ -122,6 +141,14 @@ fn pending(reason: &'static str, message: impl Into<String>) -> Summary {
     summary(JobPhase::Pending, reason, message)
 }
 
+/// Pending, and stalled once the deadline has passed.
+fn blocked(reason: &'static str, message: impl Into<String>) -> Summary {
+    Summary {
+        readiness: Readiness::Blocked,
+        ..pending(reason, message)
+    }
+}
+
 /// The conditions for kstatus.
 fn conditions(
     summary: &Summary,
@@ -129,11 +156,11 @@ fn conditions(
     generation: Option<i64>,
     now: Timestamp,
 ) -> Vec<Condition> {
-    let state = match summary.phase {
-        JobPhase::Completed => State::Ready,
-        JobPhase::Failed => State::Stalled,
-        JobPhase::Pending | JobPhase::Running => State::Reconciling,
-    };
-    let (reason, message) = (summary.reason, &summary.message);
-    condition::with_reason(state.conditions(), reason, message, before, generation, now)
+    let Summary {
+        readiness,
+        reason,
+        message,
+        ..
+    } = summary;
+    readiness.conditions(reason, message, before, generation, now)
 }

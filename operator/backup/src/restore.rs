@@ -19,11 +19,14 @@ use operator_plan::pods::Manifest;
 use super::job::{self, JobOwner, JobRequest, Recipient};
 use super::job_status::{JobStatus, POD_PROBLEM};
 use super::location::Location;
-use super::{Summary, conditions, foreign_job, once, pending, ready_for_jobs, snapshot, summary};
+use super::{
+    Summary, blocked, conditions, foreign_job, once, pending, ready_for_jobs, snapshot, summary,
+};
 use operator_api::crd::{
     ConsulCluster, ConsulRestore, ConsulRestoreStatus, ConsulSnapshot, JobPhase, Phase,
     RestoreSource,
 };
+use operator_api::readiness::Readiness;
 use operator_plan::problem::Problem;
 
 /// Delay while waiting.
@@ -100,7 +103,7 @@ fn source(
     if let Some(name) = &wanted.snapshot {
         let Some(found) = found else {
             let text = format!("there is no ConsulSnapshot \"{name}\" in this namespace");
-            return Err(pending("SnapshotNotFound", text));
+            return Err(blocked("SnapshotNotFound", text));
         };
         let status = found.status.clone().unwrap_or_default();
         return match status.phase {
@@ -191,17 +194,20 @@ fn create(input: &Input<'_>, status: &mut ConsulRestoreStatus) -> Result<JobActi
         return Err(foreign_job(&job_owner(input.restore)));
     }
     if let Some(why) = once::unconfirmed(input.restore, input.started, later_restore(input)) {
-        return Err(pending("ConfirmationNeeded", why));
+        return Err(Summary {
+            readiness: Readiness::Stalled,
+            ..pending("ConfirmationNeeded", why)
+        });
     }
     let spec = &input.restore.spec;
     let (location, sha256) = source(&spec.source, input.snapshot)?;
     let service = input.foreign_service.as_ref();
     let (cluster, image) = ready_for_jobs(&spec.cluster, input.cluster, service, input.image)?;
-    if let Some(why) = lacks_memory(input.snapshot, cluster, status) {
-        return Err(pending(NOT_ENOUGH_MEMORY, why));
+    if let Some(summary) = lacks_memory(input.snapshot, cluster, status) {
+        return Err(summary);
     }
     if let Some(why) = &input.refusal {
-        return Err(pending("JobRefused", why));
+        return Err(blocked("JobRefused", why));
     }
 
     status.location = Some(location.location());
@@ -227,11 +233,11 @@ fn lacks_memory(
     snapshot: Option<&ConsulSnapshot>,
     cluster: &ConsulCluster,
     status: &ConsulRestoreStatus,
-) -> Option<String> {
+) -> Option<Summary> {
     let size = u64::try_from(snapshot?.status.as_ref()?.size_bytes?).ok()?;
     let limit = cluster.spec.memory_limit_bytes();
     if let Some(why) = limit.and_then(|limit| lack_of_memory(size, limit.try_into().ok()?)) {
-        return Some(why);
+        return Some(blocked(NOT_ENOUGH_MEMORY, why));
     }
     let servers = cluster.status.as_ref()?;
     let is_changing = servers.observed_generation != cluster.metadata.generation
@@ -243,8 +249,8 @@ fn lacks_memory(
         .conditions
         .iter()
         .any(|one| one.reason == NOT_ENOUGH_MEMORY);
-    (has_waited && is_changing)
-        .then(|| "the servers do not have their new memory limit yet".to_owned())
+    let text = "the servers do not have their new memory limit yet";
+    (has_waited && is_changing).then(|| pending(NOT_ENOUGH_MEMORY, text))
 }
 
 /// The name of a restore into the same cluster that has started since this one was started, or else created.
@@ -348,7 +354,12 @@ mod tests {
             let cluster = ConsulCluster::new("c", from_value(spec).unwrap());
             lacks_memory(Some(&snapshot), &cluster, &ConsulRestoreStatus::default())
         };
-        assert!(with_limit("400Mi").unwrap().contains("at least 473Mi"));
+        assert!(
+            with_limit("400Mi")
+                .unwrap()
+                .message
+                .contains("at least 473Mi")
+        );
         assert_eq!(with_limit("473Mi"), None);
     }
 }

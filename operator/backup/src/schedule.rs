@@ -13,15 +13,16 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use super::location::is_same_place;
 use super::snapshot::{self, ExpiredSnapshot};
 use super::{
-    SCHEDULE, SCHEDULE_UID, SCHEDULED_FOR, Summary, conditions, hibernated, initial_restore,
-    restore_test, summary,
+    SCHEDULE, SCHEDULE_UID, SCHEDULED_FOR, Summary, blocked, conditions, hibernated,
+    initial_restore, restore_test, summary,
 };
 use operator_api::crd::{
     ConsulCluster, ConsulRestore, ConsulSnapshot, ConsulSnapshotSchedule,
-    ConsulSnapshotScheduleStatus, ConsulSnapshotSpec, JobPhase, SnapshotRetention,
+    ConsulSnapshotScheduleStatus, ConsulSnapshotSpec, JobPhase, SnapshotRetention, condition,
 };
 use operator_api::k8s::{annotate, set_label};
 use operator_api::names;
+use operator_api::readiness::Readiness;
 
 /// Number of failed snapshots that are kept for their logs.
 const FAILED_KEPT: usize = 3;
@@ -32,8 +33,8 @@ const FAILED_MAX: usize = 10;
 const RETIRED_AT_ONCE: usize = 10;
 /// Maximum delay, because the clock may be changed.
 const SLEEP_MAX: Duration = Duration::from_secs(600);
-/// Delay after the API server has refused a snapshot.
-const AFTER_REFUSAL: Duration = Duration::from_secs(10);
+/// Delay while the schedule is blocked. No watch reports the end of a refusal, or the deadline.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Maximum number of missed times to go through. After more than that, the current time is used.
 const MISSED_MAX: usize = 1000;
 
@@ -213,8 +214,7 @@ pub fn decide(input: &Input<'_>) -> Decision {
         }
         Ok(_) if let Some(why) = &input.refusal => {
             status.failures = status.failures.saturating_add(1);
-            again = Some(AFTER_REFUSAL);
-            summary(JobPhase::Failed, "SnapshotRefused", why.clone())
+            blocked("SnapshotRefused", why)
         }
         Ok(cron) => {
             let created = metadata.creation_timestamp.as_ref().map(|time| time.0);
@@ -231,12 +231,23 @@ pub fn decide(input: &Input<'_>) -> Decision {
             status.next_time = upcoming.map(Time);
             again = until_next(&cron, input.now);
             let latest = made.iter().find(|s| phase(s).is_final());
-            sentence(make.is_some(), active.copied(), latest.copied(), upcoming)
+            sentence(
+                make.is_some(),
+                active.copied(),
+                latest.copied(),
+                failures,
+                upcoming,
+            )
         }
     };
     status.message = Some(summary.message.clone());
     let generation = metadata.generation;
     status.conditions = conditions(&summary, &status.conditions, generation, input.now);
+    let is_stalled = condition::is_true(&status.conditions, condition::STALLED);
+    let awaits_deadline = summary.readiness == Readiness::Blocked && !is_stalled;
+    if awaits_deadline || input.refusal.is_some() {
+        again = Some(again.map_or(RETRY_DELAY, |again| again.min(RETRY_DELAY)));
+    }
     let failed = made.iter().filter(|s| phase(s) == JobPhase::Failed);
     Decision {
         make,
@@ -253,6 +264,7 @@ fn sentence(
     makes: bool,
     active: Option<&ConsulSnapshot>,
     latest: Option<&ConsulSnapshot>,
+    failures: usize,
     upcoming: Option<Timestamp>,
 ) -> Summary {
     let message = |snapshot: &ConsulSnapshot| {
@@ -275,7 +287,12 @@ fn sentence(
     match latest {
         Some(failed) if phase(failed) == JobPhase::Failed => {
             let text = format!("{} failed: {}; {then}", name(failed), message(failed));
-            summary(JobPhase::Failed, "LastFailed", text)
+            // One failure may be an outage. Each snapshot ends the wait, so a series would never reach the deadline.
+            if failures == 1 {
+                blocked("LastFailed", text)
+            } else {
+                summary(JobPhase::Failed, "LastFailed", text)
+            }
         }
         Some(good) => {
             let text = format!("{} is verified; {then}", name(good));

@@ -10,8 +10,8 @@ use super::job::{self, JobOwner, JobRequest, Recipient};
 use super::job_status::{JobStatus, POD_PROBLEM};
 use super::location::Location;
 use super::{
-    SCHEDULE, Summary, conditions, foreign_job, hibernates, initial_restore, once, pending,
-    ready_for_jobs, summary,
+    SCHEDULE, Summary, blocked, conditions, foreign_job, hibernates, initial_restore, once,
+    pending, ready_for_jobs, summary,
 };
 use operator_api::crd::{ConsulCluster, ConsulSnapshot, ConsulSnapshotStatus, JobPhase};
 use operator_plan::pods::Manifest;
@@ -160,8 +160,8 @@ pub fn decide(input: &Input<'_>) -> Decision {
     };
     if summary.phase == JobPhase::Pending && blocks_schedule(input) {
         status.completion_time = Some(Time(input.now));
-        summary.phase = JobPhase::Failed;
-        summary.message = format!("not started within its time limit: {}", summary.message);
+        let message = format!("not started within its time limit: {}", summary.message);
+        summary = super::summary(JobPhase::Failed, summary.reason, message);
     }
     let generation = input.snapshot.metadata.generation;
     status.observed_generation = generation;
@@ -209,7 +209,7 @@ fn create(input: &Input<'_>, status: &mut ConsulSnapshotStatus) -> Result<JobAct
         return Err(pending("ClusterRestoring", text));
     }
     if let Some(why) = input.refusal.clone() {
-        return Err(pending("JobRefused", why));
+        return Err(blocked("JobRefused", why));
     }
     let location = location(input.snapshot);
     let mut flags = Vec::new();

@@ -358,10 +358,14 @@ impl Planner {
                     excerpt(tag)
                 )
             }
-            Some(owner) => format!(
-                "belongs to the sync {}: {other}, or deregister the node if that sync is permanently gone",
-                excerpt(owner)
-            ),
+            // A sync that is being deleted gives up its node.
+            Some(owner) => {
+                let message = format!(
+                    "the node {name:?} in the catalog belongs to the sync {}: {other}, or deregister the node if that sync is permanently gone",
+                    excerpt(owner)
+                );
+                return Err(Blocker::blocked("NodeConflict", message));
+            }
             None if node.is_of_a_sync() => format!(
                 "belongs to consul-k8s: if that synced this Kubernetes cluster, stop it and set adoptExisting to true; otherwise {other}"
             ),

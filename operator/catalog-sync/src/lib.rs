@@ -21,6 +21,8 @@ pub mod status;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use operator_api::readiness::Readiness;
+
 /// Namespace and name of an object. Nodes have an empty namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
@@ -73,8 +75,8 @@ pub struct Blocker {
     pub reason: &'static str,
     /// What happened, and the remedy.
     pub message: String,
-    /// Whether it lasts until an administrator acts.
-    pub is_stalled: bool,
+    /// Whether it passes by itself, may do so, or needs an administrator.
+    pub readiness: Readiness,
     /// Whether a rate limit refused a request, which has then changed nothing.
     pub is_rate_limited: bool,
 }
@@ -85,15 +87,23 @@ impl Blocker {
         Self {
             reason,
             message: message.into(),
-            is_stalled: false,
+            readiness: Readiness::Waiting,
             is_rate_limited: false,
+        }
+    }
+
+    /// One that may pass by itself, and stalls the sync at the deadline.
+    pub fn blocked(reason: &'static str, message: impl Into<String>) -> Self {
+        Self {
+            readiness: Readiness::Blocked,
+            ..Self::waiting(reason, message)
         }
     }
 
     /// One that needs an administrator.
     pub fn stalled(reason: &'static str, message: impl Into<String>) -> Self {
         Self {
-            is_stalled: true,
+            readiness: Readiness::Stalled,
             ..Self::waiting(reason, message)
         }
     }

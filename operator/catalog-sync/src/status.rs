@@ -1,13 +1,14 @@
 //! The status of a sync, from the progress of its directions.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use super::{Blocker, Failure};
-use operator_api::crd::condition::{self, State};
-use operator_api::crd::{CatalogSyncSummary, ConsulCatalogSyncStatus};
+use operator_api::crd::{CatalogSyncSummary, ConsulCatalogSyncStatus, condition};
+use operator_api::readiness::Readiness;
 
 /// Lag that changes no condition. It covers a restart of the operator or of a Consul server.
 const LAG_SECONDS_TOLERATED: f64 = 10.0;
@@ -46,13 +47,14 @@ pub fn status(
 ) -> ConsulCatalogSyncStatus {
     let all = || to_consul.into_iter().chain(to_kubernetes);
     let blockers = || all().filter_map(|progress| progress.blocker.as_ref());
-    let stalled = blockers().find(|blocker| blocker.is_stalled);
+    let worst = blockers().min_by_key(|blocker| Reverse(blocker.readiness));
+    let is_stalled = worst.is_some_and(|blocker| blocker.readiness == Readiness::Stalled);
     let lagging = all().filter(|it| it.lag_seconds(now) > LAG_SECONDS_TOLERATED);
     let behind_since = lagging.filter_map(|progress| progress.behind_since).min();
     let is_starting = all().any(|progress| progress.count.is_none());
-    let is_unsettled = is_starting || blockers().next().is_some();
+    let is_unsettled = is_starting || worst.is_some();
     let is_described = before.observed_generation == generation && !before.conditions.is_empty();
-    if is_described && is_unsettled && stalled.is_none() && behind_since.is_none() {
+    if is_described && is_unsettled && !is_stalled && behind_since.is_none() {
         return before.clone();
     }
     let catching_up = (is_starting || behind_since.is_some()).then(|| {
@@ -61,7 +63,7 @@ pub fn status(
             "the sync is reading its sources and writing the differences",
         )
     });
-    let blocker = stalled.or(blockers().next()).or(catching_up.as_ref());
+    let blocker = worst.or(catching_up.as_ref());
     let failures = || all().flat_map(|progress| &progress.failures);
     let failed: BTreeSet<_> = failures().map(|failure| &failure.subject).collect();
     let (reason, message) = match (blocker, failures().next()) {
@@ -75,22 +77,21 @@ pub fn status(
             "Kubernetes and the catalog are in sync".to_owned(),
         ),
     };
-    let state = match (stalled, blocker) {
-        (Some(_), _) => State::Stalled,
-        (None, Some(_)) => State::Reconciling,
-        (None, None) => State::Ready,
-    };
-    let [ready, reconciling, stalled] = state.conditions();
-    let synced = (condition::SYNCED, blocker.is_none() && failed.is_empty());
-    let holding = [ready, synced, reconciling, stalled];
-    let (old, time) = (&before.conditions, whole_seconds(now));
+    let readiness = blocker.map_or(Readiness::Ready, |blocker| blocker.readiness);
+    let old = &before.conditions;
+    let time = whole_seconds(now);
+    let mut conditions = readiness.conditions(reason, &message, old, generation, time);
+    let synced = [(condition::SYNCED, blocker.is_none() && failed.is_empty())];
+    let synced = condition::with_reason(synced, reason, &message, old, generation, time);
+    conditions.splice(1..1, synced);
+
     let number = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     let count = |progress: Option<&Progress>, before: i64| {
         progress.map_or(0, |progress| progress.count.map_or(before, number))
     };
     ConsulCatalogSyncStatus {
         observed_generation: generation,
-        conditions: condition::with_reason(holding, reason, &message, old, generation, time),
+        conditions,
         instances: count(to_consul, before.instances),
         services: count(to_kubernetes, before.services),
         failed: number(failed.len()),

@@ -132,7 +132,7 @@ impl Declared {
             let name = rule["BindName"].as_str()?;
             let path = format!("/v1/acl/{kind}/name/{}", escape_path(name));
             let message = format!("Consul has no {kind} {name:?}: create it, or correct bindName");
-            Some((path, Verdict::waiting("BindNameNotFound", message)))
+            Some((path, Verdict::blocked("BindNameNotFound", message)))
         };
         rules(&self.content.body).filter_map(target).collect()
     }

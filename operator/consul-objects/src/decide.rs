@@ -1,7 +1,7 @@
 //! Whether an object is written, and who owns it.
 
 use k8s_openapi::jiff::Timestamp;
-use kube_core::{DynamicObject, ResourceExt as _};
+use kube_core::DynamicObject;
 use serde_json::Value;
 
 use super::content::{OWNER, default_description};
@@ -9,17 +9,17 @@ use super::differences::differences;
 use super::requests::modify_index;
 use super::{Declared, ObjectKind, Verdict};
 use operator_api::crd::{ConsulCluster, DeletionPolicy, ManualChanges, Stage};
-use operator_backup::{data_copy, initial_restore, not_serving};
+use operator_backup::{awaiting_cluster, data_copy, initial_restore, not_serving};
 use operator_plan::security;
 
 /// Annotation of a resource: with the value `true`, its object may be deleted from a protected cluster.
-const CONFIRM_DELETION: &str = "consulcluster.dev/confirm-deletion";
+pub(super) const CONFIRM_DELETION: &str = "consulcluster.dev/confirm-deletion";
 /// Reason of the conditions while that annotation is missing.
 const NOT_CONFIRMED: &str = "DeletionNotConfirmed";
 
 /// What to do with an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Decision {
+pub(super) enum Decision {
     /// It matches the spec.
     Keep,
     /// Create or replace it.
@@ -55,7 +55,7 @@ impl Claim {
             key: declared.content.key,
             resource: declared.resource,
             created: declared.created,
-            is_deleted: object.metadata.deletion_timestamp.is_some(),
+            is_deleted: declared.is_deleted,
         })
     }
 
@@ -88,11 +88,12 @@ fn older_claim<'a>(declared: &Declared, claims: &'a [Claim]) -> Option<&'a Claim
 }
 
 /// Decides what to do with the object that was found in Consul, if there is one.
-pub fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim]) -> Decision {
+pub(super) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim]) -> Decision {
     let (kind, content, status) = (declared.kind, &declared.content, &declared.status);
     let title = declared.title();
     if let Some(older) = older_claim(declared, claims) {
-        return Decision::Yield(Verdict::stalled(
+        // A tool that renames a resource creates the new one before it deletes the old one.
+        return Decision::Yield(Verdict::blocked(
             "Conflict",
             format!(
                 "{} \"{}\" is older and also manages the {title}: delete one of the two",
@@ -102,7 +103,7 @@ pub fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim]) -> D
         ));
     }
     let write = |reverted| Decision::Write { reverted };
-    let is_current = status.applied_generation == Some(declared.generation);
+    let is_current = declared.is_applied();
     let only_reports = content.manual_changes == ManualChanges::Report;
     let Some(found) = found else {
         // Tokens also disappear because they expire.
@@ -183,7 +184,7 @@ fn has_mark(declared: &Declared, found: &Value) -> bool {
 }
 
 /// Whether the object may be deleted with this resource.
-pub fn owns(declared: &Declared, found: &Value, claims: &[Claim]) -> bool {
+pub(super) fn owns(declared: &Declared, found: &Value, claims: &[Claim]) -> bool {
     if older_claim(declared, claims).is_some() {
         return false;
     }
@@ -199,7 +200,7 @@ pub fn owns(declared: &Declared, found: &Value, claims: &[Claim]) -> bool {
 
 /// Why a deleted resource must not delete its object: another resource is about to take it over. A policy that is
 /// deleted and created again has a new ID, so its tokens would lose it.
-pub fn handover(declared: &Declared, claims: &[Claim]) -> Option<Verdict> {
+pub(super) fn handover(declared: &Declared, claims: &[Claim]) -> Option<Verdict> {
     let successor = &oldest_claim(declared, claims)?.resource;
     let (kind, title) = (declared.kind.resource().kind, declared.title());
     let message = format!("waiting until {kind} \"{successor}\" has taken over the {title}");
@@ -210,7 +211,7 @@ pub fn handover(declared: &Declared, claims: &[Claim]) -> Option<Verdict> {
 ///
 /// # Errors
 /// What is waited for, or missing.
-pub fn ready_cluster<'a>(
+pub(super) fn ready_cluster<'a>(
     declared: &Declared,
     cluster: Option<&'a ConsulCluster>,
 ) -> Result<&'a ConsulCluster, Verdict> {
@@ -220,7 +221,7 @@ pub fn ready_cluster<'a>(
         (Some(cluster), None) => cluster,
         (_, why) => {
             let (reason, message) = why.unwrap_or_default();
-            return waiting(reason, message);
+            return Err(Verdict::new(awaiting_cluster(cluster), reason, message));
         }
     };
     if cluster.metadata.deletion_timestamp.is_some() {
@@ -250,7 +251,8 @@ pub fn ready_cluster<'a>(
     }
     match security::stages(cluster).acl {
         Stage::Full => Ok(cluster),
-        Stage::Disabled => Err(Verdict::stalled(
+        // The change that enables them may be part of the same deployment.
+        Stage::Disabled => Err(Verdict::blocked(
             "ACLsDisabled",
             format!("the cluster \"{name}\" has ACLs disabled: set its spec.acl.enabled to true"),
         )),
@@ -267,7 +269,7 @@ pub fn remains(cluster: Option<&ConsulCluster>) -> bool {
 }
 
 /// Whether the object has to be deleted with its resource.
-pub fn is_to_delete(declared: &Declared, cluster: Option<&ConsulCluster>) -> bool {
+pub(super) fn is_to_delete(declared: &Declared, cluster: Option<&ConsulCluster>) -> bool {
     let Some(cluster) = cluster.filter(|_| remains(cluster)) else {
         return false;
     };
@@ -279,9 +281,8 @@ pub fn is_to_delete(declared: &Declared, cluster: Option<&ConsulCluster>) -> boo
 
 /// Why a deleted resource must wait for a confirmation. A prune cannot delete a protected cluster, and would empty it
 /// instead.
-pub fn unconfirmed_deletion(
+pub(super) fn unconfirmed_deletion(
     declared: &Declared,
-    object: &DynamicObject,
     cluster: Option<&ConsulCluster>,
 ) -> Option<Verdict> {
     let is_protected = cluster.is_some_and(|cluster| cluster.spec.deletion_protection);
@@ -291,11 +292,7 @@ pub fn unconfirmed_deletion(
         .conditions
         .iter()
         .any(|condition| condition.reason == NOT_CONFIRMED);
-    let is_confirmed = object
-        .annotations()
-        .get(CONFIRM_DELETION)
-        .is_some_and(|value| value == "true");
-    if is_confirmed || !(is_protected || is_waiting) {
+    if declared.is_deletion_confirmed || !(is_protected || is_waiting) {
         return None;
     }
 

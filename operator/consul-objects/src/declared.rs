@@ -4,7 +4,8 @@ use k8s_openapi::jiff::Timestamp;
 use kube_core::ResourceExt as _;
 use kube_core::{ApiResource, DynamicObject};
 
-use super::Content;
+use super::decide::CONFIRM_DELETION;
+use super::{Content, TOKEN_RECORD};
 use operator_api::crd::{
     ConsulACLPolicy, ConsulACLRole, ConsulACLToken, ConsulAuthMethod, ConsulConfigEntry,
     ConsulObjectStatus,
@@ -65,6 +66,14 @@ pub struct Declared {
     pub generation: i64,
     /// Creation time of the resource.
     pub created: Option<Timestamp>,
+    /// Whether the resource is being deleted.
+    pub is_deleted: bool,
+    /// Whether it has the [`FINALIZER`].
+    pub(super) has_finalizer: bool,
+    /// Whether its object may be deleted from a protected cluster.
+    pub(super) is_deletion_confirmed: bool,
+    /// The annotation [`TOKEN_RECORD`], or an empty string.
+    pub(super) token_record: String,
     /// The object that the spec asks for.
     pub content: Content,
     /// The stored status.
@@ -82,6 +91,7 @@ impl Declared {
         let namespace = object.namespace().unwrap_or_default();
         let resource = object.name_any();
         let status: Option<ConsulObjectStatus> = serde_json::from_value(part("status"))?;
+        let annotation = |key: &str| object.annotations().get(key).map_or("", String::as_str);
         Ok(Declared {
             content: Content::read(kind, part("spec"), &namespace, &resource)?,
             kind,
@@ -90,8 +100,17 @@ impl Declared {
             uid: object.metadata.uid.clone().unwrap_or_default(),
             generation: object.metadata.generation.unwrap_or_default(),
             created: object.creation_timestamp().map(|time| time.0),
+            is_deleted: object.metadata.deletion_timestamp.is_some(),
+            has_finalizer: object.finalizers().iter().any(|name| name == FINALIZER),
+            is_deletion_confirmed: annotation(CONFIRM_DELETION) == "true",
+            token_record: annotation(TOKEN_RECORD).to_owned(),
             status: status.unwrap_or_default(),
         })
+    }
+
+    /// Whether this generation of the spec was written to Consul.
+    pub(super) fn is_applied(&self) -> bool {
+        self.status.applied_generation == Some(self.generation)
     }
 
     /// Namespace and name of the resource, as its object in Consul names them.

@@ -1,6 +1,7 @@
 //! Consul's own objects as Kubernetes resources: config entries, ACL policies, roles, tokens and auth methods.
 //! The decisions, as pure functions of the resource and of what Consul has.
 //!
+//! - `plan`: the steps of one reconcile
 //! - `declared`: a resource of any kind, in one form
 //! - `content`: the object that its spec wants, as Consul's API accepts it
 //! - `requests`: how the object is read, written and deleted
@@ -8,32 +9,30 @@
 //! - `decide`: whether to write it, and who owns it
 //! - `token`: renewal of tokens, and their Secrets
 //! - `auth_method`, `issuer`: logins of pods, and the keys that verify them
-//! - `verdict`: what the resource reports
+//! - `failure`, `verdict`: what the resource reports
 
 mod auth_method;
 mod content;
 mod decide;
 mod declared;
 mod differences;
+mod failure;
 mod issuer;
+mod plan;
 mod requests;
 mod token;
 mod verdict;
 
 pub use auth_method::{BINDING_RULES, SIGNING_KEYS};
 pub use content::Content;
-pub use decide::{
-    Claim, Decision, decide, handover, is_to_delete, owns, ready_cluster, remains,
-    unconfirmed_deletion,
-};
-pub use declared::ObjectKind;
-pub use declared::{Declared, FINALIZER};
+pub use decide::{Claim, remains};
+pub use declared::{Declared, FINALIZER, ObjectKind};
+pub use failure::{Failure, OutageReaction, react_to_outage};
 pub use issuer::Issuer;
-pub use requests::{Answer, Request, answer_to_read, answer_to_write};
-pub use token::{
-    TOKEN_RECORD, is_owned, is_restored, recorded_accessor, renewal_time, secret, token_record,
-};
-pub use verdict::{Verdict, conditions, pause};
+pub use plan::{Checked, Observed, Plan, Step, check, confirm, plan};
+pub use requests::{Request, answer_to_read, answer_to_write};
+pub use token::{SecretWrite, TOKEN_RECORD};
+pub use verdict::{Verdict, conditions, requeue_delay, stalled_reason};
 
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,9 @@ use http::{Method, StatusCode};
 use operator_api::agent::escape_path;
 use serde_json::{Value, json};
 
-use super::{BINDING_RULES, Declared, ObjectKind};
+use super::token::recorded_accessor;
+use super::{BINDING_RULES, Declared, Failure, ObjectKind};
+use operator_api::crd::ConsulCluster;
 use operator_plan::problem::one_line;
 
 /// A request to an agent.
@@ -18,18 +20,40 @@ pub struct Request {
     pub body: String,
 }
 
-/// The answer to a write.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Answer {
-    /// Consul applied the write.
-    Done,
-    /// Somebody else changed the object in the meantime.
-    Changed,
-    /// Consul refused it, in its own words.
-    Refused(String),
-}
-
 impl Declared {
+    /// The ID under which the object is read. A token resource that was restored without its status has it in an
+    /// annotation.
+    pub fn current_id(&self) -> Option<&str> {
+        match &self.status.consul_id {
+            Some(id) => Some(id),
+            None if self.kind == ObjectKind::Token && !self.is_deleted => {
+                recorded_accessor(&self.token_record)
+            }
+            None => None,
+        }
+    }
+
+    /// The ID of the token that was replaced, if that token may have to be changed or deleted.
+    pub fn previous_id(&self) -> Option<&str> {
+        if self.is_applied() && !self.is_deleted {
+            return None;
+        }
+        self.status.previous_id.as_deref()
+    }
+
+    /// The primary datacenter, if the object is read there and not from the local replica.
+    pub fn read_datacenter<'a>(&self, cluster: &'a ConsulCluster) -> Option<&'a str> {
+        match self.kind {
+            // Writes go to the primary, and a replica has other indexes than `cas` needs.
+            ObjectKind::ConfigEntry => cluster.spec.secondary_of(),
+            // Each datacenter has its own.
+            ObjectKind::AuthMethod => None,
+            // A replica may not have the object to delete yet.
+            _ if self.is_deleted => cluster.spec.secondary_of(),
+            _ => None,
+        }
+    }
+
     /// Paths that lead to the object, in the order in which they are tried. `id` is the one on
     /// record. A name leads to an object that has another ID since a snapshot was restored.
     pub fn read_paths(&self, id: Option<&str>) -> Vec<String> {
@@ -123,12 +147,12 @@ pub(super) fn modify_index(found: &Value) -> i64 {
 ///
 /// # Errors
 /// What the agent said instead.
-pub fn answer_to_read(status: StatusCode, body: &str) -> Result<Option<Value>, String> {
+pub fn answer_to_read(status: StatusCode, body: &str) -> Result<Option<Value>, Failure> {
     if status.is_success() {
         let value = serde_json::from_str(body);
-        return value
-            .map(Some)
-            .map_err(|error| format!("cannot parse the response: {error}"));
+        return value.map(Some).map_err(|error| {
+            Failure::RefusedByConsul(format!("cannot parse the response: {error}"))
+        });
     }
     // For a missing token the status is that of a refusal.
     if status == StatusCode::NOT_FOUND || body.contains("does not exist") {
@@ -137,19 +161,24 @@ pub fn answer_to_read(status: StatusCode, body: &str) -> Result<Option<Value>, S
     Err(refusal(status, body))
 }
 
-/// The meaning of an answer to a write or deletion.
-pub fn answer_to_write(status: StatusCode, body: &str) -> Answer {
-    match status.is_success() {
-        // The index in `cas` was not the current one.
-        true if body.trim() == "false" => Answer::Changed,
-        true => Answer::Done,
-        false => Answer::Refused(refusal(status, body)),
+/// Checks the answer to a write or deletion.
+///
+/// # Errors
+/// Why Consul did not apply it.
+pub fn answer_to_write(status: StatusCode, body: &str) -> Result<(), Failure> {
+    if !status.is_success() {
+        return Err(refusal(status, body));
     }
+    // The index in `cas` was not the current one.
+    if body.trim() == "false" {
+        return Err(Failure::ChangedMeanwhile);
+    }
+    Ok(())
 }
 
-fn refusal(status: StatusCode, body: &str) -> String {
-    match one_line(body) {
+fn refusal(status: StatusCode, body: &str) -> Failure {
+    Failure::RefusedByConsul(match one_line(body) {
         text if text.is_empty() => format!("the agent responded with status {}", status.as_u16()),
         text => text,
-    }
+    })
 }

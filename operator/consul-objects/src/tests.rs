@@ -3,7 +3,9 @@ use kube_core::DynamicObject;
 use serde_json::{Value, json};
 
 use super::differences::differences;
+use super::token::renewal_time;
 use super::*;
+use operator_api::readiness::Readiness;
 
 fn declared(kind: ObjectKind, name: &str, mut spec: Value) -> Declared {
     spec["cluster"] = json!("demo");
@@ -107,7 +109,10 @@ fn a_missing_object_is_not_a_refusal() {
     assert_eq!(answer_to_read(StatusCode::NOT_FOUND, "no"), Ok(None));
     // The operator's own token is unknown.
     assert!(answer_to_read(StatusCode::FORBIDDEN, "ACL not found").is_err());
-    assert_eq!(answer_to_write(StatusCode::OK, "false"), Answer::Changed);
+    assert_eq!(
+        answer_to_write(StatusCode::OK, "false"),
+        Err(Failure::ChangedMeanwhile)
+    );
 }
 
 #[test]
@@ -119,16 +124,32 @@ fn tokens_are_renewed_when_a_third_of_their_time_is_left() {
 }
 
 #[test]
-fn pauses_grow_and_are_bounded() {
+fn retries_are_frequent_until_the_deadline() {
     let start = time("2026-11-23T12:00:00Z");
-    let verdict = Verdict::refused("no");
-    let all = conditions(&verdict, &[], 1, start);
-    let after = |text: &str| pause(&verdict, &all, time(text)).as_secs();
-    assert_eq!(after("2026-11-23T12:00:00Z"), 5);
-    assert_eq!(after("2026-11-23T12:00:40Z"), 40);
-    assert_eq!(after("2026-11-24T12:00:00Z"), 60);
-    // The time of the transition stays.
-    let later = conditions(&verdict, &all, 2, time("2026-11-24T12:00:00Z"));
-    assert_eq!(pause(&verdict, &later, start).as_secs(), 5);
-    assert_eq!(later[0].last_transition_time.0, start);
+    let all = conditions(&Verdict::waiting("ClusterPaused", ""), &[], 1, start);
+    let after = |text: &str| requeue_delay(&all, time(text)).as_secs();
+    assert_eq!(after("2026-11-23T12:00:00Z"), 1);
+    assert_eq!(after("2026-11-23T12:00:04Z"), 4);
+    assert_eq!(after("2026-11-23T12:09:00Z"), 10);
+    assert_eq!(after("2026-11-23T12:11:00Z"), 60);
+}
+
+#[test]
+fn a_refusal_stalls_at_once_only_an_object_that_is_invalid_by_itself() {
+    let policy = |rules: &str| declared(ObjectKind::Policy, "kv", json!({"rules": rules}));
+    let routes = json!({"Routes": [{"Match": {"HTTP": {"PathPrefix": "/x"}}}]});
+    let role = declared(ObjectKind::Role, "team", json!({"policies": ["kv"]}));
+    for (declared, wanted) in [
+        (entry("service-router", routes), Readiness::Blocked),
+        (
+            entry("service-router", json!({"Rutes": []})),
+            Readiness::Stalled,
+        ),
+        (policy("acl = \"read\""), Readiness::Blocked),
+        (policy("key \"a\" {"), Readiness::Stalled),
+        (role, Readiness::Blocked),
+    ] {
+        let verdict = Failure::RefusedByConsul("no".to_owned()).verdict(&declared);
+        assert_eq!(verdict.readiness, wanted, "{}", declared.content.body);
+    }
 }

@@ -1,4 +1,4 @@
-//! What a resource reports, and when it is looked at again.
+//! What a resource reports, and when it is reconciled again.
 
 use std::time::Duration;
 
@@ -6,28 +6,22 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 
 use operator_api::crd::condition;
+use operator_api::readiness::{DEADLINE, Readiness};
 
-/// Between two looks at an object. Agents do not report changes.
+/// Between two reconciles of a resource at rest. Agents do not report changes.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// First pause while something is waited for or refused. It grows up to the interval.
-const SOON: Duration = Duration::from_secs(5);
+/// First and maximum delay while a resource is reconciling. No watch reports that its dependency has arrived.
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 
-/// State of a resource.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
-    Synced,
-    /// It passes by itself.
-    Waiting,
-    /// Consul refused the object. It may accept it later, for example when a policy exists.
-    Refused,
-    /// Somebody has to decide.
-    Stalled,
-}
+/// Reason of the conditions if Consul or the API server refuses a request.
+pub(super) const REFUSED: &str = "Refused";
 
 /// State of a resource, with reason and message for its conditions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verdict {
-    state: State,
+    /// How the resource is doing.
+    pub readiness: Readiness,
     /// Reason of the conditions.
     pub reason: &'static str,
     /// Message of the conditions.
@@ -35,69 +29,77 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    fn new(state: State, reason: &'static str, message: impl Into<String>) -> Self {
+    pub(super) fn new(
+        readiness: Readiness,
+        reason: &'static str,
+        message: impl Into<String>,
+    ) -> Self {
         Verdict {
-            state,
+            readiness,
             reason,
             message: message.into(),
         }
     }
 
-    /// The object in Consul matches the spec.
-    pub fn synced() -> Self {
+    pub(super) fn synced() -> Self {
         let message = "the object in Consul matches the spec";
-        Self::new(State::Synced, "Synced", message)
+        Self::new(Readiness::Ready, "Synced", message)
     }
 
-    /// The resource waits for something that needs no action.
-    pub fn waiting(reason: &'static str, message: impl Into<String>) -> Self {
-        Self::new(State::Waiting, reason, message)
+    pub(super) fn waiting(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::new(Readiness::Waiting, reason, message)
     }
 
-    /// Consul refused the object.
-    pub fn refused(message: impl Into<String>) -> Self {
-        Self::new(State::Refused, "Refused", message)
+    pub(super) fn blocked(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::new(Readiness::Blocked, reason, message)
     }
 
-    /// The resource makes no progress until somebody acts.
-    pub fn stalled(reason: &'static str, message: impl Into<String>) -> Self {
-        Self::new(State::Stalled, reason, message)
-    }
-
-    /// Whether somebody has to act.
-    pub fn is_problem(&self) -> bool {
-        matches!(self.state, State::Refused | State::Stalled)
+    pub(super) fn stalled(reason: &'static str, message: impl Into<String>) -> Self {
+        Self::new(Readiness::Stalled, reason, message)
     }
 }
 
-/// The conditions.
+/// The conditions `Synced`, `Ready`, `Reconciling` and `Stalled`.
 pub fn conditions(
     verdict: &Verdict,
     before: &[Condition],
     generation: i64,
     now: Timestamp,
 ) -> Vec<Condition> {
-    let state = match verdict.state {
-        State::Synced => condition::State::Ready,
-        State::Waiting => condition::State::Reconciling,
-        State::Refused | State::Stalled => condition::State::Stalled,
-    };
-    let synced = (condition::SYNCED, verdict.state == State::Synced);
-    let all = [synced].into_iter().chain(state.conditions());
-    let (reason, message) = (verdict.reason, &verdict.message);
-    condition::with_reason(all, reason, message, before, Some(generation), now)
+    let Verdict {
+        readiness,
+        reason,
+        message,
+    } = verdict;
+    let generation = Some(generation);
+
+    let synced = [(condition::SYNCED, *readiness == Readiness::Ready)];
+    let mut all = condition::with_reason(synced, reason, message, before, generation, now);
+    all.extend(readiness.conditions(reason, message, before, generation, now));
+    all
 }
 
-/// Time until the next look. What may pass by itself is looked at soon, and later if it takes long.
-pub fn pause(verdict: &Verdict, conditions: &[Condition], now: Timestamp) -> Duration {
-    match verdict.state {
-        State::Synced | State::Stalled => INTERVAL,
-        State::Waiting | State::Refused => {
-            let mut conditions = conditions.iter();
-            let synced = conditions.find(|condition| condition.type_ == condition::SYNCED);
-            let since = synced.map_or(now, |synced| synced.last_transition_time.0);
-            let seconds = now.as_second().saturating_sub(since.as_second());
-            Duration::from_secs(u64::try_from(seconds).unwrap_or(0)).clamp(SOON, INTERVAL)
-        }
+/// The reason of the condition `Stalled`, if it is `True`.
+pub fn stalled_reason(conditions: &[Condition]) -> Option<&str> {
+    holding(conditions, condition::STALLED).map(|stalled| stalled.reason.as_str())
+}
+
+/// Time until the next reconcile. It is short while a deployment may be waiting for the resource.
+pub fn requeue_delay(conditions: &[Condition], now: Timestamp) -> Duration {
+    let Some(reconciling) = holding(conditions, condition::RECONCILING) else {
+        return INTERVAL;
+    };
+
+    let waited = now.duration_since(reconciling.last_transition_time.0);
+    if waited > DEADLINE {
+        return INTERVAL;
     }
+    let waited = Duration::try_from(waited).unwrap_or_default();
+    waited.clamp(RETRY_DELAY_MIN, RETRY_DELAY_MAX)
+}
+
+fn holding<'a>(conditions: &'a [Condition], name: &str) -> Option<&'a Condition> {
+    conditions
+        .iter()
+        .find(|found| found.type_ == name && found.status == "True")
 }

@@ -5,6 +5,7 @@ use operator::catalog_sync::Blocker;
 use operator::catalog_sync::access::{Policy, acl_rules};
 use operator::catalog_sync::status::{Progress, status, summary};
 use operator::crd::ConsulCatalogSyncStatus;
+use operator::crd::condition;
 use serde_json::json;
 
 use crate::world::typed;
@@ -93,4 +94,15 @@ fn a_short_interruption_changes_no_condition_and_a_long_one_shows_its_lag() {
     assert_eq!(behind.behind_since.map(|since| since.0), Some(start));
     progress.blocker = Some(Blocker::stalled("NodeConflict", "taken"));
     assert_eq!(reason(&after(&synced, &progress, 0)), "NodeConflict");
+
+    progress.blocker = Some(Blocker::blocked("SecretMissing", "create it"));
+    let is_stalled = |status: &ConsulCatalogSyncStatus| {
+        condition::is_true(&status.conditions, condition::STALLED)
+    };
+    let blocked = after(&synced, &progress, 100);
+    assert_eq!(reason(&blocked), "SecretMissing");
+    assert!(!is_stalled(&after(&blocked, &progress, 699)));
+    let overdue = after(&blocked, &progress, 700);
+    assert!(is_stalled(&overdue));
+    assert!(!is_stalled(&after(&overdue, &done, 701)));
 }

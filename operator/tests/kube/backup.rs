@@ -578,11 +578,12 @@ async fn expired_snapshots_are_deleted_after_a_newer_one_is_verified() {
     let left = scene.names("consulsnapshots");
     assert_eq!(left, ["by-hand", &made[1].0, &made[2].0]);
     // Failed snapshots never cause deletions.
-    for _ in 0..2 {
+    for stalled in ["False LastFailed", "True LastFailed"] {
         scene.pass(60);
         scene.schedule().await;
         let latest = scene.names("consulsnapshots").pop().unwrap();
         scene.take(&latest, &End::Said("no")).await;
+        assert_eq!(condition(&scene.schedule().await, "Stalled"), stalled);
     }
     let status = scene.schedule().await;
     assert_eq!(
@@ -675,6 +676,9 @@ async fn objects_that_the_api_server_refuses_are_reported_and_fail_the_schedule(
     scene.pass(60);
     scene.platform.world().forbidden = "consulsnapshots";
     let status = scene.schedule().await;
+    assert_eq!(condition(&status, "Reconciling"), "True SnapshotRefused");
+    scene.pass(10);
+    let status = scene.schedule().await;
     assert_eq!(condition(&status, "Stalled"), "True SnapshotRefused");
     assert_eq!(status["failures"], 1);
 
@@ -701,6 +705,13 @@ async fn objects_that_the_api_server_refuses_are_reported_and_fail_the_schedule(
         condition(&scene.restore("back").await, "Reconciling"),
         "True JobRefused"
     );
+    scene.pass(10);
+    let status = scene.restore("back").await;
+    assert_eq!(condition(&status, "Stalled"), "True JobRefused");
+
+    scene.platform.world().forbidden = "";
+    let status = scene.restore("back").await;
+    assert_eq!(condition(&status, "Stalled"), "False JobCreated");
 }
 
 #[tokio::test]

@@ -41,6 +41,11 @@ fn synced(status: &Value) -> (String, String) {
     (short, text("message").to_owned())
 }
 
+fn is_stalled(status: &Value) -> bool {
+    let mut all = status["conditions"].as_array().unwrap().iter();
+    all.any(|condition| condition["type"] == "Stalled" && condition["status"] == "True")
+}
+
 impl Scene {
     /// With ACLs, as new clusters have them.
     async fn new() -> Self {
@@ -252,6 +257,38 @@ async fn policies_roles_and_tokens_work_together() {
     scene.delete(ObjectKind::Token, "app");
     scene.look(ObjectKind::Token, "app").await;
     assert_eq!(scene.read(&path), Value::Null);
+}
+
+#[tokio::test]
+async fn a_missing_dependency_stalls_a_resource_only_at_the_deadline() {
+    let mut scene = Scene::with(json!({"servers": 1})).await;
+    let waiting = [
+        (ObjectKind::Role, "False Refused"),
+        (ObjectKind::Token, "False ClusterNotFound"),
+    ];
+    scene.make(ObjectKind::Role, "app", json!({"policies": ["kv"]}));
+    scene.make(ObjectKind::Token, "app", json!({}));
+    scene.change(ObjectKind::Token, "app", "cluster", json!("late"));
+
+    for (seconds, is_overdue) in [(0, false), (599, false), (1, true)] {
+        scene.pass(seconds);
+        scene.restart();
+        for (kind, state) in waiting {
+            let delay = scene.worker.reconcile(kind, PLACE.0, "app").await.unwrap();
+            let status = &scene.get(kind, "app")["status"];
+            assert_eq!(synced(status).0, state);
+            assert_eq!(is_stalled(status), is_overdue, "{status}");
+            assert_eq!(delay.unwrap().as_secs() > 10, is_overdue);
+        }
+        let events = scene.platform.world().events.clone();
+        assert_eq!(events.contains(&"Refused".to_owned()), is_overdue);
+    }
+
+    scene.make(ObjectKind::Policy, "kv", json!({"rules": ""}));
+    scene.look(ObjectKind::Policy, "kv").await;
+    let status = scene.look(ObjectKind::Role, "app").await;
+    assert_eq!(synced(&status).0, "True Synced");
+    assert!(!is_stalled(&status));
 }
 
 #[tokio::test]
@@ -605,7 +642,8 @@ async fn an_invalid_entry_is_reported_in_the_agents_words() {
     let (state, message) = synced(&scene.look(kind, "api").await);
     assert_eq!(state, "False Refused");
     assert!(message.contains("Protokol"), "{message}");
-    // The pause grows, and nothing is written to Kubernetes meanwhile.
+    assert!(is_stalled(&scene.get(kind, "api")["status"]));
+    // Nothing is written to Kubernetes meanwhile.
     let writes = |scene: &Scene| {
         let world = scene.platform.world();
         let own = world
@@ -615,17 +653,7 @@ async fn an_invalid_entry_is_reported_in_the_agents_words() {
         own.count()
     };
     let before = writes(&scene);
-    let again = async |scene: &Scene| {
-        scene
-            .worker
-            .reconcile(kind, PLACE.0, "api")
-            .await
-            .unwrap()
-            .unwrap()
-    };
-    let first = again(&scene).await;
-    scene.pass(30);
-    assert!(again(&scene).await > first);
+    scene.look(kind, "api").await;
     assert_eq!(writes(&scene), before);
     scene.change(kind, "api", "entry", json!({"Protocol": "http"}));
     assert_eq!(synced(&scene.look(kind, "api").await).0, "True Synced");

@@ -4,11 +4,11 @@ use k8s_openapi::api::core::v1::Service;
 use kube::api::ListParams;
 use kube::{Api, Resource as _, ResourceExt as _};
 
-use super::blocker;
 use super::connect::SECRET_MISSING;
 use super::consul::{Consul, escaped, refusal};
 use super::locked;
 use super::task::Task;
+use super::{MISSING_PERMISSIONS, blocker};
 use operator_api::crd::{ConsulCatalogSync, DeletionPolicy};
 use operator_catalog_sync::Blocker;
 use operator_catalog_sync::access::label_value;
@@ -85,7 +85,7 @@ impl Task {
         // A backup may have brought the status from another Kubernetes cluster. It only counts if
         // sync was turned off in the operator, which then cannot know better.
         let owner = match self.owner().await {
-            Err(blocker) if blocker.is_stalled => recorded,
+            Err(blocker) if blocker.reason == MISSING_PERMISSIONS => recorded,
             other => other?,
         };
         let (consul, has_acls) = self.connect_to_clean_up().await?;

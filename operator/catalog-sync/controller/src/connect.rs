@@ -15,7 +15,7 @@ use super::locked;
 use super::report::Meter;
 use super::task::Task;
 use operator_api::crd::{ConsulCluster, DEFAULT_DOMAIN, ExternalCluster, TOKEN_KEY};
-use operator_backup::{data_copy, initial_restore, not_serving};
+use operator_backup::{awaiting_cluster, data_copy, initial_restore, not_serving};
 use operator_catalog_sync::Blocker;
 use operator_catalog_sync::access::{AclNames, acl_rules};
 use operator_kube::agents::{AgentCredentials, Reach, Target};
@@ -117,9 +117,13 @@ impl Task {
         let name = self.spec.cluster.as_deref().unwrap_or_default();
         let cluster = self.cluster().await?;
         let why = not_serving(name, cluster.as_ref());
+        let readiness = awaiting_cluster(cluster.as_ref());
         let (Some(cluster), None) = (cluster, &why) else {
             let (reason, message) = why.unwrap_or_default();
-            return Err(Blocker::waiting(reason, message));
+            return Err(Blocker {
+                readiness,
+                ..Blocker::waiting(reason, message)
+            });
         };
         let (reason, what) = if cluster.spec.paused {
             ("ClusterPaused", "is paused: spec.paused is true there")
@@ -260,7 +264,7 @@ impl Task {
             let message = format!(
                 "external.{field}: create the Secret {name} in this namespace, with the key {key}"
             );
-            Blocker::stalled(SECRET_MISSING, message)
+            Blocker::blocked(SECRET_MISSING, message)
         })?;
         let text = operator_api::agent::text_file::decode(value.0.clone());
         let text = text.unwrap_or_else(|_| String::from_utf8_lossy(&value.0).into_owned());

@@ -68,17 +68,17 @@ pub(super) fn refusal(text: &str) -> Blocker {
         );
         return Blocker {
             is_rate_limited: true,
-            ..Blocker::waiting("ConsulUnavailable", message)
+            ..Blocker::blocked("ConsulUnavailable", message)
         };
     }
     match text.contains("Permission denied") || text.contains("ACL not found") {
-        true => Blocker::stalled(
+        true => Blocker::blocked(
             "TokenRefused",
             format!(
                 "Consul refused the token: {text}. With external, put a token with the rules of docs/kubernetes/catalog-sync.md into tokenSecret"
             ),
         ),
-        false => Blocker::waiting(
+        false => Blocker::blocked(
             "ConsulUnavailable",
             format!("a request to Consul failed: {text}"),
         ),

@@ -32,6 +32,9 @@ use operator_runtime::runner::{ObjectMetadata, Scope};
 use operator_runtime::watch::changes;
 use operator_runtime::{Context, Metrics, locked};
 
+/// Reason while the API server forbids a request of the operator.
+const MISSING_PERMISSIONS: &str = "MissingPermissions";
+
 /// What all syncs share.
 pub struct Worker {
     shared: Arc<Shared>,
@@ -157,7 +160,7 @@ fn api_blocker(error: &kube::Error) -> Blocker {
                 "the operator lacks a permission: {}. Set catalogSync.enabled=true in its Helm chart, or bind the roles of `operator rbac --catalog-sync`",
                 excerpt(&status.message)
             );
-            Blocker::stalled("MissingPermissions", message)
+            Blocker::blocked(MISSING_PERMISSIONS, message)
         }
         error => {
             let message = format!(

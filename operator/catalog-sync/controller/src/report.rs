@@ -1,5 +1,6 @@
 //! Shows the progress of a sync in its status, in Events and in metrics.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -106,7 +107,10 @@ impl Meter {
     fn read(&self, now: Timestamp) -> Progress {
         let mut progress = locked(&self.progress).clone();
         let blockers = locked(&self.blockers);
-        progress.blocker = blockers.values().min_by_key(|it| !it.is_stalled).cloned();
+        progress.blocker = blockers
+            .values()
+            .min_by_key(|blocker| Reverse(blocker.readiness))
+            .cloned();
         self.lag.set(progress.lag_seconds(now));
         progress
     }
@@ -128,7 +132,11 @@ pub(super) async fn run(task: &Task) {
         let before = locked(&task.stored).clone();
         let after = next(&before);
         let reason = |status: &ConsulCatalogSyncStatus| summary(status).map(|it| it.reason);
-        let is_news = reason(&before) != reason(&after);
+        let is_stalled = |status: &ConsulCatalogSyncStatus| {
+            condition::is_true(&status.conditions, condition::STALLED)
+        };
+        let is_news =
+            reason(&before) != reason(&after) || is_stalled(&before) != is_stalled(&after);
         let is_urgent = is_news || before.observed_generation != after.observed_generation;
         if after != before && (is_urgent || written.elapsed() >= NUMBERS_INTERVAL) {
             written = Instant::now();

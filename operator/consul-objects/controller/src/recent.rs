@@ -1,4 +1,4 @@
-//! Remembers what many looks need, so that a thousand resources do not read it a thousand times.
+//! Remembers what many reconciles need, so that a thousand resources do not read it a thousand times.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -7,7 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use operator_runtime::{Key, locked};
 
-/// How long a value is used. What a decision misses meanwhile is seen by the next look.
+/// How long a value is used. What a decision misses meanwhile is seen by the next reconcile.
 const AGE_SECONDS_MAX: i64 = 15;
 
 /// Values by namespace and name, for a short time.

@@ -200,7 +200,7 @@ async fn a_later_restore_cancels_a_stuck_one_and_holds_back_one_that_waits() {
         "True Superseded"
     );
     assert_eq!(
-        condition(&scene.restore("waiting").await, "Reconciling"),
+        condition(&scene.restore("waiting").await, "Stalled"),
         "True ConfirmationNeeded"
     );
     scene.end(&End::Saved(&[]));

@@ -132,7 +132,7 @@ impl Catalog {
         let names: BTreeMap<String, Option<Vec<String>>> = reply.json()?;
         // Consul hides what a token may not read. Taken at its word, that would delete all Services.
         if names.is_empty() {
-            return Err(Blocker::stalled(
+            return Err(Blocker::blocked(
                 "TokenRefused",
                 "the catalog shows no service at all, not even \"consul\": use a token with service_prefix \"\" { policy = \"read\" }",
             ));

@@ -1,0 +1,115 @@
+//! When a resource is `Ready`, `Reconciling` or `Stalled`. A `ConsulCluster` follows the same rule with its own deadlines.
+//!
+//! Helm and Flux take `Stalled` as final. So it needs evidence that a person must act, or a deadline that has passed.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+use crate::crd::condition::{self, State};
+
+/// How long a resource may be [blocked](Readiness::Blocked) before it is stalled.
+pub const DEADLINE: SignedDuration = SignedDuration::from_mins(10);
+
+/// How a resource is doing, from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Readiness {
+    /// The resource matches its spec.
+    Ready,
+    /// Work is in progress, or the resource waits for another one that reports its own problems. There is no deadline.
+    Waiting,
+    /// Something is missing or in the way. That may end by itself, because the objects of a chart arrive in any order.
+    Blocked,
+    /// Nothing improves until a person acts.
+    Stalled,
+}
+
+impl Readiness {
+    /// The conditions `Ready`, `Reconciling` and `Stalled`, in this order.
+    ///
+    /// Each reason and each generation gets the whole [`DEADLINE`]. Its start is stored as the transition time of
+    /// `Reconciling`, so it survives a restart of the operator.
+    pub fn conditions(
+        self,
+        reason: &str,
+        message: &str,
+        before: &[Condition],
+        generation: Option<i64>,
+        now: Timestamp,
+    ) -> Vec<Condition> {
+        let conditions = |state: State| {
+            condition::with_reason(state.conditions(), reason, message, before, generation, now)
+        };
+        match self {
+            Readiness::Ready => return conditions(State::Ready),
+            Readiness::Waiting => return conditions(State::Reconciling),
+            Readiness::Stalled => return conditions(State::Stalled),
+            Readiness::Blocked => {}
+        }
+
+        let with_same_cause = |name: &str| {
+            before.iter().find(|old| {
+                old.type_ == name
+                    && old.status == "True"
+                    && old.reason == reason
+                    && old.observed_generation == generation
+            })
+        };
+        let since =
+            with_same_cause(condition::RECONCILING).map_or(now, |old| old.last_transition_time.0);
+        let deadline = since.checked_add(DEADLINE).unwrap_or(since);
+        if now >= deadline || with_same_cause(condition::STALLED).is_some() {
+            return conditions(State::Stalled);
+        }
+
+        let mut blocked = conditions(State::Reconciling);
+        if let Some(reconciling) = blocked.iter_mut().find(|new| new.status == "True") {
+            let deadline = deadline.strftime("%Y-%m-%dT%H:%M:%SZ");
+            reconciling.message = format!("{message}; retrying, with a deadline of {deadline}");
+            reconciling.last_transition_time = Time(since);
+        }
+        blocked
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn minute(number: i64) -> Timestamp {
+        Timestamp::UNIX_EPOCH + SignedDuration::from_mins(number)
+    }
+
+    fn blocked(reason: &str, before: &[Condition], generation: i64, at: i64) -> Vec<Condition> {
+        Readiness::Blocked.conditions(reason, "missing", before, Some(generation), minute(at))
+    }
+
+    fn is_stalled(conditions: &[Condition]) -> bool {
+        condition::is_true(conditions, condition::STALLED)
+    }
+
+    #[test]
+    fn a_blocked_resource_is_stalled_from_its_deadline_on() {
+        let first = blocked("Refused", &[], 1, 0);
+        assert!(!is_stalled(&first));
+        assert_eq!(
+            first[1].message,
+            "missing; retrying, with a deadline of 1970-01-01T00:10:00Z"
+        );
+        assert_eq!(blocked("Refused", &first, 1, 9), first);
+
+        let overdue = blocked("Refused", &first, 1, 10);
+        assert!(is_stalled(&overdue));
+        assert_eq!(blocked("Refused", &overdue, 1, 11), overdue);
+    }
+
+    #[test]
+    fn a_new_cause_or_spec_gets_the_whole_deadline() {
+        let waiting = Readiness::Waiting.conditions("NotFormed", "", &[], Some(1), minute(0));
+        let first = blocked("Refused", &waiting, 1, 30);
+        assert!(!is_stalled(&blocked("Refused", &first, 1, 39)));
+
+        let overdue = blocked("Refused", &first, 1, 40);
+        assert!(is_stalled(&overdue));
+        assert!(!is_stalled(&blocked("Refused", &overdue, 2, 41)));
+    }
+}

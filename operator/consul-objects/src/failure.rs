@@ -1,0 +1,85 @@
+//! What a failed request means for a resource.
+
+use agent_acl::Rules;
+use agent_state::entries;
+
+use super::verdict::REFUSED;
+use super::{Declared, ObjectKind, Verdict};
+use operator_api::crd::condition;
+use operator_plan::problem::one_line;
+
+/// Why a reconcile ended early.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Failure {
+    /// Consul refused a request, in these words.
+    RefusedByConsul(String),
+    /// The API server refused a request, for example because of a webhook or a quota.
+    RefusedByKubernetes(String),
+    /// An administrator has to correct the cluster or Kubernetes, as the message says.
+    Misconfigured(String),
+    /// Somebody else changed the object between the read and the write.
+    ChangedMeanwhile,
+}
+
+/// What to do when no agent has served a request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum OutageReaction {
+    /// Write this verdict to the status.
+    Report(Verdict),
+    /// Keep the status, and reconcile at the usual interval.
+    Wait,
+    /// Keep the status, and try again soon.
+    Retry,
+}
+
+impl Failure {
+    /// What the resource reports.
+    pub fn verdict(self, declared: &Declared) -> Verdict {
+        match self {
+            Failure::RefusedByConsul(refusal) if is_invalid(declared) => {
+                Verdict::stalled(REFUSED, refusal)
+            }
+            // The object may need another one, as a role needs its policies.
+            Failure::RefusedByConsul(refusal) => Verdict::blocked(REFUSED, refusal),
+            Failure::RefusedByKubernetes(refusal) => {
+                let message = format!("the API server rejected it: {}", one_line(&refusal));
+                Verdict::blocked(REFUSED, message)
+            }
+            Failure::Misconfigured(message) => Verdict::stalled(REFUSED, message),
+            Failure::ChangedMeanwhile => {
+                let title = declared.title();
+                let message = format!("the {title} was modified concurrently in Consul");
+                Verdict::waiting("ChangedMeanwhile", message)
+            }
+        }
+    }
+}
+
+/// Decides what to do when no agent has served a request.
+pub fn react_to_outage(declared: &Declared, error: &str) -> OutageReaction {
+    // The conditions must not go on describing an earlier spec.
+    if declared.status.observed_generation != Some(declared.generation) {
+        return OutageReaction::Report(Verdict::waiting("ClusterUnavailable", one_line(error)));
+    }
+
+    // Agents that cannot keep up must not be asked more often than necessary.
+    let is_at_rest = condition::is_true(&declared.status.conditions, condition::SYNCED)
+        && declared.content.expiration_ttl.is_none()
+        && !declared.is_deleted;
+    if is_at_rest {
+        OutageReaction::Wait
+    } else {
+        OutageReaction::Retry
+    }
+}
+
+/// Whether the object is invalid whatever else Consul has. This only explains a refusal and prevents no request,
+/// because the agents may be newer than the operator.
+fn is_invalid(declared: &Declared) -> bool {
+    let body = &declared.content.body;
+    match declared.kind {
+        ObjectKind::ConfigEntry => entries::read(body.clone()).is_err(),
+        ObjectKind::Policy => Rules::parse(body["Rules"].as_str().unwrap_or_default()).is_err(),
+        ObjectKind::Role | ObjectKind::Token | ObjectKind::AuthMethod => false,
+    }
+}

@@ -1,0 +1,262 @@
+//! Plans one reconcile of a resource.
+//!
+//! [`check`] says whether Consul has to be read at all, and [`plan`] chooses the step from what was read. After a
+//! [`Step::Write`], [`confirm`] plans the rest from the object that Consul then has.
+
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use serde_json::Value;
+
+use super::decide::{
+    Decision, decide, handover, is_to_delete, owns, ready_cluster, unconfirmed_deletion,
+};
+use super::token::{self, SecretWrite};
+use super::{Claim, Declared, Failure, ObjectKind, Request, SIGNING_KEYS, Verdict, remains};
+use operator_api::crd::{ConsulCluster, ConsulObjectStatus, DeletionPolicy};
+
+/// What was read for a resource whose cluster serves requests.
+#[derive(Default)]
+pub struct Observed {
+    /// The object in Consul. An auth method includes its binding rules.
+    pub object: Option<Value>,
+    /// The token of [`Declared::previous_id`].
+    pub previous_token: Option<Value>,
+    /// The Secret with the name that a token asks for.
+    pub secret: Option<Secret>,
+    /// The verdict for a policy or role that a binding rule names and Consul lacks.
+    pub missing_target: Option<Verdict>,
+    /// What the resources of this kind and namespace want to manage.
+    pub claims: Arc<Vec<Claim>>,
+}
+
+/// What one reconcile does: first to the finalizer, then the step.
+pub struct Plan {
+    /// Whether the resource needs the finalizer. None leaves the finalizer as it is.
+    pub needs_finalizer: Option<bool>,
+    /// The new status, apart from its conditions.
+    pub status: ConsulObjectStatus,
+    /// The requests.
+    pub step: Step,
+}
+
+/// The requests of a [`Plan`].
+pub enum Step {
+    /// Change nothing, and report why.
+    Report(Verdict),
+    /// Store the status, so that an interrupted creation is recognised later. Then create or replace the object.
+    Write {
+        /// The requests to Consul, in order.
+        requests: Vec<Request>,
+        /// The manual changes that the requests undo.
+        reverted: Vec<String>,
+    },
+    /// The object matches the spec. Store what a token needs in Kubernetes, and report.
+    Record {
+        /// The change of the token's Secret.
+        secret: Option<Box<SecretWrite>>,
+        /// The new value of the annotation [`TOKEN_RECORD`](super::TOKEN_RECORD).
+        token_record: Option<String>,
+        /// When the token is due to be replaced.
+        renewal: Option<Timestamp>,
+        /// What to report.
+        verdict: Verdict,
+    },
+    /// Send these deletions to Consul, and then remove the finalizer.
+    Finalize(Vec<Request>),
+}
+
+/// The result of [`check`].
+pub enum Checked<'a> {
+    /// The plan depends on what this cluster has.
+    Read(&'a ConsulCluster),
+    /// Consul cannot or need not be asked.
+    Planned(Box<Plan>),
+}
+
+impl Plan {
+    /// A plan that changes neither finalizer nor status.
+    fn new(declared: &Declared, step: Step) -> Self {
+        Plan {
+            needs_finalizer: None,
+            status: declared.status.clone(),
+            step,
+        }
+    }
+}
+
+/// Plans what can be planned without Consul. `is_crd_deleted` says that the operator is being removed.
+pub fn check<'a>(
+    declared: &Declared,
+    cluster: Option<&'a ConsulCluster>,
+    is_crd_deleted: bool,
+) -> Checked<'a> {
+    let obstacle = if declared.is_deleted {
+        if !declared.has_finalizer || is_crd_deleted || !is_to_delete(declared, cluster) {
+            return Checked::Planned(Box::new(Plan::new(declared, Step::Finalize(Vec::new()))));
+        }
+        unconfirmed_deletion(declared, cluster)
+    } else {
+        let problem = declared.content.problem.as_ref();
+        problem.map(|problem| Verdict::stalled("InvalidSpec", problem))
+    };
+    let verdict = match (obstacle, ready_cluster(declared, cluster)) {
+        (None, Ok(cluster)) => return Checked::Read(cluster),
+        (Some(verdict), _) | (None, Err(verdict)) => verdict,
+    };
+
+    let mut plan = Plan::new(declared, Step::Report(verdict));
+    if !remains(cluster) {
+        // Without the cluster there is nothing to clean up later, when perhaps no operator runs.
+        plan.needs_finalizer = Some(false);
+        // The next cluster of that name may lack the object without anybody having deleted it.
+        plan.status.modify_index = None;
+    }
+    Checked::Planned(Box::new(plan))
+}
+
+/// Plans the reconcile from what was read. `unused_id` is a random UUID, which a new token gets as its accessor ID.
+pub fn plan(
+    declared: &Declared,
+    cluster: &ConsulCluster,
+    observed: &Observed,
+    unused_id: &str,
+    now: Timestamp,
+) -> Plan {
+    if declared.is_deleted {
+        return Plan::new(declared, deletion(declared, observed));
+    }
+    if let Some(verdict) = token::foreign_secret(declared, observed.secret.as_ref()) {
+        return Plan::new(declared, Step::Report(verdict));
+    }
+
+    let mut declared = declared.clone();
+    let mut found = token::recover(&mut declared, observed.object.as_ref());
+    let mut previous_token = observed.previous_token.as_ref();
+    let mut status = declared.status.clone();
+    if found.is_some_and(|token| token::is_due(&declared, token, now)) {
+        // The old token is not deleted: applications need time to read the new one.
+        previous_token = found.take();
+        status.previous_id = status.consul_id.take();
+        status.applied_generation = None;
+    }
+
+    let reverted = match decide(&declared, found, &observed.claims) {
+        Decision::Keep => return record(&declared, cluster, observed, status),
+        Decision::Report(verdict) => return Plan::new(&declared, Step::Report(verdict)),
+        Decision::Yield(verdict) => return give_up_object(status, verdict),
+        Decision::Write { reverted } => reverted,
+    };
+
+    // A config entry carries the mark of its owner. An ACL object is only known by this record.
+    let is_announced = status.applied_generation == Some(0);
+    if found.is_none() && !is_announced && declared.kind != ObjectKind::ConfigEntry {
+        status.applied_generation = Some(0);
+        if declared.kind == ObjectKind::Token {
+            status.consul_id = Some(unused_id.to_owned());
+        }
+    }
+
+    let mut requests = vec![declared.write_request(found, status.consul_id.as_deref())];
+    requests.extend(declared.rule_requests(found));
+    // Pods may use the previous token until it expires, so it follows the spec too.
+    if previous_token.is_some() && !declared.is_applied() {
+        requests.push(declared.write_request(previous_token, status.previous_id.as_deref()));
+    }
+
+    // Kubernetes rotates its keys without anybody's doing.
+    let is_rotation = reverted == [SIGNING_KEYS];
+    let reverted = if is_rotation { Vec::new() } else { reverted };
+    Plan {
+        needs_finalizer: Some(deletes_object(&declared)),
+        status,
+        step: Step::Write { requests, reverted },
+    }
+}
+
+/// Plans the end of a reconcile that has written the object and read it again. `status` is that of its first plan.
+pub fn confirm(
+    declared: &Declared,
+    cluster: &ConsulCluster,
+    observed: &Observed,
+    mut status: ConsulObjectStatus,
+    now: Timestamp,
+) -> Plan {
+    if observed.object.is_some() {
+        status.last_sync_time = Some(Time(now));
+    }
+    record(declared, cluster, observed, status)
+}
+
+/// Records the object in Consul as the one of this spec.
+fn record(
+    declared: &Declared,
+    cluster: &ConsulCluster,
+    observed: &Observed,
+    mut status: ConsulObjectStatus,
+) -> Plan {
+    let Some(object) = &observed.object else {
+        return Plan {
+            needs_finalizer: None,
+            status,
+            step: Step::Report(Failure::ChangedMeanwhile.verdict(declared)),
+        };
+    };
+
+    status.applied_generation = Some(declared.generation);
+    status.consul_id = declared.id_of(object).map(str::to_owned);
+    status.modify_index = object.get("ModifyIndex").and_then(Value::as_i64);
+
+    // Consul accepts a binding rule for a missing policy or role, and then refuses the login.
+    let verdict = observed.missing_target.clone();
+    let token = (declared.kind == ObjectKind::Token).then_some(object);
+    let secret = token.and_then(|token| {
+        let common = &cluster.spec.common_metadata;
+        token::secret_write(declared, token, observed.secret.as_ref(), common)
+    });
+    let step = Step::Record {
+        secret: secret.map(Box::new),
+        token_record: token
+            .map(|token| token::token_record(declared, token))
+            .filter(|record| *record != declared.token_record),
+        renewal: token.and_then(token::renewal_time),
+        verdict: verdict.unwrap_or_else(Verdict::synced),
+    };
+    Plan {
+        needs_finalizer: Some(deletes_object(declared)),
+        status,
+        step,
+    }
+}
+
+/// Forgets an object that belongs to somebody else, so that it is not deleted with this resource.
+fn give_up_object(mut status: ConsulObjectStatus, verdict: Verdict) -> Plan {
+    status.applied_generation = None;
+    status.consul_id = None;
+    status.modify_index = None;
+    Plan {
+        needs_finalizer: Some(false),
+        status,
+        step: Step::Report(verdict),
+    }
+}
+
+/// Deletes the object, and the previous token, which may still be valid.
+fn deletion(declared: &Declared, observed: &Observed) -> Step {
+    let found = observed.object.iter().chain(&observed.previous_token);
+    let requests: Vec<_> = found
+        .filter(|object| owns(declared, object, &observed.claims))
+        .map(|object| declared.delete_request(object))
+        .collect();
+
+    match handover(declared, &observed.claims) {
+        Some(verdict) if !requests.is_empty() => Step::Report(verdict),
+        _ => Step::Finalize(requests),
+    }
+}
+
+fn deletes_object(declared: &Declared) -> bool {
+    declared.content.deletion_policy == DeletionPolicy::Delete
+}
