@@ -2217,7 +2217,7 @@ spec:
                   rule: has(self.toConsul) || has(self.toKubernetes)
               clientDaemonSet:
                 description: |-
-                  Run a client agent on every Kubernetes node, as a DaemonSet. Default: false. It starts after
+                  Run a client agent on every Linux node, as a DaemonSet. Default: false. It starts after
                   the bootstrap. Pods reach the agent of their own node through the Service
                   `NAME-client-agent`.
                 type: boolean
@@ -2392,6 +2392,15 @@ spec:
                       HTTPS uses port 8501, and HTTP, if enabled, uses 8500. With `mesh`, gRPC uses 8502. Default:
                       false. Needs the Pod Security level `privileged`.
                     type: boolean
+                  maxUnavailable:
+                    description: |-
+                      Number of agents of `clientDaemonSet` that an update replaces at a time, or a percentage of the nodes, such
+                      as `10%`. Default: 1. Agents on dead or full nodes do not count.
+                    maximum: 5000.0
+                    minimum: 1.0
+                    nullable: true
+                    pattern: ^(100|[1-9][0-9]?)%$
+                    x-kubernetes-int-or-string: true
                   nodeSelector:
                     additionalProperties:
                       type: string
@@ -3297,7 +3306,9 @@ spec:
               nodeSelector:
                 additionalProperties:
                   type: string
-                description: Labels that a Kubernetes node must have to run the pods.
+                description: |-
+                  Labels that a Kubernetes node must have to run the pods. The operator adds `kubernetes.io/os: linux`
+                  unless that key is set.
                 type: object
               openshift:
                 description: |-
@@ -6634,6 +6645,8 @@ spec:
             requests:
               cpu: 100m
               memory: 64Mi
+      nodeSelector:
+        kubernetes.io/os: linux
       tolerations:
         - effect: NoExecute
           key: node.kubernetes.io/not-ready

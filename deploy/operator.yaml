@@ -330,6 +330,8 @@ spec:
             requests:
               cpu: 100m
               memory: 64Mi
+      nodeSelector:
+        kubernetes.io/os: linux
       tolerations:
         - effect: NoExecute
           key: node.kubernetes.io/not-ready

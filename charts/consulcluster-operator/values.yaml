@@ -101,7 +101,8 @@ logFilter: info
 
 podAnnotations: {}
 podLabels: {}
-nodeSelector: {}
+nodeSelector:
+  kubernetes.io/os: linux
 # The chart adds 15 s for the taints node.kubernetes.io/not-ready and unreachable, unless these tolerate them.
 tolerations: []
 affinity: {}

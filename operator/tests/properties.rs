@@ -252,6 +252,7 @@ fn servers_that_cannot_wake_get_a_corrected_setting() {
     let stuck = Agent {
         process: Process::Running(Running {
             start: Default::default(),
+            is_stale: false,
             ready_seconds: None,
             sidecar_problem: None,
             start_problem: "CrashLoopBackOff".into(),
@@ -453,6 +454,7 @@ fn process() -> impl Strategy<Value = Process> {
             |(bootstrap, revision, uptime_seconds, stopping, start_problem, resize)| {
                 Process::Running(Running {
                     start: Default::default(),
+                    is_stale: false,
                     ready_seconds: None,
                     sidecar_problem: None,
                     lost: String::new(),
@@ -574,7 +576,9 @@ fn observed() -> impl Strategy<Value = Observed> {
     );
     all.prop_map(
         |(bootstrap, servers, clients, image_check, hibernation, backup, copy)| Observed {
-            rollout: operator::observe::Rollout::default(),
+            now: Default::default(),
+            rollout: Default::default(),
+            resize_refused: false,
             transfer_refused: false,
             expired: Vec::new(),
             foreign_volumes: None,

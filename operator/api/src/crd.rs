@@ -59,7 +59,7 @@ pub use manifest::{ReadError, UNOBSERVED, manifests, read};
 pub use mesh::Mesh;
 pub use pods::{
     ClientPods, DnsPolicy, JobPods, KubernetesObject, OPERATOR_FOLDER, OPERATOR_VARIABLES,
-    OPERATOR_VOLUMES, RoleSettings,
+    OPERATOR_VOLUMES, RoleSettings, percentage,
 };
 pub use quantity::quantity;
 pub use service::{Dns, ServiceOptions, ServiceType, TrafficPolicy};
@@ -226,7 +226,7 @@ pub struct ConsulClusterSpec {
     #[schemars(range(min = 0, max = 200))]
     pub clients: i32,
 
-    /// Run a client agent on every Kubernetes node, as a DaemonSet. Default: false. It starts after
+    /// Run a client agent on every Linux node, as a DaemonSet. Default: false. It starts after
     /// the bootstrap. Pods reach the agent of their own node through the Service
     /// `NAME-client-agent`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -440,7 +440,8 @@ pub struct ConsulClusterSpec {
     #[schemars(length(max = 32))]
     pub tolerations: Vec<Toleration>,
 
-    /// Labels that a Kubernetes node must have to run the pods.
+    /// Labels that a Kubernetes node must have to run the pods. The operator adds `kubernetes.io/os: linux`
+    /// unless that key is set.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub node_selector: BTreeMap<String, String>,
 

@@ -50,6 +50,9 @@ pub const CHECKED: &str = "consulcluster.dev/checked";
 /// Annotation of a StatefulSet whose template has not been ready in all pods: the last revision that was.
 pub const TRIAL: &str = "consulcluster.dev/trial";
 
+/// Annotation of a StatefulSet whose pods are refused. Each new value makes its controller try again.
+pub const CREATE_ATTEMPT: &str = "consulcluster.dev/create-attempt";
+
 /// Annotation of a workload with the state of its rollout.
 pub const ROLLOUT: &str = "consulcluster.dev/rollout";
 
@@ -70,10 +73,8 @@ pub const TOKEN_SERIAL: &str = "consulcluster.dev/token-serial";
 
 /// Annotation: the keys that an object has from `spec.commonMetadata`, as JSON.
 pub const COMMON_METADATA: &str = "consulcluster.dev/common-metadata";
-/// Annotation of the DaemonSet: the revision that all pods had when `spec.commonMetadata` changed its template.
-pub const RELABELED: &str = "consulcluster.dev/relabeled-revision";
-/// Annotation of a DaemonSet that has returned to the [`RELABELED`] revision, while pods may still have another one.
-pub const ROLLING_BACK: &str = "consulcluster.dev/rolling-back";
+/// Annotation of the DaemonSet: the nodes that had no room for its pod before its last change of revision.
+pub const FULL_NODES: &str = "consulcluster.dev/full-nodes";
 
 /// Start of the label `ca.consulcluster.dev/CLUSTER=NAMESPACE`, by which a namespace asks for a cluster's CA ConfigMap.
 /// The copy has the same label.

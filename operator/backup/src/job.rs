@@ -219,6 +219,7 @@ fn template(request: &JobRequest<'_>, labels: BTreeMap<String, String>) -> Templ
         volumes,
     };
     let mut template = pods::template(request.cluster, pod);
+    pods::select_linux(&mut template);
     let account = destination.s3.as_ref();
     if let Some(account) = account.and_then(|s3| s3.service_account_name.as_ref()) {
         template.pod().service_account_name = Some(account.clone());

@@ -13,7 +13,7 @@ use operator_api::crd::ConsulClusterStatus;
 use operator_kube::{Error, Kube, Observation, SecurityOutcome, events, observe, read};
 use operator_plan::observe::Observed;
 use operator_plan::plan::{
-    Outcome, Report, STEPS_PER_OBSERVATION_MAX, Step, Waiting, after_refusal,
+    Outcome, Plan, Report, STEPS_PER_OBSERVATION_MAX, Step, Waiting, after_refusal,
 };
 use operator_plan::status::add_deadline;
 use operator_runtime::{Key, requeue};
@@ -57,9 +57,8 @@ pub(super) fn reconcile_cluster<'a>(
     async move {
         let since_last = worker.cache.since_last_step(key);
         let snapshot = read(&worker.shared, &key.0, &key.1).await?;
-        let Observation { desired, mut observed, facts } = observe(&snapshot, None)?;
+        let Observation { desired, mut observed, facts } = observe(&snapshot)?;
         let mut driver = Kube::new(Arc::clone(&worker.shared), &snapshot, desired, facts);
-        driver.observe_change(&snapshot, &mut observed).await?;
 
         let before = driver.stored_status().cloned();
         let reference = driver.cluster().object_ref(&());
@@ -78,7 +77,8 @@ pub(super) fn reconcile_cluster<'a>(
 
         let mut steps = 0;
         let attempt = loop {
-            let step = driver.plan(&observed);
+            let Plan { rollouts, step } = driver.plan(&observed);
+            driver.set_rollouts(rollouts);
             tracing::debug!(namespace = key.0, cluster = key.1, %step, "planned");
             steps += 1;
             if let (Some(pause), 1, false) = (since_last, steps, matches!(step, Step::Wait(_))) {
@@ -92,7 +92,7 @@ pub(super) fn reconcile_cluster<'a>(
             if let Err(Error::Impossible(problem)) = &applied {
                 match (&step, &next) {
                     // The step that takes its place does what the spec asks for, or says why not.
-                    (Step::Resize { .. } | Step::CheckImage { .. } | Step::CheckConfig { .. }, Some(_)) => {
+                    (Step::Resize { .. } | Step::CheckImage { .. } | Step::CheckConfig { .. } | Step::CheckRollback { .. }, Some(_)) => {
                         tracing::info!(namespace = key.0, cluster = key.1, %problem, "cannot {step}");
                     }
                     _ => driver.add_problems([(**problem).clone()]),
@@ -112,7 +112,9 @@ pub(super) fn reconcile_cluster<'a>(
         let (step, security_delay) = (attempt.step, attempt.applied?.requeue_after);
         relabeled?;
         let has_problems = !driver.problems().is_empty();
-        let rests = is_settled && !has_problems && security_delay.is_none();
+        // No watch reports that the node of a node agent has been silent for long enough to be skipped.
+        let is_finished = driver.unfinished().is_none();
+        let rests = is_settled && is_finished && !has_problems && security_delay.is_none();
         let steady_check = (step == Step::Steady && rests).then(|| driver.steady_check().clone());
         let version = driver.cluster().resource_version();
         let is_own_write = versions.version == planned_version && version != planned_version;
@@ -124,7 +126,7 @@ pub(super) fn reconcile_cluster<'a>(
         }
         let same = worker.cache.planned(key, &step);
         let mut pause = security_delay.unwrap_or_else(|| requeue::after(&step, same));
-        if attempt.observed.rollout.trials.values().any(|trial| trial.open_turns().next().is_some()) {
+        if driver.rollouts().is_updating() {
             pause = requeue::in_trial(pause);
         }
         if has_problems {

@@ -12,10 +12,11 @@ use uuid::Uuid;
 use super::agents::{Target, transfer_path};
 use super::objects::{self, Kind, Workload, replica_count};
 use super::stop_lock::{self, Holder};
+use super::trial::Fallback;
 use super::{Error, Kube, names, observe, ownership, pod_status};
 use operator_api::crd::{BootstrapRecord, Phase};
 use operator_plan::observe::BootstrapState;
-use operator_plan::plan::{Launch, Mode, Step};
+use operator_plan::plan::{Launch, Mode, Step, rollout};
 use operator_plan::problem::Problem;
 
 fn changed<T>(text: impl Into<String>) -> Result<T, Error> {
@@ -49,6 +50,7 @@ impl Kube {
                 self.restart_first(server, *leave).await
             }
             Step::CheckImage { .. } | Step::CheckConfig { .. } => self.start_check().await,
+            Step::CheckRollback { role } => self.start_rollback_check(*role).await,
             Step::StartCopy { from: _ } => self.start_copy().await,
             Step::TakeSnapshot { name } => self.take_safety_snapshot(name).await,
             Step::ReplaceServer { server } => Box::pin(self.replace(server)).await,
@@ -279,12 +281,17 @@ impl Kube {
         others.len() == 1 || others.iter().any(|(_, pod)| !pod_status::is_ready(pod))
     }
 
-    /// Checks that the template has the wanted revision, which may wait for the start of its trial.
+    /// Checks that the StatefulSet has the template that its rollout asks for. Writing it may take several reconciles.
     fn check_template_written(&self, mode: Mode) -> Result<(), Error> {
-        let revision = self.objects.set(mode).map(Workload::revision);
-        if revision.as_deref() == Some(self.wanted_revision(mode))
-            || self.objects.hibernation().is_some()
-        {
+        let set = self.objects.set(mode);
+        let is_written = match self.rollouts.workload_target(mode.into()) {
+            rollout::Target::Change => {
+                set.is_some_and(|set| set.revision() == self.wanted_revision(mode))
+            }
+            rollout::Target::Good => set.is_some_and(|set| Fallback::of(set).is_none()),
+            rollout::Target::Current => true,
+        };
+        if is_written || self.objects.hibernation().is_some() {
             return Ok(());
         }
         changed("the StatefulSet does not have the latest template yet")
@@ -328,7 +335,7 @@ impl Kube {
         self.check_template_written(Mode::Server)?;
         self.check_template_processed(set).await?;
         let Some(pod) = &self.pod(number).cloned() else {
-            return self.give_turn(Mode::Server, number).await;
+            return self.give_turn(Mode::Server, server, number).await;
         };
         if !stays(&pod) {
             return Ok(());
@@ -348,12 +355,12 @@ impl Kube {
             self.remove_pod(pod, down || is_unreachable).await
         } else if down || is_unreachable {
             // The gate first, because such a pod may be gone at once.
-            self.give_turn(Mode::Server, number).await?;
+            self.give_turn(Mode::Server, server, number).await?;
             self.remove_pod(pod, true).await
         } else {
             // The eviction first, because the StatefulSet controller would ignore the budget.
             self.remove_pod(pod, false).await?;
-            self.give_turn(Mode::Server, number).await
+            self.give_turn(Mode::Server, server, number).await
         }
     }
 
@@ -453,7 +460,7 @@ impl Kube {
         self.check_template_written(Mode::Client)?;
         self.check_template_processed(set).await?;
         if !self.facts.has_expired(client) {
-            self.give_turn(Mode::Client, number).await?;
+            self.give_turn(Mode::Client, client, number).await?;
         }
         let pod = self.objects.pod(&names::client(&self.name), number);
         match pod.filter(stays) {

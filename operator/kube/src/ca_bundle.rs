@@ -62,7 +62,7 @@ impl Kube {
             .ca_bundle()
             .and(self.secrets.as_ref())
             .map(ca_bundle::text);
-        if text.is_none() && self.config_map(&name).is_none() {
+        if text.is_none() && self.objects.config_map(&name).is_none() {
             return Ok(Vec::new());
         }
 

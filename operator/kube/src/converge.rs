@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::attempts::Attempts;
 use super::diff::holds;
 use super::external_access::Balancers;
+use super::node_agents::Progress;
 use super::objects::{self, Kind, Object};
 use super::read::or_refusal;
 use super::steady_check::Versions;
@@ -21,7 +22,7 @@ use super::volumes::{self, RefusedGrowth, VolumeSizes};
 use super::{Error, Kube, names, ownership};
 use operator_backup::once;
 use operator_plan::observe::{Agent, BootstrapState, Observed};
-use operator_plan::plan::rollout::{Role, Trial, servers_are_updated};
+use operator_plan::plan::rollout::{Record, Role, Target};
 use operator_plan::plan::{ClusterState, Mode, Step};
 use operator_plan::problem::{Blocks, Problem};
 use operator_plan::security;
@@ -40,10 +41,10 @@ pub struct SupportState {
     /// Whether every wanted server is a caught-up voter and all others respond, so that recovery orders are no
     /// longer needed.
     whole: bool,
-    /// Whether the agents of the DaemonSet may have a change: all servers have it, or there is
-    /// no DaemonSet.
-    daemon_follows: bool,
-    daemon_trial: Option<Trial>,
+    /// The template that the DaemonSet should have.
+    daemon_target: Target,
+    daemon_rollout: Option<Record>,
+    daemon_progress: Option<Progress>,
     /// Sizes of the volumes, which the spec may ask to grow.
     volumes: VolumeSizes,
     /// Whether the servers are stopped by `spec.hibernate`, or are starting again after it.
@@ -88,6 +89,7 @@ impl Kube {
         let wanted = self.desired.wanted();
         let whole = wanted.iter().all(|slot| state.caught_up(slot))
             && !observed.servers.values().any(Agent::is_silent);
+        let daemon_set = self.objects.daemon_set.as_ref();
         SupportState {
             generation: self.cluster.metadata.generation,
             evictable: evictable(
@@ -99,13 +101,13 @@ impl Kube {
             recorded: matches!(observed.bootstrap, BootstrapState::Done(_)),
             secrets: self.watched_secrets.clone(),
             whole,
-            daemon_follows: !self.cluster.spec.client_daemon_set
-                || servers_are_updated(&self.desired, observed),
-            daemon_trial: observed.rollout.trials.get(&Role::NodeAgents).cloned(),
+            daemon_target: self.daemon_target(),
+            daemon_rollout: self.rollouts.record(Role::NodeAgents).cloned(),
+            daemon_progress: daemon_set.map(|set| Progress::of(set, &self.objects.node_agents)),
             volumes: self.objects.volume_sizes(&self.name),
             hibernated: observed.hibernation.is_some(),
             balancers: self.facts.balancers.clone(),
-            holds_spec: observed.holds_spec(),
+            holds_spec: self.rollouts.holds_spec(),
             has_unchecked: observed.image_check.is_some(),
             keeps_config: self.keeps_shared_config(),
         }
@@ -165,10 +167,7 @@ impl Kube {
         if wants_daemon && !known.any(|p| p.blocks.clients()) {
             let set = find(Kind::DaemonSet, &names::client_agent(&self.name));
             let set = set.and_then(|set| set.parse::<DaemonSet>().ok());
-            let trial = wanted.daemon_trial.as_ref();
-            let has_failed = trial.is_some_and(|trial| trial.failure.is_some());
-            if wanted.daemon_follows || has_failed || (set.is_none() && !wanted.holds_spec) {
-                let daemon = self.wanted_daemon(set.as_ref(), trial)?;
+            if let Some(daemon) = self.wanted_daemon(set.as_ref())? {
                 let result = self.apply_support_object(&daemon, &live);
                 attempts.note(result.await)?;
             }
@@ -310,29 +309,28 @@ impl Kube {
         Ok(live)
     }
 
-    /// Stores the trials. Once per reconcile, also sets their gates and writes the configuration files that pods need.
+    /// Stores the rollouts. Once per reconcile, also sets their gates and writes the configuration files that pods need.
     ///
     /// # Errors
     /// Transient API errors.
     pub async fn apply_revisions(&mut self, observed: &Observed) -> Result<(), Error> {
         if self.workloads_applied {
-            // The refusal of the last step may have changed this trial.
-            return Attempts::default().note(self.store_trial(Mode::Server, observed).await);
+            // The refusal of the last step may have changed this rollout.
+            return Attempts::default().note(self.store_rollout(Mode::Server).await);
         }
         // First, because it needs a StatefulSet that the controller has processed.
         let mut problems = self.label_resized().await?;
         let mut attempts = Attempts::default();
         for mode in [Mode::Server, Mode::Client] {
-            let stored = self.store_trial(mode, observed).await;
+            let stored = self.store_rollout(mode).await;
             attempts.note(if stored.is_ok() {
-                self.apply_gate(mode, observed).await
+                self.apply_gate(mode).await
             } else {
                 stored
             })?;
+            attempts.note(self.wake_controller(mode).await)?;
         }
-        let trial = observed.rollout.trials.get(&Role::NodeAgents);
-        attempts.note(self.store_node_trial(trial).await)?;
-        attempts.note(Box::pin(self.roll_back_node_agents()).await)?;
+        attempts.note(self.store_node_rollout().await)?;
         problems.extend(attempts.finish()?);
         problems.extend(self.apply_config_files(observed).await?);
         if !problems.is_empty() {
@@ -357,7 +355,7 @@ impl Kube {
             return Ok(Vec::new());
         }
         let mut problems = self.apply_templates(observed, bootstrapped, known).await?;
-        self.apply_check_jobs(observed).await?;
+        self.delete_unneeded_check_jobs().await?;
         self.end_unwanted_copy().await?;
         problems.extend(self.annotate_claims(observed).await?);
 
@@ -397,7 +395,7 @@ impl Kube {
         }
         for (mode, may_change) in [(Mode::Server, servers), (Mode::Client, clients)] {
             if may_change {
-                attempts.note(Box::pin(self.apply_template(mode, observed)).await)?;
+                attempts.note(Box::pin(self.apply_template(mode)).await)?;
             }
         }
         attempts.finish()

@@ -6,14 +6,15 @@
 //! | --- | --- | --- | --- |
 //! | [`read()`] | API objects, the agents' answers | [`Snapshot`] | only reads |
 //! | [`observe()`] | [`Snapshot`] | [`Observation`] | pure |
-//! | [`Kube::plan`] | the desired and the observed state | a step | pure |
-//! | [`Kube::apply`] | the step | requests | [`Kube`] is the only writer |
+//! | [`Kube::plan`] | the desired and the observed state | the rollouts and a step | pure |
+//! | [`Kube::apply`] | the plan | requests | [`Kube`] is the only writer |
 
 pub mod agents;
 mod api_writes;
 mod apply;
 mod attempts;
 mod ca_bundle;
+mod check_jobs;
 pub mod client;
 pub mod converge;
 mod data_copy;
@@ -28,7 +29,6 @@ mod federation;
 mod fixtures;
 mod foreign_volumes;
 mod hibernation;
-mod image_check;
 mod managed_fields;
 mod node_agents;
 mod objects;
@@ -89,7 +89,8 @@ use operator_api::crd::{
 use operator_api::names;
 use operator_backup::initial_restore;
 use operator_plan::observe::Observed;
-use operator_plan::plan::{Desired, Stall, Step, plan};
+use operator_plan::plan::rollout::{Role, Rollouts, State};
+use operator_plan::plan::{Desired, Plan, Stall, Step};
 use operator_plan::problem::Problem;
 use operator_plan::security::{ClusterSecrets, UserSecrets};
 
@@ -130,6 +131,10 @@ pub struct Kube {
     /// The objects of the snapshot. A write replaces its object, so that the next write is based on it.
     objects: KubeObjects,
     facts: Facts,
+    /// The time of the snapshot.
+    observed_at: Timestamp,
+    /// The rollouts of the plan that is being applied.
+    rollouts: Rollouts,
     steady_check: SteadyCheck,
     /// Status as stored by the API server.
     stored: Option<ConsulClusterStatus>,
@@ -167,6 +172,7 @@ impl Kube {
             Some(SecretProblem::Unusable(_)) | None => None,
         };
         let secrets_api = Api::namespaced(shared.client.clone(), &snapshot.namespace);
+        let skipped = facts.checks.skipped.iter();
 
         Kube {
             shared,
@@ -175,7 +181,8 @@ impl Kube {
             cluster: snapshot.cluster.clone(),
             desired,
             objects: snapshot.objects.clone(),
-            facts,
+            observed_at: snapshot.now,
+            rollouts: Rollouts::NONE,
             steady_check: SteadyCheck::new(secrets_api, snapshot),
             stored: snapshot.stored_status.clone(),
             secrets: secrets.own,
@@ -184,37 +191,13 @@ impl Kube {
             watched_secrets: secrets.watched,
             user_secrets: secrets.user,
             secrets_problem: secrets.problem,
-            warnings: Vec::new(),
+            warnings: skipped.map(|note| ("CheckSkipped", note.clone())).collect(),
+            facts,
             daemon_problem: None,
             awaited: None,
             problems,
             workloads_applied: false,
         }
-    }
-
-    /// Adds the checks and the trials of a change to the observation. Reads their Jobs and pods, and writes nothing.
-    ///
-    /// # Errors
-    /// Transient API errors.
-    pub async fn observe_change(
-        &mut self,
-        snapshot: &Snapshot,
-        observed: &mut Observed,
-    ) -> Result<(), Error> {
-        if observed.foreign_volumes.is_none()
-            && let Some(check) = Box::pin(self.observe_checks(&snapshot.answers)).await?
-        {
-            let held = observe(snapshot, Some(check.clone()))?;
-            self.objects.image_check = Some(check);
-            self.desired = held.desired;
-            self.facts = held.facts;
-            *observed = held.observed;
-        }
-
-        Box::pin(self.observe_rollout(observed)).await?;
-        // The first clients have no former template to start with.
-        observed.clients_refused = observed.holds_spec() && self.objects.clients.is_none();
-        Ok(())
     }
 
     /// The current time.
@@ -232,15 +215,28 @@ impl Kube {
         self.stored.as_ref()
     }
 
-    /// The next step.
-    pub fn plan(&self, observed: &Observed) -> Step {
-        match &self.secrets_problem {
-            Some(problem) => Step::Stalled(Stall::Refused {
+    /// The plan for this observation.
+    pub fn plan(&self, observed: &Observed) -> Plan {
+        let Some(problem) = &self.secrets_problem else {
+            return Plan::new(&self.desired, observed);
+        };
+        Plan {
+            rollouts: Rollouts::NONE,
+            step: Step::Stalled(Stall::Refused {
                 step: "reach the agents".to_owned(),
                 error: problem.to_string(),
             }),
-            None => plan(&self.desired, observed),
         }
+    }
+
+    /// Sets the rollouts whose targets the following writes carry out.
+    pub fn set_rollouts(&mut self, rollouts: Rollouts) {
+        self.rollouts = rollouts;
+    }
+
+    /// The rollouts of the last plan.
+    pub fn rollouts(&self) -> &Rollouts {
+        &self.rollouts
     }
 
     /// What is impossible until somebody changes something.
@@ -301,9 +297,7 @@ impl Kube {
         status.servers = i32::try_from(pods.count()).unwrap_or(i32::MAX);
         status.selector = Some(names::pod_selector(&self.name, "server"));
         let warnings = spec_warnings::all(&self.cluster, self.secrets.as_ref());
-        let failure = observed.rollout.failure().filter(|_| {
-            observed.image_check.is_none() && !matches!(step, Step::Stalled(Stall::RolledBack(_)))
-        });
+        let failure = self.rollouts.failure().filter(|_| !step.reports_failure());
         for note in self
             .out_of_memory(now)
             .take(1)
@@ -313,7 +307,7 @@ impl Kube {
             add_to_reconciling(&mut status, &note);
             status.message = status.message.map(|text| format!("{text}; {note}"));
         }
-        if observed.rollout.servers_on_trial
+        if matches!(self.rollouts.state(Role::Servers), State::Updating(_))
             && matches!(
                 step,
                 Step::Stalled(Stall::Overdue { .. } | Stall::WithoutEffect { .. })
@@ -413,12 +407,11 @@ impl Kube {
 
     /// See [`observe::desired::image`].
     fn image(&self) -> Result<String, Error> {
-        let is_held = self.objects.image_check.is_some();
         observe::desired::image(
             &self.cluster,
             &self.objects,
             self.shared.image.as_deref(),
-            is_held,
+            self.facts.is_unchecked,
         )
     }
 

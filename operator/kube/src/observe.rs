@@ -1,9 +1,12 @@
 //! The second stage of a reconcile: derives the desired and the observed state from a [`Snapshot`]. Pure.
 
+pub(super) mod check;
 pub(super) mod data_copy;
 pub(super) mod desired;
 mod federation;
 pub(super) mod foreign_volumes;
+mod job_result;
+mod rollout;
 pub(super) mod safety_snapshot;
 
 use std::collections::BTreeMap;
@@ -17,11 +20,13 @@ use super::agents::Silence;
 use super::external_access::{self, Balancers};
 use super::objects::{Workload as _, replica_count};
 use super::revisions::Wanted;
+use super::rollout::changed_containers;
 use super::snapshot::{KubeObjects, Snapshot};
-use super::{Error, names, pod_status, resize, rollout, trial};
+use super::{Error, names, pod_status, resize, trial};
+use check::Checks;
 use operator_api::crd::{ConsulCluster, ConsulClusterSpec, Copied};
 use operator_plan::observe::{
-    Addresses, Agent, BootstrapState, ImageCheck, Observed, Process, RaftData, Rollout, Running,
+    Addresses, Agent, BootstrapState, Crash, Observed, Process, RaftData, RolloutInput, Running,
     Start,
 };
 use operator_plan::plan::{Desired, Mode};
@@ -55,6 +60,9 @@ pub struct Facts {
     pub(super) wanted: Vec<Wanted>,
     /// Labels of server pods that differ from the spec in the agent's resources alone.
     pub(super) resizable: Vec<String>,
+    /// Whether the spec has yet to pass its check. No template and no configuration file gets the change until then.
+    pub(super) is_unchecked: bool,
+    pub(super) checks: Checks,
     /// Load balancers of the servers.
     pub(super) balancers: Balancers,
     /// The status of the copy of another cluster's data.
@@ -70,24 +78,37 @@ impl Facts {
     }
 }
 
-/// Observes a cluster. While there is an `image_check`, the change of the spec is held: the agents should keep the
-/// revision and the image that they have.
+/// Observes a cluster.
 ///
 /// # Errors
 /// Neither the spec nor the operator names an agent image.
-pub fn observe(snapshot: &Snapshot, image_check: Option<ImageCheck>) -> Result<Observation, Error> {
+pub fn observe(snapshot: &Snapshot) -> Result<Observation, Error> {
     let Snapshot {
         cluster, objects, ..
     } = snapshot;
+    let wanted = desired::wanted_revisions(snapshot)?;
+    let foreign_volumes = foreign_volumes::observe(snapshot);
+
+    // No agent runs on the volumes of another cluster, so there is none to protect from a change.
+    let mut checks = Checks::default();
+    let mut image_check = None;
+    let mut workloads = BTreeMap::new();
+    if foreign_volumes.is_none() {
+        image_check = checks.observe_spec(snapshot, &wanted, &snapshot.image(false)?);
+        workloads = rollout::workloads(snapshot, &wanted, &mut checks);
+    }
+
+    // Until the spec has passed its check, agents start with the revision and the image that they have.
     let is_held = image_check.is_some();
     let image = snapshot.image(is_held)?;
-    let wanted = desired::wanted_revisions(snapshot)?;
     let desired = desired::desired_state(snapshot, &wanted, is_held);
     let (copy, copied) = data_copy::observe(snapshot, &image);
 
     let facts = Facts {
         resizable: desired::resizable(&wanted, is_held),
         wanted,
+        is_unchecked: is_held,
+        checks,
         balancers: Balancers::new(cluster, objects, &snapshot.services, &snapshot.addresses),
         copied,
         expired: expired(snapshot),
@@ -95,6 +116,7 @@ pub fn observe(snapshot: &Snapshot, image_check: Option<ImageCheck>) -> Result<O
 
     let addresses = external_access::addresses(snapshot, &desired, &facts.balancers);
     let observed = Observed {
+        now: snapshot.now,
         bootstrap: bootstrap_state(cluster),
         servers: servers(snapshot, &desired, &facts, &addresses),
         clients: clients(snapshot),
@@ -103,9 +125,10 @@ pub fn observe(snapshot: &Snapshot, image_check: Option<ImageCheck>) -> Result<O
         backup: snapshot.running_backup.clone(),
         safety_snapshot: safety_snapshot::observe(snapshot, &image),
         copy,
-        foreign_volumes: foreign_volumes::observe(snapshot),
+        foreign_volumes,
         clients_refused: false,
         transfer_refused: false,
+        resize_refused: false,
         addresses,
         expired: if has_valid_certificates(snapshot) {
             facts.expired.clone()
@@ -113,7 +136,11 @@ pub fn observe(snapshot: &Snapshot, image_check: Option<ImageCheck>) -> Result<O
             Vec::new()
         },
         federation: federation::observe(snapshot),
-        rollout: Rollout::default(),
+        rollout: RolloutInput {
+            workloads,
+            lacks_client_template: objects.clients.is_none(),
+            ..RolloutInput::default()
+        },
     };
     Ok(Observation {
         desired,
@@ -183,14 +210,14 @@ fn servers(
             // Kubernetes deletes pods that are no replicas any more in a moment.
             running.stopping |= is_hibernated && number >= objects.replicas(Mode::Server);
             if addresses.lost.contains(&slot.name) {
-                running.revision.push_str("-former");
+                running.is_stale = true;
                 running.resize = None;
             }
         }
         objects.complete_problem(&mut process, &slot.name, pod);
 
         let agent = Agent {
-            crash: pod.and_then(|pod| pod_status::last_crash(pod, &changed)),
+            crash: pod.and_then(|pod| objects.crash(pod, &changed)),
             silence: silence(snapshot, &process, &slot.name),
             process,
             raft_data: objects.raft_data(cluster, &bootstrap, &slot.name, number, is_formed),
@@ -231,7 +258,7 @@ fn clients(snapshot: &Snapshot) -> BTreeMap<String, Agent> {
         objects.complete_problem(&mut process, &node, pod);
 
         let agent = Agent {
-            crash: pod.and_then(|pod| pod_status::last_crash(pod, &changed)),
+            crash: pod.and_then(|pod| objects.crash(pod, &changed)),
             silence: silence(snapshot, &process, &node),
             process,
             answers: snapshot.answers.get(&node).cloned(),
@@ -275,9 +302,17 @@ fn has_valid_certificates(snapshot: &Snapshot) -> bool {
 
 impl KubeObjects {
     fn changed_containers(&self, mode: Mode) -> Vec<String> {
-        self.set(mode)
-            .map(rollout::changed_containers)
-            .unwrap_or_default()
+        self.set(mode).map(changed_containers).unwrap_or_default()
+    }
+
+    /// The last crash of the agent or of one of these sidecars, with its log if that was read.
+    fn crash(&self, pod: &Pod, sidecars: &[String]) -> Option<Crash> {
+        let crash = pod_status::last_crash(pod, sidecars)?;
+        let log = self.crash_logs.get(pod_name(pod)).unwrap_or(&crash.log);
+        Some(Crash {
+            log: log.clone(),
+            ..crash
+        })
     }
 
     /// State of a pod, or of one that the StatefulSet has yet to create. The latter counts as
@@ -297,7 +332,7 @@ impl KubeObjects {
                 running.start_problem.clone_from(why);
             }
             if set.is_some_and(|set| pod_status::is_restart_due(set, pod, now)) {
-                running.revision.push_str("-former");
+                running.is_stale = true;
             }
             return Process::Running(running);
         }
@@ -332,7 +367,7 @@ impl KubeObjects {
         {
             // It may have ended because of a setting that the label does not cover. A new pod reads
             // the changed one at once, and not after the kubelet's delays.
-            running.revision.push_str("-former");
+            running.is_stale = true;
         }
         let pod = pod_name(pod);
         if pod != node {

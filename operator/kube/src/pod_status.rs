@@ -1,6 +1,6 @@
 //! Reads the state of an agent from its pod. Pure.
 
-use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
     Container, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, Pod, PodCondition,
     PodSpec, PodTemplateSpec,
@@ -219,49 +219,6 @@ pub(super) fn uses_config_file(pod: &Pod, file: &str) -> bool {
     args.is_some_and(|args| args.iter().any(|arg| arg.rsplit('/').next() == Some(file)))
 }
 
-/// Whether all pods of a DaemonSet are ready and have the latest template.
-pub(super) fn is_rolled_out(set: &DaemonSet) -> bool {
-    set.status.as_ref().is_some_and(|status| {
-        let wanted = status.desired_number_scheduled;
-        status.observed_generation >= set.metadata.generation
-            && updated_pods(set) == wanted
-            && status.number_ready == wanted
-    })
-}
-
-/// Whether the pods of the DaemonSet are kept, because their template has only changed by `spec.commonMetadata`.
-pub(super) fn is_relabeled(set: &DaemonSet) -> bool {
-    let noted = set
-        .metadata
-        .annotations
-        .as_ref()
-        .and_then(|all| all.get(names::RELABELED));
-    set.spec.as_ref().is_some_and(|spec| {
-        let strategy = spec
-            .update_strategy
-            .as_ref()
-            .and_then(|strategy| strategy.type_.as_deref());
-        strategy == Some("OnDelete") && noted == Some(&template_revision(&spec.template))
-    })
-}
-
-/// Whether the operator has yet to replace the pods of a trial, because Kubernetes would replace all pods.
-pub(super) fn is_rolling_back(set: &DaemonSet) -> bool {
-    let notes = set.metadata.annotations.as_ref();
-    is_relabeled(set) && notes.is_some_and(|notes| notes.contains_key(names::ROLLING_BACK))
-}
-
-/// Number of pods that are known to have the DaemonSet's revision.
-pub(super) fn updated_pods(set: &DaemonSet) -> i32 {
-    match &set.status {
-        Some(status) if is_relabeled(set) && !is_rolling_back(set) => {
-            status.current_number_scheduled
-        }
-        Some(status) => status.updated_number_scheduled.unwrap_or(0),
-        None => 0,
-    }
-}
-
 /// Whether the pod is ready, as a disruption budget counts it: its agent is a caught-up voter, and
 /// all other containers are ready, too. What is known about an agent does not depend on this.
 pub fn is_ready(pod: &Pod) -> bool {
@@ -278,6 +235,7 @@ pub fn running(pod: &Pod, now: Timestamp) -> Running {
     Running {
         bootstrap: has_bootstrap_flag(pod.spec.as_ref()),
         revision: revision(&pod.metadata),
+        is_stale: false,
         uptime_seconds: started.map_or(0.0, |at| age_seconds(at, now)),
         stopping: pod.metadata.deletion_timestamp.is_some(),
         unready: condition(pod, "Ready", "False").is_some(),

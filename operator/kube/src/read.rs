@@ -2,6 +2,7 @@
 
 mod backups;
 pub(super) mod federation;
+mod rollout;
 pub(super) mod secrets;
 
 use std::collections::BTreeMap;
@@ -17,11 +18,9 @@ use kube::{Api, Client, ResourceExt as _};
 use super::agents::Agents;
 use super::objects::{Kind, replica_count};
 use super::observe::{self, foreign_volumes};
-use super::rollout::stored_trial;
+use super::rollout::stored_record;
 use super::snapshot::{FederationAnswers, KubeObjects, SafetySnapshotLookup, Snapshot};
-use super::{
-    Error, Kube, Shared, data_copy, defaults, image_check, names, ownership, pod_status, targets,
-};
+use super::{Error, Kube, Shared, data_copy, defaults, names, ownership, pod_status, targets};
 use operator_api::crd::{ConsulCluster, ExternalAccess};
 use operator_plan::problem::{Blocks, Problem};
 
@@ -50,8 +49,8 @@ pub(super) struct Reader<'a> {
     agents: &'a Agents,
     clock: &'a (dyn Fn() -> Timestamp + Send + Sync),
     namespace: &'a str,
-    name: &'a str,
-    cluster: &'a ConsulCluster,
+    pub(super) name: &'a str,
+    pub(super) cluster: &'a ConsulCluster,
 }
 
 impl<'a> Reader<'a> {
@@ -165,11 +164,11 @@ impl<'a> Reader<'a> {
         }))
     }
 
-    fn now(&self) -> Timestamp {
+    pub(super) fn now(&self) -> Timestamp {
         (self.clock)()
     }
 
-    fn api<K>(&self) -> Api<K>
+    pub(super) fn api<K>(&self) -> Api<K>
     where
         K: kube::Resource<Scope = k8s_openapi::NamespaceResourceScope>,
         K::DynamicType: Default,
@@ -195,6 +194,12 @@ pub(super) fn or_refusal<T>(found: kube::Result<T>) -> Result<Result<T, String>,
         Ok(found) => Ok(Ok(found)),
         Err(error) => error.refusal().map(|why| Err(why.to_owned())).ok_or(error),
     }
+}
+
+/// Whether the pod belongs to a check.
+fn is_check(pod: &Pod) -> bool {
+    let role = pod.labels().get(names::ROLE);
+    role.is_some_and(|role| role == names::IMAGE_CHECK)
 }
 
 /// The Events about pods that the workload with this UID could not create.
@@ -281,7 +286,7 @@ impl Reader<'_> {
         let (sets, pods, claims) = (sets?, pods?, claims?);
         let config_maps = or_refusal(maps)?.map_or(Vec::new(), |list| list.items);
         let pods = pods.items.into_iter();
-        let (checks, pods): (Vec<Pod>, Vec<Pod>) = pods.partition(image_check::is_check);
+        let (checks, pods): (Vec<Pod>, Vec<Pod>) = pods.partition(is_check);
         let (copies, pods) = pods.into_iter().partition(data_copy::is_copy);
         let mut claims = claims.items;
         claims.retain(|claim: &PersistentVolumeClaim| {
@@ -316,10 +321,15 @@ impl Reader<'_> {
                 Err(error) => return Err(error),
             }
         }
+        if let Some(set) = &found.daemon_set {
+            found.node_agents = self.node_agents(set).boxed().await?;
+        }
         found.refusal = self.refusal(&found, found.servers.as_ref()).await?;
         found.client_refusal = self.refusal(&found, found.clients.as_ref()).await?;
         found.claim_refusals = self.claim_refusals(&found).await?;
         found.mount_refusals = self.mount_refusals(&found).await?;
+        found.check_jobs = self.check_jobs(&found).await?;
+        found.crash_logs = self.crash_logs(&found).await;
 
         Ok(found)
     }
@@ -357,7 +367,7 @@ impl Reader<'_> {
         workload: &impl kube::Resource,
     ) -> Result<Option<String>, Error> {
         let mut events = failed_creates(self.api(), &workload.uid().unwrap_or_default()).await?;
-        let since = stored_trial(workload).map(|trial| trial.since.as_second());
+        let since = stored_record(workload).map(|record| record.since.as_second());
         events.retain(|event| observe::last_told(event) > since);
         let spec = &self.cluster.spec;
         Ok(observe::refusal(events, spec, self.now()))

@@ -2,18 +2,22 @@
 //!
 //! New objects get it when they are written, and Services whenever they are applied. This runs after the step of a
 //! reconcile, because it outdates the observation.
+//!
+//! Kubernetes takes the pods of a changed template for outdated, and its rollout alerts fire. So pods that have the
+//! template's revision also get the label by which their controller counts them as updated.
 
 use kube::ResourceExt as _;
 use kube::api::{ListParams, Patch};
 use serde_json::{Value, json};
 
+use super::node_agents::{POD_GENERATION, generation_label};
 use super::objects::{Kind, Workload, claim_template, replica_count};
 use super::ownership::{Ownership, ownership};
 use super::read::or_refusal;
-use super::rollout::stored_trial;
-use super::trial::{Fallback, Gate};
-use super::{Error, Kube, if_unchanged, ignore_not_found, names, patch_params};
-use operator_api::crd::{CommonMetadata, PodMetadata};
+use super::rollout::stored_record;
+use super::trial::{CONTROLLER_REVISION, Fallback, Gate};
+use super::{Error, Kube, if_unchanged, ignore_not_found, names, patch_params, pod_status};
+use operator_api::crd::{CommonMetadata, ConsulCluster, PodMetadata};
 use operator_api::k8s::types::{ObjectMeta, PersistentVolumeClaim, PodTemplateSpec, StatefulSet};
 use operator_api::typed;
 use operator_plan::common_metadata;
@@ -36,6 +40,16 @@ struct Relabel {
     kind: Kind,
     name: String,
     patch: Value,
+}
+
+/// The changes of a pod template's metadata. None if it is up to date.
+pub(super) fn template_changes(
+    cluster: &ConsulCluster,
+    template: &PodTemplateSpec,
+) -> Option<Value> {
+    let spec = &cluster.spec;
+    let own = spec.pod_metadata.clone().unwrap_or_default();
+    common_metadata::patch(template.metadata.as_ref()?, &spec.common_metadata, &own)
 }
 
 impl Kube {
@@ -75,7 +89,9 @@ impl Kube {
         let is_outdated = pods
             .chain(claims)
             .any(|(kind, live)| self.metadata_patch(kind, live).is_some());
-        let is_done = done.map_or(state.common.is_empty(), |done| done == state);
+        let daemon_set = self.objects.daemon_set.as_ref();
+        let awaits_labels = daemon_set.and_then(generation_label).is_some();
+        let is_done = done.map_or(state.common.is_empty(), |done| done == state) && !awaits_labels;
 
         let mut patches = templates;
         if is_outdated || !is_done || !patches.is_empty() {
@@ -107,35 +123,59 @@ impl Kube {
     /// Patches of the pod templates that can change now without a restart.
     fn template_patches(&self) -> Vec<Relabel> {
         // A key can break the creation of pods, for example through an injector, and no trial would show that.
-        if self.objects.image_check.is_some() {
+        if self.facts.is_unchecked {
             return Vec::new();
         }
 
-        let sets = self.objects.servers.iter().chain(&self.objects.clients);
-        let at_rest = sets.filter(|set| Fallback::of(set).is_none() && Gate::of(set) == Gate::Open);
-        let mut all: Vec<_> = at_rest.filter_map(|set| self.template_patch(set)).collect();
+        let sets = self.sets_at_rest();
+        let mut all: Vec<_> = sets.filter_map(|set| self.template_patch(set)).collect();
 
         if let Some(set) = &self.objects.daemon_set
             && ownership(&set.metadata, &self.cluster) == Ownership::Ours
-            && stored_trial(set).is_none()
+            && stored_record(set).is_none()
             && !self.daemon_is_rolling()
             && let Some(mut relabel) = self.template_patch(set)
         {
-            // The next revision brings the rolling update back.
+            // The rolling update resumes when all pods count as updated.
             relabel.patch["spec"]["updateStrategy"] = json!({"type": "OnDelete"});
-            relabel.patch["metadata"]["annotations"][names::RELABELED] = json!(set.revision());
             all.push(relabel);
         }
         all
     }
 
-    /// The changes of a pod template's metadata. None if it is up to date.
-    pub(super) fn template_changes(&self, template: &PodTemplateSpec) -> Option<Value> {
-        self.changes(Kind::Pod, template.metadata.as_ref()?)
+    /// The StatefulSets that are not in a trial.
+    fn sets_at_rest(&self) -> impl Iterator<Item = &StatefulSet> {
+        let sets = self.objects.servers.iter().chain(&self.objects.clients);
+        sets.filter(|set| Fallback::of(set).is_none() && Gate::of(set) == Gate::Open)
+    }
+
+    /// The label by which its controller counts a pod as updated. None unless the pod has the template's revision.
+    fn updated_label(&self, pod: &ObjectMeta) -> Option<(&'static str, &String)> {
+        if let Some(set) = &self.objects.daemon_set
+            && has_revision_of(set, pod)
+        {
+            return Some((POD_GENERATION, generation_label(set)?));
+        }
+
+        let set = self.sets_at_rest().find(|set| has_revision_of(*set, pod))?;
+        let mut pods = self.objects.pods.iter();
+        let pod = pods.find(|observed| observed.metadata.uid == pod.uid)?;
+
+        // The revision covers neither `-bootstrap` nor a resize or restart that is under way.
+        let is_due = pod_status::has_bootstrap_flag(pod.spec.as_ref())
+            || pod.annotations().contains_key(names::RESIZING)
+            || pod_status::is_restart_due(set, pod, self.now());
+        if is_due || !pod_status::is_processed(set) {
+            return None;
+        }
+        Some((
+            CONTROLLER_REVISION,
+            set.status.as_ref()?.update_revision.as_ref()?,
+        ))
     }
 
     fn template_patch(&self, set: &dyn Workload) -> Option<Relabel> {
-        let template = self.template_changes(set.template()?)?;
+        let template = template_changes(&self.cluster, set.template()?)?;
         // Admission may demand the labels in both places at once.
         let own = self.changes(set.kind(), set.metadata());
         let patch = json!({"metadata": own, "spec": {"template": {"metadata": template}}});
@@ -190,7 +230,19 @@ impl Kube {
     fn metadata_patch(&self, kind: Kind, live: &ObjectMeta) -> Option<Relabel> {
         let is_own = matches!(kind, Kind::Pod | Kind::PersistentVolumeClaim)
             || ownership(live, &self.cluster) == Ownership::Ours;
-        let mut metadata = self.changes(kind, live).filter(|_| is_own)?;
+        if !is_own {
+            return None;
+        }
+
+        let mut changes = self.changes(kind, live);
+        if kind == Kind::Pod
+            && let Some((key, value)) = self.updated_label(live)
+            && label(live, key) != Some(value)
+        {
+            changes.get_or_insert_default()["labels"][key] = json!(value);
+        }
+
+        let mut metadata = changes?;
         metadata["uid"] = json!(live.uid);
         Some(Relabel {
             kind,
@@ -265,4 +317,20 @@ impl Kube {
         }
         Ok(())
     }
+}
+
+fn label<'a>(metadata: &'a ObjectMeta, key: &str) -> Option<&'a String> {
+    metadata.labels.as_ref()?.get(key)
+}
+
+/// Whether the pod has the role and the revision of the workload's template.
+fn has_revision_of(set: &dyn Workload, pod: &ObjectMeta) -> bool {
+    let template = set
+        .template()
+        .and_then(|template| template.metadata.as_ref());
+    template.is_some_and(|template| {
+        [names::ROLE, names::REVISION]
+            .into_iter()
+            .all(|key| label(template, key) == label(pod, key))
+    })
 }

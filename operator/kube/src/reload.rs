@@ -24,7 +24,13 @@ impl Kube {
         self.check_leadership()?;
         let mut targets = self.targets();
         targets.retain(|target| agents.contains(&target.node));
-        let hash = &self.desired.full_revision();
+        // The value must also change when settings are taken back.
+        let direction = if self.rollouts.holds_spec() {
+            "-back"
+        } else {
+            ""
+        };
+        let hash = &format!("{}{direction}", self.desired.full_revision());
         for pod in &self.objects.pods {
             let name = pod.name_any();
             if targets.iter().any(|target| target.pod == name)

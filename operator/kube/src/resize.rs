@@ -124,7 +124,7 @@ pub(super) fn observe(
     };
     if pod.annotations().contains_key(names::RESIZING) {
         // The label no longer covers the resources, also after a revert or a rollback.
-        running.revision.push_str("-resized");
+        running.is_stale = true;
     }
 }
 

@@ -11,7 +11,6 @@ use super::trial::{Fallback, former_template};
 use super::{Error, Kube, names, ownership, pod_status};
 use operator_plan::observe::Observed;
 use operator_plan::plan::MAX_SERVERS;
-use operator_plan::plan::rollout::Role;
 use operator_plan::problem::Problem;
 
 /// The revision that the spec asks for in one role.
@@ -42,16 +41,9 @@ impl Kube {
             .any(|one| one.revision == *revision || one.resizable.contains(revision))
     }
 
-    pub(super) fn config_map(&self, name: &str) -> Option<&ConfigMap> {
-        self.objects
-            .config_maps
-            .iter()
-            .find(|map| map.metadata.name.as_deref() == Some(name))
-    }
-
     /// Ordinals of the servers whose copies in this ConfigMap get the settings of the spec: the `reloadable` ones, and
     /// those that only mount it in their turn.
-    fn copies_to_update(&self, files: &str, reloadable: &[String]) -> BTreeSet<usize> {
+    fn copies_to_update(&self, files: &str, reloadable: &[&str]) -> BTreeSet<usize> {
         let good_files = self
             .objects
             .servers
@@ -66,14 +58,10 @@ impl Kube {
         waiting.chain(reloadable).collect()
     }
 
-    /// Whether pods of the DaemonSet may have an earlier template. They are too many to read.
+    /// Whether pods of the DaemonSet may have an earlier template.
     pub(super) fn daemon_is_rolling(&self) -> bool {
-        self.objects.daemon_set.as_ref().is_some_and(|set| {
-            set.status.as_ref().is_none_or(|status| {
-                status.observed_generation < set.metadata.generation
-                    || pod_status::updated_pods(set) < status.current_number_scheduled
-            })
-        })
+        let set = self.objects.daemon_set.as_ref();
+        set.is_some_and(|set| self.objects.node_agents.is_rolling(set))
     }
 
     /// Label and ConfigMap of each pod, and of each revision with which a pod would come back before its turn.
@@ -101,7 +89,7 @@ impl Kube {
         let mut readers = self.revisions_in_use();
         readers.retain(|(_, files)| files.is_none());
         self.objects.hibernation().is_some()
-            || self.objects.image_check.is_some()
+            || self.facts.is_unchecked
             || readers
                 .iter()
                 .any(|(revision, _)| !self.is_current(revision))
@@ -113,7 +101,7 @@ impl Kube {
         if let Some(live) = live.filter(|_| self.keeps_shared_config()) {
             objects::keep_config(object, live);
         }
-        if self.objects.image_check.is_some() {
+        if self.facts.is_unchecked {
             objects::add_unchecked_config(object, &self.cluster);
         }
     }
@@ -138,14 +126,15 @@ impl Kube {
     ) -> Result<Vec<Problem>, Error> {
         // Until the bootstrap is reserved, the cluster has no Secret, on which its revisions depend.
         let is_new = observed.bootstrap == Default::default() && observed.servers.is_empty();
-        let is_rolled_back = observed.rollout.is_rolled_back(Role::Servers);
-        if is_new || (observed.image_check.is_some() && !is_rolled_back) {
+        if is_new {
             return Ok(Vec::new());
         }
+
         let mut attempts = Attempts::default();
         let in_use = self.revisions_in_use().into_iter();
         let mut needed: BTreeSet<_> = in_use.filter_map(|(_, files)| files).collect();
-        let wanted_revisions = if is_rolled_back {
+        let reloadable = self.rollouts.agents_with_new_settings();
+        let wanted_revisions = if self.rollouts.holds_spec() {
             &[]
         } else {
             &self.facts.wanted[..]
@@ -153,10 +142,10 @@ impl Kube {
         for wanted in wanted_revisions {
             let Some(name) = &wanted.files else { continue };
             let is_in_use = !needed.insert(name.clone());
-            let live = self.config_map(name);
+            let live = self.objects.config_map(name);
             let data = live.and_then(|live| live.data.as_ref());
             let mut object = objects::config_files(&self.cluster, wanted.role, name);
-            match (data.filter(|_| is_in_use), &observed.rollout.reloadable) {
+            match (data.filter(|_| is_in_use), &reloadable) {
                 (Some(_), _) if observed.hibernation.is_some() => continue,
                 (Some(data), Some(reloadable)) if wanted.role == PodRole::Servers => {
                     let ordinals = self.copies_to_update(name, reloadable);

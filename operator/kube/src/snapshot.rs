@@ -10,13 +10,14 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
 use super::agents::{Silence, Target};
-use super::image_check::CheckJobs;
+use super::node_agents::NodeAgents;
 use super::objects::replica_count;
 use super::observe::desired;
+use super::revisions::Wanted;
 use super::steady_check::Versions;
 use super::{Error, names, pod_status};
 use operator_api::crd::{ConsulCluster, ConsulClusterStatus, ConsulSnapshotStatus};
-use operator_plan::observe::{Answers, Datacenter, Hibernation, ImageCheck, Replication};
+use operator_plan::observe::{Answers, Datacenter, Hibernation, Replication};
 use operator_plan::plan::Mode;
 use operator_plan::problem::Problem;
 use operator_plan::security::{ClusterSecrets, UserSecrets, federation};
@@ -65,16 +66,18 @@ pub(super) struct KubeObjects {
     pub pods: Vec<Pod>,
     /// Pods of the DaemonSet. Only read when they are to be stopped.
     pub client_agents: Vec<Pod>,
-    /// Pods that check another image.
+    /// Pods of a rollout's checks.
     pub checks: Vec<Pod>,
-    /// Check of a change. While there is one, no template and no configuration file changes. Not in a [`Snapshot`].
-    pub image_check: Option<ImageCheck>,
-    /// Its Jobs. Not in a [`Snapshot`].
+    /// Their Jobs.
     pub check_jobs: CheckJobs,
+    /// The last log lines of crashed containers that have no termination message, by pod name.
+    pub crash_logs: BTreeMap<String, String>,
     /// All ConfigMaps.
     pub config_maps: Vec<ConfigMap>,
     /// The DaemonSet of client agents, if the spec asks for one.
     pub daemon_set: Option<DaemonSet>,
+    /// The state of its pods.
+    pub node_agents: NodeAgents,
     /// Pods that copy the data of another cluster.
     pub copies: Vec<Pod>,
     /// Volume claims of the servers.
@@ -89,6 +92,16 @@ pub(super) struct KubeObjects {
     pub mount_refusals: BTreeMap<String, String>,
     /// When the agents' configuration last changed.
     pub config_changed: Option<Timestamp>,
+}
+
+/// The Jobs of a rollout's checks. Not read for a cluster at rest.
+#[derive(Debug, Clone, Default)]
+pub(super) struct CheckJobs {
+    pub jobs: Vec<Job>,
+    /// Why the operator may not list them.
+    pub list_refusal: Option<String>,
+    /// Why Jobs cannot create their pods, by Job name.
+    pub pod_refusals: BTreeMap<String, String>,
 }
 
 /// The cluster's Secret, and those that the spec names.
@@ -237,6 +250,30 @@ impl KubeObjects {
         self.server_pods(cluster).filter(|(_, pod)| {
             pod.owner_references().is_empty() && pod.metadata.deletion_timestamp.is_none()
         })
+    }
+
+    /// The pod of the check Job with this name.
+    pub(super) fn check_pod(&self, job: &str) -> Option<&Pod> {
+        let is_job = |owner: &OwnerReference| owner.kind == "Job" && owner.name == job;
+        let mut pods = self.checks.iter();
+        pods.find(|pod| pod.owner_references().iter().any(is_job))
+    }
+
+    /// Hashes of the checks that are over, separated by spaces.
+    pub(super) fn checked(&self) -> &str {
+        let set = self.servers.as_ref();
+        let note = set.and_then(|set| set.annotations().get(names::CHECKED));
+        note.map_or("", String::as_str)
+    }
+
+    /// Whether the check of this revision is over.
+    pub(super) fn is_checked(&self, wanted: &Wanted) -> bool {
+        self.checked().split(' ').any(|hash| hash == wanted.check)
+    }
+
+    pub(super) fn config_map(&self, name: &str) -> Option<&ConfigMap> {
+        let mut maps = self.config_maps.iter();
+        maps.find(|map| map.metadata.name.as_deref() == Some(name))
     }
 
     /// Volume claim of a server by ordinal.

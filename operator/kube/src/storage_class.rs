@@ -6,6 +6,7 @@ use kube::ResourceExt as _;
 use kube::api::PropagationPolicy;
 
 use super::objects::{self, Kind, Workload as _, replica_count};
+use super::rollout::skips_trial;
 use super::{Error, Kube, pod_status};
 use operator_plan::observe::Observed;
 use operator_plan::plan::{ClusterState, Mode};
@@ -63,7 +64,7 @@ impl Kube {
             .orphans(&self.name)
             .map(|(ordinal, _)| ordinal)
             .max()
-            && (self.skips_trial() || keeps_pods()?)
+            && (skips_trial(&self.cluster) || keeps_pods()?)
         {
             self.scale(Mode::Server, self.with_volumes().max(last + 1))
                 .await?;

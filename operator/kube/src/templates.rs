@@ -1,4 +1,4 @@
-//! Writes the templates and trials of the StatefulSets, as the rollout has decided. None of this stops a pod.
+//! Translates the targets of a rollout into the template and the partition of a StatefulSet. None of this stops a pod.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt as _;
@@ -8,14 +8,17 @@ use serde_json::{Value, json};
 use super::api_writes::patch_despite_status;
 use super::diff::holds;
 use super::objects::{self, Kind, Object, Workload as _, replica_count};
-use super::rollout::stored_trial;
+use super::rollout::stored_record;
 use super::trial::{self, Fallback, Gate, former_template};
 use super::{Error, Kube, names, patch_params, pod_status};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use operator_api::k8s::annotate;
-use operator_plan::observe::Observed;
 use operator_plan::plan::Mode;
+use operator_plan::plan::rollout::{State, Target};
 use operator_plan::pods::Manifest;
+
+/// Interval at which a controller is asked to try again to create a refused pod.
+const WAKE_INTERVAL_SECONDS: i64 = 30;
 
 impl Kube {
     /// The StatefulSet that the spec asks for.
@@ -45,13 +48,9 @@ impl Kube {
     }
 
     /// Reverts manual changes of a StatefulSet, and gives it the template of the spec.
-    pub(super) async fn apply_template(
-        &mut self,
-        mode: Mode,
-        observed: &Observed,
-    ) -> Result<(), Error> {
-        let is_held = observed.holds_spec() || observed.rollout.is_rolled_back(mode.into());
-        if is_held || !self.close_gate(mode, observed).await? {
+    pub(super) async fn apply_template(&mut self, mode: Mode) -> Result<(), Error> {
+        let target = self.rollouts.workload_target(mode.into());
+        if target != Target::Change || !self.close_gate(mode).await? {
             return Ok(());
         }
         let Some(set) = self.objects.set(mode) else {
@@ -68,18 +67,18 @@ impl Kube {
             "differed from the spec, updated"
         );
         self.objects.store_set(mode, stored);
-        self.apply_gate(mode, observed).await
+        self.apply_gate(mode).await
     }
 
     /// Closes the gate before the template gets another revision. Returns whether the template may be written now.
-    async fn close_gate(&mut self, mode: Mode, observed: &Observed) -> Result<bool, Error> {
+    async fn close_gate(&mut self, mode: Mode) -> Result<bool, Error> {
         let set = self.objects.set(mode);
         let Some(set) = set.filter(|set| set.revision() != self.wanted_revision(mode)) else {
             return Ok(true);
         };
         let fallback = Fallback::next(set);
         if Fallback::of(set).is_none() {
-            if !observed.rollout.trials.contains_key(&mode.into()) {
+            if self.rollouts.record(mode.into()).is_none() {
                 return Ok(true);
             }
             match self.pin_revision(set).await {
@@ -138,19 +137,15 @@ impl Kube {
         Ok(())
     }
 
-    /// Stores the state of the trial, before anything follows from it.
-    pub(super) async fn store_trial(
-        &mut self,
-        mode: Mode,
-        observed: &Observed,
-    ) -> Result<(), Error> {
-        let trial = observed.rollout.trials.get(&mode.into());
+    /// Stores the state of the rollout, before anything follows from it.
+    pub(super) async fn store_rollout(&mut self, mode: Mode) -> Result<(), Error> {
+        let record = self.rollouts.record(mode.into());
         let set = self.objects.set(mode);
-        let Some(set) = set.filter(|set| stored_trial(*set).as_ref() != trial) else {
+        let Some(set) = set.filter(|set| stored_record(*set).as_ref() != record) else {
             return Ok(());
         };
 
-        let note = trial.map(serde_json::to_string).transpose()?;
+        let note = record.map(serde_json::to_string).transpose()?;
         let patch = json!({"metadata": {"annotations": {names::ROLLOUT: note}}});
         let stored = self.merge_set(set, patch).await?;
         self.objects.store_set(mode, stored);
@@ -166,23 +161,21 @@ impl Kube {
     ) -> Result<StatefulSet, Error> {
         let mut object = self.wanted_set(mode, replica_count(set))?.typed;
         object.spec.get_or_insert_default().template = former.clone();
-        annotate(&mut object.metadata, names::CHECKED, self.checked());
+        annotate(&mut object.metadata, names::CHECKED, self.objects.checked());
         Box::pin(self.update_workload(&object, &set.metadata)).await
     }
 
     /// Closes the gate after a turn, rolls a failed template back, and removes the gate when the trial is over.
-    pub(super) async fn apply_gate(
-        &mut self,
-        mode: Mode,
-        observed: &Observed,
-    ) -> Result<(), Error> {
+    pub(super) async fn apply_gate(&mut self, mode: Mode) -> Result<(), Error> {
         let set = self.objects.set(mode);
         let Some((set, mut fallback)) = set.zip(set.and_then(Fallback::of)) else {
             return Ok(());
         };
 
-        let is_rolled_back = observed.rollout.is_rolled_back(mode.into());
-        if let Some(former) = former_template(set).filter(|_| is_rolled_back) {
+        let role = mode.into();
+        if self.rollouts.workload_target(role) == Target::Good
+            && let Some(former) = former_template(set)
+        {
             self.write_gate(mode, Some(&fallback), Gate::Closed).await?;
             if let Some(set) = self.objects.set(mode) {
                 let restored = self.restore_template(mode, set, &former).await?;
@@ -191,10 +184,12 @@ impl Kube {
             return self.write_gate(mode, None, Gate::Open).await;
         }
 
-        let trial = observed.rollout.trials.get(&mode.into());
-        let is_on_trial = trial.is_some_and(|trial| trial.changes_template());
-        let is_over = !is_on_trial && set.revision() == self.wanted_revision(mode);
-        if is_over || !self.is_guarded(mode, observed) {
+        // The gate is needed until the template is one that all pods may have.
+        let is_complete = *self.rollouts.state(role) == State::Idle
+            && set.revision() == self.wanted_revision(mode);
+        let is_reverted =
+            set.revision() == fallback.revision && !self.rollouts.changes_template(role);
+        if is_complete || is_reverted || !self.rollouts.has_turns(role) {
             return self.write_gate(mode, None, Gate::Open).await;
         }
 
@@ -215,8 +210,36 @@ impl Kube {
         self.write_gate(mode, Some(&fallback), gate).await
     }
 
-    /// Lets the next pod with this ordinal have the template. The controller may delete the present one then.
-    pub(super) async fn give_turn(&mut self, mode: Mode, ordinal: usize) -> Result<(), Error> {
+    /// Makes the controller try again to create a pod that was refused. Its own delay grows to a quarter of an hour, but
+    /// it reacts to every change of the StatefulSet.
+    pub(super) async fn wake_controller(&mut self, mode: Mode) -> Result<(), Error> {
+        let Some(set) = self.objects.set(mode) else {
+            return Ok(());
+        };
+        let period = self.now().as_second() / WAKE_INTERVAL_SECONDS;
+        let note = self.objects.pod_refusal(set).map(|_| period.to_string());
+        if set.annotations().get(names::CREATE_ATTEMPT) == note.as_ref() {
+            return Ok(());
+        }
+
+        let patch = json!({"metadata": {"annotations": {names::CREATE_ATTEMPT: note}}});
+        let stored = self.merge_set(set, patch).await?;
+        self.objects.store_set(mode, stored);
+        Ok(())
+    }
+
+    /// Lets the next pod of this agent have the template, if that is its target. The controller may then delete the
+    /// present pod.
+    pub(super) async fn give_turn(
+        &mut self,
+        mode: Mode,
+        agent: &str,
+        ordinal: usize,
+    ) -> Result<(), Error> {
+        if self.rollouts.target(mode.into(), agent) != Target::Change {
+            return Ok(());
+        }
+
         let set = self.objects.set(mode);
         let Some((set, mut fallback)) = set.zip(set.and_then(Fallback::of)) else {
             return Ok(());

@@ -1,9 +1,20 @@
 //! The parts of the spec that the planner does not see: the rollout of security features, and the DaemonSet. Pure.
 
-use super::{Kube, names, ownership, pod_status};
-use operator_api::crd::condition;
+use super::{Kube, names, ownership};
+use operator_api::crd::{ConsulCluster, ConsulClusterStatus, condition};
 use operator_plan::plan::Waiting;
 use operator_plan::security;
+
+/// Whether this status is `Ready` for the cluster's present generation.
+pub(super) fn has_reached_spec(
+    cluster: &ConsulCluster,
+    status: Option<&ConsulClusterStatus>,
+) -> bool {
+    status.is_some_and(|status| {
+        status.observed_generation == cluster.metadata.generation
+            && condition::is_true(&status.conditions, condition::READY)
+    })
+}
 
 impl Kube {
     /// What is left of the spec when the servers and clients match it.
@@ -19,28 +30,31 @@ impl Kube {
         awaited.map(Waiting::NodeAgents)
     }
 
-    /// Nodes come and go. So once the spec was reached, it only stops counting as that when no agent is ready.
+    /// Why the DaemonSet has not reached the spec.
     fn daemon_rollout(&self) -> Option<String> {
         let set = self.objects.daemon_set.as_ref()?;
-        if !ownership::is_controlled(&set.metadata, &self.cluster) || pod_status::is_rolled_out(set)
+        if !ownership::is_controlled(&set.metadata, &self.cluster)
+            || self.objects.node_agents.are_rolled_out(set)
         {
             return None;
         }
+
+        // Nodes come and go, so a cluster that has reached its spec stays ready while any agent is.
         let status = set.status.clone().unwrap_or_default();
-        let (ready, wanted) = (status.number_ready, status.desired_number_scheduled);
-        let was_ready = self.stored.as_ref().is_some_and(|stored| {
-            stored.observed_generation == self.cluster.metadata.generation
-                && condition::is_true(&stored.conditions, condition::READY)
-        });
-        let updated = pod_status::updated_pods(set);
-        let name = names::client_agent(&self.name);
-        let cause = self
-            .daemon_problem
-            .as_ref()
-            .map(|why| format!("; {why}"))
-            .unwrap_or_default();
-        (!was_ready || ready == 0).then(|| {
-            format!("{ready} of {wanted} agents of DaemonSet {name} are ready, and {updated} are up to date{cause}")
-        })
+        if has_reached_spec(&self.cluster, self.stored.as_ref()) && status.number_ready > 0 {
+            return None;
+        }
+
+        let mut text = format!(
+            "{} of {} agents of DaemonSet {} are ready, and {} are up to date",
+            status.number_ready,
+            status.desired_number_scheduled,
+            names::client_agent(&self.name),
+            status.updated_number_scheduled.unwrap_or(0),
+        );
+        if let Some(cause) = &self.daemon_problem {
+            text = format!("{text}; {cause}");
+        }
+        Some(text)
     }
 }

@@ -16,7 +16,10 @@ impl Kube {
         let kills = self.out_of_memory(now).map(|note| ("OutOfMemory", note));
         let starves = self.best_effort().map(|note| ("BestEffort", note));
         let former = self.former_defaults().map(|note| ("FormerDefaults", note));
+        let failure = self.rollouts.failure();
+        let new_failure = failure.filter(|failure| failure.at == self.observed_at);
         kills
+            .chain(new_failure.map(|failure| ("TrialFailed", failure.to_string())))
             .chain(starves)
             .chain(former)
             .chain(spec_warnings::all(&self.cluster, self.secrets.as_ref()))

@@ -66,7 +66,6 @@ impl Local {
             .revision_of(self.mode(&launch.name))
             .to_owned();
         let args = self.arguments(launch, cluster)?;
-        self.replaced.take_if(|name| *name == launch.name);
         let log = self.cluster_dir.log(&launch.name);
         log_evidence::rotate(&log);
         let started = process::start(&self.program, &args, &revision, &log);

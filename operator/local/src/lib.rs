@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::Instant;
 
+use k8s_openapi::jiff::Timestamp;
 use rustix::process::Signal;
 
 use cluster_dir::{ClusterDir, ClusterDirError, State};
@@ -34,8 +35,8 @@ use operator_api::crd::{ConsulCluster, ConsulClusterStatus};
 use operator_driver::{Driver, agent_query};
 use operator_plan::agent_config::role_revision;
 use operator_plan::live_settings::Settings;
-use operator_plan::observe::{Agent, BootstrapState, Hibernation, Observed};
-use operator_plan::plan::rollout::Role;
+use operator_plan::observe::{Agent, BootstrapState, Hibernation, Observed, RolloutInput};
+use operator_plan::plan::rollout::{Role, Rollouts};
 use operator_plan::plan::{Desired, Mode, Slot, Step, hash};
 
 /// Why a step was not carried out.
@@ -96,8 +97,10 @@ pub struct Local {
     children: Vec<Child>,
     /// Child processes that were ended by SIGKILL, which is not a failed start.
     killed: BTreeSet<i32>,
-    /// The agent that was stopped to get a change.
-    replaced: Option<String>,
+    /// The rollouts of the plan that is being applied.
+    rollouts: Rollouts,
+    /// The errors with which agents have refused to reload since the last observation, by node name.
+    reload_errors: BTreeMap<String, String>,
     clients: agent_http::Clients,
     searched: Option<Instant>,
     evidence: log_evidence::Tails,
@@ -129,7 +132,8 @@ impl Local {
             children: Vec::new(),
             killed: BTreeSet::new(),
             clients,
-            replaced: None,
+            rollouts: Rollouts::NONE,
+            reload_errors: BTreeMap::new(),
             searched: None,
             evidence: log_evidence::Tails::default(),
         };
@@ -335,11 +339,8 @@ impl Driver for Local {
                     .clone_from(&self.desired.live_settings);
             }
         }
-        let mut observed = Observed {
-            bootstrap: self.state.bootstrap.clone(),
-            hibernation: self.state.hibernation.clone(),
-            ..Observed::default()
-        };
+
+        let mut servers = BTreeMap::new();
         for slot in &self.desired.server_slots {
             let agent = Agent {
                 process: self.process(&slot.name),
@@ -350,10 +351,12 @@ impl Driver for Local {
                 crash: self.crash(&slot.name),
             };
             if agent != Agent::default() {
-                observed.servers.insert(slot.name.clone(), agent);
+                servers.insert(slot.name.clone(), agent);
             }
         }
-        let is_client = |name: &&String| !observed.servers.contains_key(*name);
+
+        let mut clients = BTreeMap::new();
+        let is_client = |name: &&String| !servers.contains_key(*name);
         for name in self.agents.keys().filter(is_client) {
             let agent = Agent {
                 process: self.process(name),
@@ -361,21 +364,31 @@ impl Driver for Local {
                 crash: self.crash(name),
                 ..Agent::default()
             };
-            observed.clients.insert(name.clone(), agent);
+            clients.insert(name.clone(), agent);
         }
-        self.observe_rollout(&mut observed);
-        Ok(observed)
+
+        Ok(Observed {
+            now: Timestamp::now(),
+            bootstrap: self.state.bootstrap.clone(),
+            hibernation: self.state.hibernation.clone(),
+            rollout: RolloutInput {
+                workloads: self.workloads(&servers, &clients),
+                reload_errors: std::mem::take(&mut self.reload_errors),
+                ..RolloutInput::default()
+            },
+            servers,
+            clients,
+            ..Observed::default()
+        })
     }
 
     async fn apply(&mut self, step: &Step) -> Result<(), Error> {
-        if let Step::ReplaceServer { server: name } | Step::StopClient { client: name } = step {
-            self.replaced = Some(name.clone());
-        }
         match step {
             // Local agents have neither an image nor resources of their own, and `operator local up`
             // refuses spec.bootstrap.from.
             Step::CheckImage { .. }
             | Step::CheckConfig { .. }
+            | Step::CheckRollback { .. }
             | Step::Resize { .. }
             | Step::StartCopy { .. } => {}
             // Local clusters have no schedules.
@@ -416,11 +429,8 @@ impl Driver for Local {
                     {
                         self.write_config(&rollout.good, self.mode(name))?;
                     }
-                    let rollout = self.state.rollouts.get_mut(&Role::Servers);
-                    if let (Err(error @ agent_client::Error::Status { .. }), Some(trial)) =
-                        (&told, rollout.and_then(|rollout| rollout.trial.as_mut()))
-                    {
-                        trial.note_refusal(name, &error.to_string());
+                    if let Err(error @ agent_client::Error::Status { .. }) = &told {
+                        self.reload_errors.insert(name.clone(), error.to_string());
                     }
                     told.map_err(agent_error(name))?;
                 }

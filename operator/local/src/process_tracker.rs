@@ -148,7 +148,8 @@ impl Local {
         };
         let Some(found) = &agent.found else {
             // A new configuration, or some time, justifies another attempt.
-            let another = agent.last_revision != self.desired.revision_of(self.mode(name));
+            let target = self.desired_for(self.resource_of(name));
+            let another = agent.last_revision != target.revision_of(self.mode(name));
             let rested = agent
                 .failed_at
                 .is_none_or(|at| at.elapsed() > START_RETRY_INTERVAL);

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::jiff::Timestamp;
 use operator_api::crd::ConsulCluster;
-use operator_plan::observe::Observed;
-use operator_plan::plan::rollout::{self, Revision, Role, Trial, Workload};
+use operator_plan::observe::Agent;
+use operator_plan::plan::rollout::{Record, Revision, Role, Rollouts, Target, Workload};
 use operator_plan::plan::{Desired, Mode};
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +15,7 @@ use super::{Local, address, desired_state};
 pub struct Rollout {
     /// The last resource with which all agents of the role have worked.
     pub(super) good: ConsulCluster,
-    pub(super) trial: Option<Trial>,
+    trial: Option<Record>,
 }
 
 impl Local {
@@ -38,57 +37,64 @@ impl Local {
         }
     }
 
-    /// Adds the next state of each trial to the observation. It is saved with the status.
-    pub(super) fn observe_rollout(&mut self, observed: &mut Observed) {
-        self.desired = self.desired_for(&self.cluster);
-        let workload = |(role, stored): (&Role, &Rollout)| {
-            let good = self.desired_for(&stored.good);
-            let (mode, agents) = if *role == Role::Servers {
-                (Mode::Server, &observed.servers)
-            } else {
-                (Mode::Client, &observed.clients)
+    /// The roles whose agents get changes in turns.
+    pub(super) fn workloads(
+        &self,
+        servers: &BTreeMap<String, Agent>,
+        clients: &BTreeMap<String, Agent>,
+    ) -> BTreeMap<Role, Workload> {
+        let mut workloads = BTreeMap::new();
+        if self.state.hibernation.is_some() {
+            return workloads;
+        }
+
+        for (mode, agents) in [(Mode::Server, servers), (Mode::Client, clients)] {
+            let Some(stored) = self.state.rollouts.get(&mode.into()) else {
+                continue;
             };
-            let has_agents =
-                stored.trial.is_some() || agents.values().any(|agent| agent.running().is_some());
+            if stored.trial.is_none() && agents.values().all(|agent| agent.running().is_none()) {
+                continue;
+            }
+
+            let good = self.desired_for(&stored.good);
             let workload = Workload {
                 good: Revision {
                     template: good.revision_of(mode).to_owned(),
-                    settings: (*role == Role::Servers).then_some(good.live_settings),
+                    settings: (mode == Mode::Server).then_some(good.live_settings),
                 },
                 wanted: self.desired.revision_of(mode).to_owned(),
-                trial: stored.trial.clone(),
-                is_guarded: has_agents && observed.hibernation.is_none(),
+                record: stored.trial.clone(),
                 ..Workload::default()
             };
-            (*role, workload)
-        };
-        let workloads: BTreeMap<_, _> = self.state.rollouts.iter().map(workload).collect();
-        rollout::advance(&mut self.desired, observed, &workloads, Timestamp::now());
-
-        let trials = &observed.rollout.trials;
-        self.state.rollouts.retain(|role, stored| {
-            stored.trial = trials.get(role).cloned();
-            // Clients keep the good spec until the servers have passed.
-            stored.trial.is_some() || trials.contains_key(&Role::Servers) || self.desired.paused
-        });
+            workloads.insert(mode.into(), workload);
+        }
+        workloads
     }
 
-    /// The resource with which this agent starts or reloads: the last good one, unless it has had its turn.
+    /// Sets the rollouts whose targets the following steps carry out. They are saved with the status.
+    pub fn set_rollouts(&mut self, rollouts: Rollouts) {
+        // Clients keep the good spec until the servers have passed.
+        let keeps_good = rollouts.record(Role::Servers).is_some() || self.desired.paused;
+        self.state.rollouts.retain(|role, stored| {
+            stored.trial = rollouts.record(*role).cloned();
+            stored.trial.is_some() || keeps_good
+        });
+        self.rollouts = rollouts;
+    }
+
+    /// The resource with which this agent starts or reloads.
     pub(super) fn resource_of(&self, agent: &str) -> &ConsulCluster {
-        let Some(Rollout { good, trial }) = self.state.rollouts.get(&self.role(agent)) else {
+        let role = self.role(agent);
+        let Some(stored) = self.state.rollouts.get(&role) else {
             return &self.cluster;
         };
 
-        // The change may be the remedy for an agent that does not start.
-        let is_failing = self
-            .agents
-            .get(agent)
-            .is_some_and(|tracked| tracked.failed_starts > 0);
-        let has_turn = trial.as_ref().is_some_and(|trial| {
-            let is_next = self.replaced.as_deref() == Some(agent)
-                || (is_failing && trial.open_turns().next().is_none());
-            trial.failure.is_none() && (is_next || trial.has_reached(agent))
-        });
-        if has_turn { &self.cluster } else { good }
+        // The spec of an earlier edit is not kept, so an agent that has it returns to the last good one.
+        let has_change = self.rollouts.target(role, agent) == Target::Change;
+        if has_change && !self.rollouts.holds_spec() {
+            &self.cluster
+        } else {
+            &stored.good
+        }
     }
 }

@@ -241,6 +241,7 @@ pub fn step(step: &Step, observed: &Observed) -> Option<ClusterEvent> {
         Step::RemoveGhost { .. } => "RemoveGhost",
         Step::CheckImage { .. } => "CheckImage",
         Step::CheckConfig { .. } => "CheckConfig",
+        Step::CheckRollback { .. } => "CheckRollback",
         Step::ReplaceServer { .. } => "ReplaceServer",
         Step::Resize { .. } => "Resize",
         Step::Reload { .. } => "Reload",

@@ -11,10 +11,11 @@ mod safety_snapshot;
 use std::collections::BTreeMap;
 
 use agent_types::formats::{Formats, release_0_1_0};
+use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::plan::rollout::{Failure, Role, Trial};
+use crate::plan::rollout::{Role, Workload};
 pub use addresses::Addresses;
 pub use answers::live_settings;
 pub use answers::{Unreadable, answers, tls_files};
@@ -29,6 +30,8 @@ pub use safety_snapshot::{SafetySnapshot, SafetySnapshotState};
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Observed {
+    /// When it was observed. The planner has no other clock.
+    pub now: Timestamp,
     /// Record of the bootstrap.
     pub bootstrap: BootstrapState,
     /// Servers by node name, including those that should not exist. A server that is not listed
@@ -62,6 +65,9 @@ pub struct Observed {
     /// Whether the leader forbids the request to transfer its leadership. It also hands over when it is stopped.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub transfer_refused: bool,
+    /// Whether the platform refuses to change resources in place. Servers restart instead.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub resize_refused: bool,
     /// What is wrong with the addresses that the servers advertise.
     #[serde(skip_serializing_if = "Addresses::are_current")]
     pub addresses: Addresses,
@@ -72,55 +78,28 @@ pub struct Observed {
     /// The other datacenters. Of no meaning without `spec.federation`.
     #[serde(skip_serializing_if = "Federation::is_empty")]
     pub federation: Federation,
-    /// Changes that have not reached all agents.
-    #[serde(skip_serializing_if = "Rollout::is_complete")]
-    pub rollout: Rollout,
+    /// The input of the rollouts.
+    #[serde(skip_serializing_if = "RolloutInput::is_empty")]
+    pub rollout: RolloutInput,
 }
 
-/// Changes that the platform keeps from agents before their turn.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
-pub struct Rollout {
-    /// The trial of each role that has one. The other fields follow from these.
-    pub trials: BTreeMap<Role, Trial>,
-    /// Whether servers get the wanted revision in turns, from the highest ordinal down.
-    pub servers_on_trial: bool,
-    /// The same for the clients.
-    pub clients_on_trial: bool,
-    /// Node names of the agents with a revision that was rolled back, reverted or corrected before all had it.
+/// The input of the rollouts. Unknown keys are ignored, because release 0.6.0 had the planner's own results here.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct RolloutInput {
+    /// The roles whose agents get changes in turns. The agents of any other role only follow the safety rules.
+    pub workloads: BTreeMap<Role, Workload>,
+    /// The errors with which agents have just refused to reload, by node name.
+    pub reload_errors: BTreeMap<String, String>,
+    /// Whether there is no former template with which a client could start.
+    pub lacks_client_template: bool,
+    /// Node names of agents with a reverted change. The planner derives them if `workloads` has their role.
     pub abandoned: Vec<String>,
-    /// Node names of the agents whose files have the wanted live settings. Absent if all have them.
-    pub reloadable: Option<Vec<String>>,
 }
 
-impl Rollout {
-    /// Whether this agent has a change, and no verdict yet.
-    pub(crate) fn is_trying(&self, agent: &str) -> bool {
-        self.trials
-            .values()
-            .flat_map(Trial::open_turns)
-            .any(|name| name == agent)
-    }
-
-    /// The verdict of a failed trial.
-    pub fn failure(&self) -> Option<&Failure> {
-        self.trials
-            .values()
-            .find_map(|trial| trial.failure.as_ref())
-    }
-
-    /// Whether this role returns to its last good revision. Clients get no change that has failed on a server.
-    pub fn is_rolled_back(&self, role: Role) -> bool {
-        let failure = self
-            .trials
-            .get(&role)
-            .and_then(|trial| trial.failure.as_ref());
-        failure.is_some_and(|failure| !failure.is_irreversible)
-            || (role == Role::Clients && self.is_rolled_back(Role::Servers))
-    }
-
-    fn is_complete(&self) -> bool {
-        *self == Rollout::default()
+impl RolloutInput {
+    fn is_empty(&self) -> bool {
+        *self == RolloutInput::default()
     }
 }
 
@@ -175,7 +154,9 @@ pub enum ImageCheckState {
     Due,
     /// It has no result yet.
     Running,
-    /// Servers cannot change to the image, for this reason.
+    /// Its pod is refused, or lacks a node, an image, a volume or a Secret, as the text says.
+    Blocked(String),
+    /// Agents cannot start with the revision, for this reason.
     Refused(String),
 }
 
@@ -433,21 +414,6 @@ impl Observed {
     pub(crate) fn agent(&self, name: &str) -> Option<&Agent> {
         self.servers.get(name).or(self.clients.get(name))
     }
-
-    /// Whether the spec is kept from all agents: it has not passed its check, or has failed on a server.
-    pub fn holds_spec(&self) -> bool {
-        self.image_check.is_some() || self.rollout.is_rolled_back(Role::Servers)
-    }
-
-    /// Lets servers restart for changed resources, because the platform refuses to change them in
-    /// place.
-    pub fn forget_resizes(&mut self) {
-        for agent in self.servers.values_mut() {
-            if let Process::Running(running) = &mut agent.process {
-                running.resize = None;
-            }
-        }
-    }
 }
 
 impl Agent {
@@ -464,11 +430,11 @@ impl Agent {
         self.running().is_some_and(property)
     }
 
-    /// Whether it runs, or has last run, with this template. The hash of a pod that is due to restart has a suffix.
+    /// Whether it was started with this template.
     pub(crate) fn has_template(&self, hash: &str) -> bool {
         match &self.process {
             Process::Running(Running { revision, .. })
-            | Process::Exited(Exited { revision, .. }) => revision.starts_with(hash),
+            | Process::Exited(Exited { revision, .. }) => revision == hash,
             Process::Absent => false,
         }
     }

@@ -30,6 +30,8 @@ mod step;
 mod text;
 mod upkeep;
 
+use std::collections::BTreeMap;
+
 use crate::observe::Observed;
 
 pub use cluster_state::{ClusterState, Leader};
@@ -41,7 +43,7 @@ pub use health::RaisedAlarm;
 use healthy::Healthy;
 pub use overdue::{Outcome, Progress, Report};
 pub use refusal::{Refusal, RefusedObjects, STEPS_PER_OBSERVATION_MAX, after_refusal};
-use rollout::{Role, check};
+use rollout::{Role, Rollouts, check};
 pub use step::{KeepReason, Launch, QuorumRecovery, RecoveryOffer, Stall, Step, Waiting};
 pub use text::explain;
 pub use upkeep::{Scope, Task, Upkeep};
@@ -52,23 +54,56 @@ pub const MAX_FAILED_STARTS: u32 = 3;
 /// Maximum number of servers that the operator stops at the same time.
 pub const MAX_SERVERS_DOWN: usize = 1;
 
-/// Chooses the next step. The same input always gives the same step.
-///
+/// Everything that a reconcile decides. A driver stores the rollouts first, and then carries out the step.
+#[derive(Debug, Clone)]
+pub struct Plan {
+    /// The next state of each rollout, with the target of each agent.
+    pub rollouts: Rollouts,
+    /// The next step.
+    pub step: Step,
+}
+
+impl Plan {
+    /// Advances the rollouts, and chooses the next step. The same input always gives the same plan.
+    pub fn new(desired: &Desired, observed: &Observed) -> Plan {
+        let rollouts = Rollouts::advance(&ClusterState::new(desired, observed));
+
+        let cannot_start_clients = observed.clients_refused
+            || (observed.rollout.lacks_client_template && rollouts.holds_spec());
+        let step = if cannot_start_clients {
+            let desired = Desired {
+                client_slots: Vec::new(),
+                ..desired.clone()
+            };
+            let observed = Observed {
+                clients: BTreeMap::new(),
+                ..observed.clone()
+            };
+            choose_step(&desired, &observed, &rollouts)
+        } else {
+            choose_step(desired, observed, &rollouts)
+        };
+        Plan { rollouts, step }
+    }
+}
+
+/// The step of the [`Plan`].
+pub fn plan(desired: &Desired, observed: &Observed) -> Step {
+    Plan::new(desired, observed).step
+}
+
 /// The first stage that has a step decides, so the order of the stages is their priority: no agent is touched before the
 /// cluster's identity is known, a possible repair comes before any report, and only a healthy cluster is changed.
-pub fn plan(desired: &Desired, observed: &Observed) -> Step {
+fn choose_step(desired: &Desired, observed: &Observed, rollouts: &Rollouts) -> Step {
     if desired.paused {
         return Step::Wait(Waiting::Paused);
     }
-    if observed.clients_refused {
-        let (mut desired, mut observed) = (desired.clone(), observed.clone());
-        desired.client_slots.clear();
-        observed.clients.clear();
-        observed.clients_refused = false;
-        return plan(&desired, &observed);
-    }
+
     let desired = hibernation::as_before(desired, observed);
-    let state = ClusterState::new(&desired, observed);
+    let state = ClusterState {
+        rollouts,
+        ..ClusterState::new(&desired, observed)
+    };
     let step = form(&state)
         .or_else(|| repair(&state))
         .or_else(|| heal::report_unrepairable(&state))
@@ -104,6 +139,7 @@ fn repair(state: &ClusterState<'_>) -> Option<Step> {
         .or_else(|| heal::restart_dead(state))
         .or_else(|| bootstrap::start_other_servers(state))
         .or_else(|| check::start(state))
+        .or_else(|| rollout::report::start_rollback_check(state))
         .or_else(|| heal::restart_expired(state))
         .or_else(|| external_access::readdress(state))
         // A join would fail for ever with the wrong data, a stale peer or a bad revision.
@@ -124,14 +160,12 @@ fn change(healthy: &Healthy<'_>) -> Option<Step> {
     bootstrap::restart_first_server(healthy)
         .or_else(|| reconfigure::scale_up(healthy))
         // No server stops while the quorum would depend on one that is on trial.
-        .or_else(|| rollout::await_verdict(healthy, Role::Servers))
+        .or_else(|| rollout::report::await_verdict(healthy, Role::Servers))
         .or_else(|| safety_snapshot::take(healthy))
         // A surplus server is removed, not updated.
         .or_else(|| reconfigure::scale_down(healthy))
         .or_else(|| bootstrap::await_tag_removal(healthy))
         .or_else(|| check::before_hibernation(healthy))
-        // Otherwise one server would have unproven settings, and another one an unproven template.
-        .or_else(|| reload::withdraw(healthy))
         // A resize saves a restart.
         .or_else(|| reconfigure::resize(healthy))
         .or_else(|| reconfigure::roll(healthy))
@@ -147,8 +181,8 @@ fn change(healthy: &Healthy<'_>) -> Option<Step> {
 fn report(state: &ClusterState<'_>) -> Option<Step> {
     // A check is about a newer spec than a failed trial.
     check::result(state)
-        .or_else(|| rollout::report_failure(state))
-        .or_else(|| rollout::await_verdict(state, Role::NodeAgents))
+        .or_else(|| rollout::report::failure(state))
+        .or_else(|| rollout::report::await_verdict(state, Role::NodeAgents))
         .or_else(|| reconfigure::report_unknown_voter(state))
         .or_else(|| recovery::report_unmoved(state))
         .or_else(|| federation::verify(state))

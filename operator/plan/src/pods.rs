@@ -17,7 +17,7 @@ use operator_api::crd::{
     ClientPods, ConsulCluster, ConsulClusterSpec, JobPods, KubernetesObject, PodMetadata,
 };
 use operator_api::k8s::types::{
-    Affinity, Container, EnvVar, PodAntiAffinity, PodSecurityContext, PodSpec,
+    Affinity, Container, EnvVar, PodAntiAffinity, PodSecurityContext, PodSpec, PodTemplateSpec,
     ResourceRequirements, SecurityContext, Volume,
 };
 use operator_api::k8s::{non_empty, variable, variant};
@@ -28,6 +28,8 @@ use operator_api::typed;
 const USER: i64 = 65532;
 /// Termination grace period of agents. A leave with a leadership transfer takes up to 20 s.
 const GRACE_SECONDS: i64 = 30;
+/// Label of a Kubernetes node with its operating system.
+const OS_LABEL: &str = "kubernetes.io/os";
 
 /// What a pod runs.
 #[derive(Debug, Clone, PartialEq)]
@@ -193,6 +195,8 @@ pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
                 host_ports: _,
                 host_path: _,
                 storage: _,
+                // No setting of a pod.
+                max_unavailable: _,
                 // Read through `role_settings`.
                 config: _,
                 node_selector: _,
@@ -222,6 +226,25 @@ pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
     let annotations = (!is_job || !annotations.is_empty()).then_some(annotations);
     let typed = typed! { PodTemplateSpec { metadata: ObjectMeta { labels, annotations }, spec } };
     Template { typed, user }
+}
+
+/// Keeps a pod off Windows nodes, which need not have a taint. A selector of the spec for the same label takes precedence.
+///
+/// Callers add this after they have hashed the template, so that an upgrade of the operator changes no hash.
+pub fn select_linux(template: &mut Template) {
+    let selector = template.pod().node_selector.get_or_insert_default();
+    selector
+        .entry(OS_LABEL.to_owned())
+        .or_insert_with(|| "linux".to_owned());
+}
+
+/// Whether a template has a node selector for the operating system.
+pub fn selects_os(template: &PodTemplateSpec) -> bool {
+    let selector = template
+        .spec
+        .as_ref()
+        .and_then(|pod| pod.node_selector.as_ref());
+    selector.is_some_and(|selector| selector.contains_key(OS_LABEL))
 }
 
 /// Whether one of the user's elements has this name.

@@ -113,6 +113,7 @@ impl Blocks {
             | Step::RemoveGhost { .. }
             | Step::CheckImage { .. }
             | Step::CheckConfig { .. }
+            | Step::CheckRollback { .. }
             | Step::Reload { .. }
             | Step::SetMinQuorum { .. }
             | Step::StartCopy { .. }

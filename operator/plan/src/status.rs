@@ -244,6 +244,7 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
         }
         Step::CheckImage { .. }
         | Step::CheckConfig { .. }
+        | Step::CheckRollback { .. }
         | Step::ReplaceServer { .. }
         | Step::TransferLeader { .. }
         | Step::Resize { .. }
@@ -279,6 +280,8 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
             Waiting::ImageCheck(_)
             | Waiting::ConfigCheck
             | Waiting::Trial { .. }
+            | Waiting::RollbackCheck(_)
+            | Waiting::Retry(_)
             | Waiting::Resize { .. }
             | Waiting::Security
             | Waiting::NodeAgents(_) => Phase::Updating,

@@ -358,6 +358,7 @@ impl Fake {
         let process = match &node.run {
             Some(run) => Process::Running(Running {
                 start: Default::default(),
+                is_stale: false,
                 ready_seconds: None,
                 sidecar_problem: None,
                 lost: String::new(),
@@ -459,6 +460,7 @@ impl Fake {
             Step::Hibernated { .. } => assert_eq!(self.running(), 0, "hibernated"),
             Step::Reload { agents } => panic!("{agents:?} have no live settings here"),
             Step::Resize { server } => panic!("{server} has no resources here"),
+            Step::CheckRollback { role } => panic!("{role:?} have no rollout here"),
             Step::StartCopy { from } => panic!("nobody asks for the data of {from} here"),
             Step::TakeSnapshot { name } => panic!("nobody asks for the snapshot {name} here"),
             Step::CheckImage { image } | Step::CheckConfig { image } => {

@@ -290,14 +290,26 @@ impl World {
             };
         }
         let selector = parameter(query, "labelSelector").unwrap_or_default();
-        let items: Vec<_> = objects
+        let after = parameter(query, "continue").unwrap_or_default();
+        // An API server may return fewer items than the limit, so small tests have several pages too.
+        let limit = parameter(query, "limit")
+            .map_or(usize::MAX, |limit| limit.parse::<usize>().unwrap().min(10));
+        let mut found = objects.iter().filter(|((plural, name), object)| {
+            plural == rest[0] && *name > after && selected(object, &selector)
+        });
+        let page: Vec<_> = found.by_ref().take(limit).collect();
+        let token = match (page.last(), found.next()) {
+            (Some(((_, last), _)), Some(_)) => last.as_str(),
+            _ => "",
+        };
+
+        let items: Vec<_> = page
             .iter()
-            .filter(|((plural, _), object)| plural == rest[0] && selected(object, &selector))
             .map(|(_, object)| list_item(rest[0], object))
             .collect();
         let items = items.join(",");
         let list = format!(
-            r#"{{"kind":"List","apiVersion":"v1","metadata":{{"resourceVersion":"{}"}},"items":[{items}]}}"#,
+            r#"{{"kind":"List","apiVersion":"v1","metadata":{{"resourceVersion":"{}","continue":"{token}"}},"items":[{items}]}}"#,
             self.version
         );
         (StatusCode::OK, list)
@@ -432,8 +444,8 @@ impl World {
             // Keys that the only field manager no longer applies are removed.
             object["data"] = body["data"].clone();
         }
-        if apply && plural == "statefulsets" {
-            self.drop_applied_template(name, body);
+        if apply && matches!(plural, "statefulsets" | "daemonsets") {
+            self.drop_applied_template(plural, name, body);
         }
         let object = self.edit(plural, name);
         merge(object, body);
@@ -462,13 +474,13 @@ impl World {
     }
 
     /// Removes what the last apply set in the pod template. Labels and annotations of others stay.
-    fn drop_applied_template(&mut self, name: &str, next: &Value) {
+    fn drop_applied_template(&mut self, plural: &str, name: &str, next: &Value) {
         let next = next["spec"]["template"]["metadata"].clone();
         let last = self
             .applied
             .insert(name.to_owned(), next)
             .unwrap_or_default();
-        let template = &mut self.edit("statefulsets", name)["spec"]["template"];
+        let template = &mut self.edit(plural, name)["spec"]["template"];
         template["spec"] = Value::Null;
         for (field, entries) in template["metadata"].as_object_mut().unwrap() {
             if let Some(entries) = entries.as_object_mut() {

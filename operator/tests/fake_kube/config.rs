@@ -191,6 +191,7 @@ impl World {
                 "statefulsets" | "daemonsets" => &mut object["spec"]["template"]["spec"],
                 _ => continue,
             };
+            pod.as_object_mut().unwrap().shift_remove("nodeSelector");
             pod["containers"][0]["volumeMounts"][1]["name"] = json!("config");
             for list in [
                 "/volumes",

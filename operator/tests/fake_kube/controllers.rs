@@ -72,17 +72,14 @@ impl World {
             self.turn_set(set);
         }
         let is_of_job = |pod: &Value| pod["metadata"]["ownerReferences"][0]["kind"] == "Job";
-        let agents = self.list("pods").filter(|pod| !is_of_job(pod));
+        let agents = self
+            .list("pods")
+            .filter(|pod| !is_of_job(pod) && !super::daemon_set::owns(pod));
         let pods: Vec<_> = agents.map(name).collect();
         pods.iter().for_each(|pod| self.turn_pod(pod));
         self.turn_balancers();
         self.turn_jobs();
-        let (ready, desired) = self.node_agents;
-        let key = ("daemonsets".to_owned(), "demo-client-agent".to_owned());
-        if let Some(set) = self.objects.get_mut(&key).map(Arc::make_mut) {
-            set["status"] = json!({"observedGeneration": set["metadata"]["generation"], "numberReady": ready, "numberMisscheduled": 0,
-                "desiredNumberScheduled": desired, "currentNumberScheduled": desired, "updatedNumberScheduled": desired});
-        }
+        self.turn_daemon_set();
         self.turn_claims();
         self.agents.bootstrap = operator::observe::BootstrapState::Open;
         self.agents.pass();

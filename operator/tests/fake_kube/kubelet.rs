@@ -367,7 +367,7 @@ impl World {
     }
 
     /// A condition, which keeps its time of transition unless its status changes.
-    fn pod_condition(&self, pod: &Value, kind: &str, holds: bool) -> Value {
+    pub(super) fn pod_condition(&self, pod: &Value, kind: &str, holds: bool) -> Value {
         let status = if holds { "True" } else { "False" };
         let same = items(&pod["status"]["conditions"])
             .find(|condition| condition["type"] == kind && condition["status"] == status);

@@ -7,6 +7,7 @@ mod balancers;
 mod config;
 mod consul;
 mod controllers;
+mod daemon_set;
 mod faults;
 mod flaws;
 mod jobs;
@@ -38,6 +39,7 @@ use tokio::sync::Notify;
 
 use crate::fake::{self, Fake};
 pub(crate) use config::{BAD_LEVEL, NEW_KEY, OLD_IMAGE, READ_ONLY, SERVER_KEY, TYPO};
+pub(crate) use daemon_set::Node;
 use faults::Fate;
 pub(crate) use faults::{CUTS, Cut, STALE_TURNS_MAX};
 pub(crate) use flaws::{Flaw, LAST_WORDS, MANY_CPUS, SPARE_POOL};
@@ -106,8 +108,10 @@ pub(crate) struct World {
     pub(crate) retry_join: bool,
     /// UIDs of the pods whose certificate has expired.
     pub(crate) expired: BTreeSet<String>,
-    /// Ready and desired pods of the DaemonSet.
+    /// Ready and desired pods of the DaemonSet, unless `daemon_set` has nodes.
     pub(crate) node_agents: (u32, u32),
+    /// The nodes and the controller of the DaemonSet.
+    pub(crate) daemon_set: daemon_set::Controller,
     /// An image that cannot be pulled.
     pub(crate) bad_image: String,
     /// Exit code and last words of the check of an image, if it is not an ordinary agent.
@@ -208,6 +212,7 @@ impl FakeKube {
             retry_join: false,
             expired: BTreeSet::new(),
             node_agents: (0, 0),
+            daemon_set: daemon_set::Controller::default(),
             bad_image: "bad".into(),
             check_results: BTreeMap::new(),
             checked: BTreeSet::new(),

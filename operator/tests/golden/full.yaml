@@ -484,6 +484,7 @@ spec:
         operator: Exists
       nodeSelector:
         disk: ssd
+        kubernetes.io/os: linux
       priorityClassName: high
       topologySpreadConstraints:
       - maxSkew: 1
@@ -711,6 +712,7 @@ spec:
         operator: Exists
       nodeSelector:
         disk: ssd
+        kubernetes.io/os: linux
       priorityClassName: high
       topologySpreadConstraints:
       - maxSkew: 1
@@ -923,6 +925,7 @@ spec:
         operator: Exists
       nodeSelector:
         disk: ssd
+        kubernetes.io/os: linux
       priorityClassName: high
   updateStrategy:
     type: OnDelete
@@ -1096,6 +1099,7 @@ spec:
         operator: Exists
       nodeSelector:
         disk: ssd
+        kubernetes.io/os: linux
       priorityClassName: high
   updateStrategy:
     type: RollingUpdate

@@ -214,6 +214,8 @@ spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/os: linux
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -396,6 +398,8 @@ spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/os: linux
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true

@@ -381,6 +381,8 @@ spec:
       serviceAccountName: consul
       automountServiceAccountToken: false
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/os: linux
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -587,6 +589,8 @@ spec:
       serviceAccountName: consul
       automountServiceAccountToken: false
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/os: linux
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -810,6 +814,8 @@ spec:
       serviceAccountName: consul
       automountServiceAccountToken: false
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/os: linux
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -993,6 +999,8 @@ spec:
       serviceAccountName: consul
       automountServiceAccountToken: false
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/os: linux
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true

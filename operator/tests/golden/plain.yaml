@@ -214,6 +214,8 @@ spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/os: linux
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -399,6 +401,8 @@ spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/os: linux
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true

@@ -315,6 +315,8 @@ spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/os: linux
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -514,6 +516,8 @@ spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/os: linux
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -730,6 +734,8 @@ spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/os: linux
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true

@@ -2,11 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::fake_kube::{FakeKube, PLACE, World};
+use crate::fake_kube::FakeKube;
 use crate::image_check::{rounds, settled};
 use crate::rollback::server_uids;
-use crate::security::{rest, unprotected};
-use crate::timeline::Timeline;
+use crate::security::rest;
 
 pub(crate) fn set_team(platform: &FakeKube, team: Option<&str>) {
     let common = team.map_or(
@@ -53,6 +52,20 @@ fn assert_team(platform: &FakeKube, team: Option<&str>) {
     }
 }
 
+/// Otherwise the alert `KubeStatefulSetUpdateNotRolledOut` fires.
+#[track_caller]
+fn assert_counted_as_updated(platform: &FakeKube) {
+    let world = platform.world();
+    for pod in ["demo-server-0", "demo-server-2", "demo-client-0"] {
+        let (set, _) = pod.rsplit_once('-').unwrap();
+        assert_eq!(
+            world.get("pods", pod).unwrap()["metadata"]["labels"]["controller-revision-hash"],
+            world.get("statefulsets", set).unwrap()["status"]["updateRevision"],
+            "{pod}"
+        );
+    }
+}
+
 fn spec() -> Value {
     json!({
         "servers": 3, "clients": 1, "clientDaemonSet": true, "networkPolicy": true, "tls": {"caBundle": {}},
@@ -80,28 +93,17 @@ async fn it_is_added_changed_and_removed_without_a_restart() {
     let platform = settled(spec()).await;
     rest(&platform).await;
     let before = server_uids(&platform.world());
-    let strategy = || {
-        platform
-            .world()
-            .get("daemonsets", "demo-client-agent")
-            .unwrap()["spec"]["updateStrategy"]["type"]
-            .clone()
-    };
     for team in [Some("a"), Some("b"), None] {
         set_team(&platform, team);
         rest(&platform).await;
         rounds(&platform, 3).await;
         assert_team(&platform, team);
-        assert_eq!(strategy(), "OnDelete");
+        assert_counted_as_updated(&platform);
         platform.world().writes.clear();
         rounds(&platform, 3).await;
         assert_eq!(platform.world().writes, [""; 0]);
     }
     assert_eq!(server_uids(&platform.world()), before);
-
-    platform.world().change("image", json!("agent:2"));
-    rest(&platform).await;
-    assert_eq!(strategy(), "RollingUpdate");
 }
 
 #[tokio::test]
@@ -190,102 +192,4 @@ async fn a_template_does_not_get_metadata_that_fails_its_check() {
     set_team(&platform, Some("b"));
     rest(&platform).await;
     assert_eq!(template()["metadata"]["labels"]["team"], "b");
-}
-
-fn daemon(world: &World) -> &Value {
-    world.get("daemonsets", "demo-client-agent").unwrap()
-}
-
-async fn wait_for_daemon(platform: &FakeKube, image: &str, strategy: &str) {
-    let has_image = |world: &World| {
-        daemon(world)["spec"]["template"]["spec"]["containers"][0]["image"] == image
-    };
-    Timeline::new(platform).until(image, 120, has_image).await;
-    assert_eq!(
-        daemon(&platform.world())["spec"]["updateStrategy"]["type"],
-        strategy
-    );
-}
-
-/// Creates a pod from the DaemonSet's template.
-fn add_node_agent(platform: &FakeKube, name: &str, image: &str) {
-    let mut world = platform.world();
-    let mut pod = daemon(&world)["spec"]["template"].clone();
-    pod["metadata"]["name"] = json!(name);
-    pod["spec"]["containers"][0]["image"] = json!(image);
-    world.store("pods", name, pod);
-}
-
-/// A cluster whose node agents are trying another image, after a change of the team.
-async fn with_node_agents_on_trial(team: Option<&str>) -> FakeKube {
-    let mut spec = unprotected(1);
-    spec["clientDaemonSet"] = json!(true);
-    spec["updatePolicy"] = json!({"progressDeadlineSeconds": 30});
-    let platform = settled(spec).await;
-    set_team(&platform, team);
-    rest(&platform).await;
-    rounds(&platform, 3).await;
-    add_node_agent(&platform, "demo-client-untouched", "agent:1");
-
-    platform.world().node_agents = (3, 4);
-    platform.world().change("image", json!("agent:2"));
-    wait_for_daemon(&platform, "agent:2", "RollingUpdate").await;
-    platform
-}
-
-/// The pods of the DaemonSet that are not being deleted.
-fn node_agents(platform: &FakeKube) -> Vec<String> {
-    let world = platform.world();
-    let staying = world
-        .list("pods")
-        .filter(|pod| pod["metadata"]["deletionTimestamp"].is_null());
-    let names = staying.filter_map(|pod| {
-        pod["metadata"]["name"]
-            .as_str()?
-            .strip_prefix("demo-client-")
-    });
-    names.map(str::to_owned).collect()
-}
-
-#[tokio::test]
-async fn a_rollback_restarts_only_the_node_agents_of_the_trial() {
-    let platform = with_node_agents_on_trial(Some("a")).await;
-    add_node_agent(&platform, "demo-client-failing", "bad");
-    wait_for_daemon(&platform, "agent:1", "OnDelete").await;
-    rounds(&platform, 5).await;
-    assert_eq!(node_agents(&platform), ["untouched"]);
-    assert!(
-        !daemon(&platform.world())
-            .to_string()
-            .contains("rolling-back")
-    );
-
-    platform.world().change("image", json!("agent:3"));
-    wait_for_daemon(&platform, "agent:3", "RollingUpdate").await;
-}
-
-#[tokio::test]
-async fn a_revert_with_other_metadata_replaces_ready_node_agents_one_at_a_time() {
-    let platform = with_node_agents_on_trial(None).await;
-    let template = daemon(&platform.world())["spec"]["template"].clone();
-    set_team(&platform, Some("a"));
-    platform.world().change("image", json!("agent:1"));
-    wait_for_daemon(&platform, "agent:1", "OnDelete").await;
-
-    platform.world().turn();
-    for name in ["demo-client-a", "demo-client-b"] {
-        let mut pod = template.clone();
-        pod["metadata"]["name"] = json!(name);
-        pod["status"] = json!({"conditions": [{"type": "Ready", "status": "True"}]});
-        platform.world().store("pods", name, pod);
-    }
-    let operator = platform.operator();
-    for (ready, left) in [(3, &["a", "b", "untouched"][..]), (4, &["b", "untouched"])] {
-        platform.world().edit("daemonsets", "demo-client-agent")["status"]["numberReady"] =
-            json!(ready);
-        for _ in 0..3 {
-            let _ = operator.reconcile(PLACE.0, PLACE.1).await;
-        }
-        assert_eq!(node_agents(&platform), left);
-    }
 }

@@ -22,6 +22,7 @@ mod defaults;
 mod foreign_volumes;
 mod hibernation;
 mod image_check;
+mod node_agents;
 mod perturbation;
 mod problems;
 mod ready;

@@ -152,7 +152,7 @@ async fn no_server_stops_for_resources_that_a_quota_refuses() {
     platform.world().resizing = Resizing::Quota;
     platform.world().change("resources", after());
     rounds(&platform, &operator, 20).await;
-    let text = platform.world().condition("Stalled");
+    let text = platform.world().condition("Reconciling");
     assert!(text.contains("exceeded quota"), "{text}");
     assert!(platform.world().condition("Available").starts_with("True"));
     platform.world().change("resources", before());

@@ -34,7 +34,10 @@ async fn a_role_has_its_settings_over_the_shared_ones_and_restarts_alone() {
         assert_eq!(limits[changed], json!({"rpc_rate": 5, "rpc_max_burst": 2}));
         assert_eq!(limits[other]["rpc_rate"], 1);
         let pod = &of_pods(&platform, "/spec")[changed];
-        assert_eq!(pod["nodeSelector"], json!({"os": "linux", "disk": "ssd"}));
+        assert_eq!(
+            pod["nodeSelector"],
+            json!({"os": "linux", "disk": "ssd", "kubernetes.io/os": "linux"})
+        );
         assert_eq!(pod["priorityClassName"], "high");
         assert!(pod["tolerations"].is_null());
 

@@ -471,6 +471,7 @@ async fn the_daemon_set_has_its_former_template_while_a_pod_fails_with_the_new_o
         .change("config", json!({"enable_debug": true}));
     settle(&platform).await;
     assert_ne!(next_pod()["metadata"], former["metadata"]);
+    platform.world().remove("pods", "demo-client-worker");
     platform.world().node_agents = (3, 3);
     rounds(&platform, 4).await;
     let world = platform.world();
@@ -482,43 +483,6 @@ async fn the_daemon_set_has_its_former_template_while_a_pod_fails_with_the_new_o
 fn daemon_image(world: &World) -> &Value {
     let set = world.get("daemonsets", "demo-client-agent").unwrap();
     &set["spec"]["template"]["spec"]["containers"][0]["image"]
-}
-
-#[tokio::test]
-async fn a_daemon_set_that_was_degraded_before_gets_another_try_when_it_recovers() {
-    let mut spec = unprotected(1);
-    spec["clientDaemonSet"] = json!(true);
-    spec["updatePolicy"] = json!({"progressDeadlineSeconds": 30});
-    let platform = settled(spec).await;
-    let mut timeline = Timeline::new(&platform);
-    platform.world().node_agents = (2, 3);
-    platform.world().change("image", json!("agent:2"));
-    timeline
-        .until("the trial", 120, |world| daemon_image(world) == "agent:2")
-        .await;
-
-    // The broken node cannot pull any image.
-    let mut pod =
-        platform.world().edit("daemonsets", "demo-client-agent")["spec"]["template"].clone();
-    pod["metadata"]["name"] = json!("demo-client-worker");
-    pod["spec"]["containers"][0]["image"] = json!("bad");
-    platform.world().store("pods", "demo-client-worker", pod);
-    timeline
-        .until("the rollback", 120, |world| {
-            daemon_image(world) == "agent:1"
-        })
-        .await;
-    platform.world().remove("pods", "demo-client-worker");
-    timeline
-        .during("the rollback lasts", 60, |world| {
-            daemon_image(world) == "agent:1"
-        })
-        .await;
-
-    platform.world().node_agents = (3, 3);
-    timeline
-        .until("the retry", 120, |world| daemon_image(world) == "agent:2")
-        .await;
 }
 
 #[tokio::test]

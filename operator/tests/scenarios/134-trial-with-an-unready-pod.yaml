@@ -4,12 +4,8 @@ observed:
   bootstrap:
     done: &cluster 00000000-0000-0000-0000-00000000000a
   rollout:
-    serversOnTrial: true
-    trials:
-      servers:
-        turns:
-          demo-server-2:
-            open: {began: &began "2026-11-23T12:00:00Z", state: [unhealthy, *began]}
+    workloads:
+      servers: {good: {template: old}, wanted: new}
   servers:
     demo-server-0:
       process:
@@ -32,7 +28,7 @@ observed:
         peers: *peers
     demo-server-2:
       process:
-        running: {unready: true, sidecarProblem: "container log: ErrImagePull"}
+        running: {revision: new, uptimeSeconds: 40, unready: true, sidecarProblem: "container log: ErrImagePull"}
       answers: *follower
 expect:
   wait:

@@ -4,12 +4,8 @@ observed:
   bootstrap:
     done: &cluster 00000000-0000-0000-0000-00000000000a
   rollout:
-    serversOnTrial: true
-    trials:
-      servers:
-        turns:
-          demo-server-2:
-            open: {began: &began "2026-11-23T12:00:00Z", state: [unhealthy, *began]}
+    workloads:
+      servers: {good: {template: old}, wanted: new}
   servers:
     demo-server-0:
       process:
@@ -24,12 +20,13 @@ observed:
         - {name: demo-server-2, voter: true}
     demo-server-1:
       process:
-        running: {revision: old, trouble: "Unschedulable: 0/3 nodes are available"}
+        running: {revision: old, start: waiting, trouble: &cause "Unschedulable: 0/3 nodes are available"}
       raftData: present
     demo-server-2:
       process:
-        running: {}
+        running: {revision: new}
       answers: *follower
 expect:
-  wait: {answer: demo-server-1}
-says: "demo-server-1 does not respond"
+  wait:
+    blocked: {stuck: {agent: demo-server-1, error: *cause}}
+says: "demo-server-1 does not start"

@@ -68,4 +68,4 @@ observed:
 expect:
   replaceServer:
     server: demo-server-2
-says: "with the new configuration"
+says: "restart demo-server-"

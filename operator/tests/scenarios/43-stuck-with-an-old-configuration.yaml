@@ -47,4 +47,4 @@ observed:
       raftData: present
 expect:
   replaceServer: {server: demo-server-2}
-says: "restart demo-server-2 with the new configuration"
+says: "restart demo-server-2"

@@ -18,4 +18,4 @@ observed:
       raftData: present
 expect:
   replaceServer: {server: demo-server-0}
-says: "restart demo-server-0 with the new configuration"
+says: "restart demo-server-0"

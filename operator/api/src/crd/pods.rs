@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration, TopologySpreadConstraint};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -33,6 +34,9 @@ pub const OPERATOR_VARIABLES: [&str; 8] = [
     names::PERMIT,
     names::SET_ASIDE,
 ];
+
+/// Largest `maxUnavailable`: the number of nodes that Kubernetes supports.
+const UNAVAILABLE_MAX: i32 = 5000;
 
 pub(super) const DNS_RULE: &str = "has(self.dnsConfig) && has(self.dnsConfig.nameservers) && size(self.dnsConfig.nameservers) > 0 ? size(self.dnsConfig.nameservers) <= 3 : !has(self.dnsPolicy) || self.dnsPolicy != 'None'";
 pub(super) const DNS_MESSAGE: &str =
@@ -150,6 +154,11 @@ pub struct ClientPods {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512), regex(pattern = super::client_data::PATH_PATTERN))]
     pub host_path: Option<String>,
+    /// Number of agents of `clientDaemonSet` that an update replaces at a time, or a percentage of the nodes, such
+    /// as `10%`. Default: 1. Agents on dead or full nodes do not count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "max_unavailable")]
+    pub max_unavailable: Option<IntOrString>,
     /// Persistent volumes in which the pods of `clients` keep their node ID, services and checks.
     /// Default: none, so a replaced pod loses this data. Can only change while `clients` is 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -172,6 +181,22 @@ fn affinity(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object", "nullable": true, "x-kubernetes-preserve-unknown-fields": true,
     })
+}
+
+/// The range only applies to a number, and the pattern only to a string.
+fn max_unavailable(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({
+        "x-kubernetes-int-or-string": true,
+        "nullable": true,
+        "minimum": 1,
+        "maximum": UNAVAILABLE_MAX,
+        "pattern": "^(100|[1-9][0-9]?)%$",
+    })
+}
+
+/// The number in a percentage from `1%` to `100%`.
+pub fn percentage(text: &str) -> Option<i32> {
+    (1..=100).find(|percent| text == format!("{percent}%"))
 }
 
 /// Schema of a list of Kubernetes' own objects. `fields` are pairs of name and description. The first
@@ -271,7 +296,7 @@ fn containers(why: String) -> Schema {
     list(8, 2, &fields, rule, why)
 }
 
-/// Checks the names in the lists.
+/// Checks the settings of the roles, and the names in the lists.
 pub(super) fn validate(spec: &ConsulClusterSpec) -> Result<(), Invalid> {
     for (field, config) in [
         (
@@ -288,6 +313,21 @@ pub(super) fn validate(spec: &ConsulClusterSpec) -> Result<(), Invalid> {
                 return Err(Invalid::new(field, format!("move {key} to spec.config")));
             }
         }
+    }
+
+    let client_pods = spec.client_pods.as_ref();
+    let is_valid = match client_pods.and_then(|pods| pods.max_unavailable.as_ref()) {
+        Some(IntOrString::Int(pods)) => (1..=UNAVAILABLE_MAX).contains(pods),
+        Some(IntOrString::String(text)) => percentage(text).is_some(),
+        None => true,
+    };
+    if !is_valid {
+        return Err(Invalid::new(
+            "spec.clientPods.maxUnavailable",
+            format!(
+                "must be a number from 1 to {UNAVAILABLE_MAX}, or a percentage from 1% to 100%"
+            ),
+        ));
     }
 
     check("spec.env", &spec.env, "name", |name| {

@@ -139,6 +139,18 @@ fn errors_name_the_field_its_position_and_the_allowed_values() {
 }
 
 #[test]
+fn max_unavailable_is_a_positive_number_or_percentage() {
+    let manifest = |value| format!("{HEAD}spec: {{clientPods: {{maxUnavailable: {value}}}}}\n");
+    for value in ["1", "5000", "1%", "100%"] {
+        assert!(read(&manifest(value)).is_ok(), "{value}");
+    }
+    for value in ["0", "-1", "5001", "0%", "101%", "05%", "'2'"] {
+        let error = error(&manifest(value));
+        assert!(error.contains("clientPods.maxUnavailable"), "{error}");
+    }
+}
+
+#[test]
 fn a_file_must_contain_one_consul_cluster() {
     let document = format!("{HEAD}spec: {{}}\n");
     assert_eq!(error(""), "the file is empty");

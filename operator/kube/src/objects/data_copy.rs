@@ -35,6 +35,7 @@ pub(crate) fn data_copy(
     set_label(&mut metadata, names::REVISION, job_hash::of_copy(&template));
     // After the hash, so that a change interrupts no copy.
     common_metadata::add(template.metadata(), &cluster.spec.common_metadata);
+    pods::select_linux(&mut template);
 
     template.map(|template| {
         let spec = typed! { JobSpec {

@@ -53,18 +53,13 @@ pub(crate) fn check_job(
     job(cluster, template, &hash)
 }
 
-/// The Job that shows whether Kubernetes would run a check with the last good template.
+/// The Job that shows whether Kubernetes would run a check with another template than the checked one.
 pub(crate) fn control_job(
     cluster: &ConsulCluster,
-    good: &PodTemplateSpec,
+    other: &PodTemplateSpec,
     size: CheckSize,
 ) -> Manifest<Job> {
-    let mut template = without_sidecars(good, size);
-
-    // The new common metadata may be what blocks the check.
-    let mut cluster = cluster.clone();
-    cluster.spec.common_metadata = common_metadata::recorded(template.metadata());
-    idle_job(&cluster, template)
+    idle_job(cluster, without_sidecars(other, size))
 }
 
 /// The Jobs that query the cluster's Service from the last good template: one with the spec's DNS settings, and its
@@ -120,20 +115,33 @@ fn without_sidecars(good: &PodTemplateSpec, size: CheckSize) -> Template {
     template
 }
 
-/// The Job that shows whether a pod with the agents' resources and sidecars can start. The sidecars do not run.
-pub(crate) fn probe_job(cluster: &ConsulCluster, image: &str, role: PodRole) -> Manifest<Job> {
-    let mut cluster = cluster.clone();
-    for sidecar in &mut cluster.spec.sidecars {
-        sidecar
-            .retain(|field, _| !["ports", "lifecycle", "restartPolicy"].contains(&field.as_str()));
-        sidecar.insert("command".to_owned(), ["/consulcluster-probe"].into());
+/// The Job that shows whether a pod with the last good template can start. Its sidecars are created, but do not run.
+pub(crate) fn rollback_job(
+    cluster: &ConsulCluster,
+    good: &PodTemplateSpec,
+    size: CheckSize,
+) -> Manifest<Job> {
+    let mut template = Template::new(good.clone());
+    let containers = &mut template.pod().containers;
+    containers.sort_by_key(|container| container.name != names::CONTAINER);
+    for container in containers.iter_mut() {
+        set_size(container, size);
     }
-    idle_job(&cluster, agent_template(&cluster, image, role))
+    for sidecar in containers.iter_mut().skip(1) {
+        sidecar.command = Some(vec!["/consulcluster-check".to_owned()]);
+        sidecar.ports = None;
+        sidecar.lifecycle = None;
+        sidecar.restart_policy = None;
+    }
+    idle_job(cluster, template)
 }
 
-/// A Job whose agent exits at once.
-fn idle_job(cluster: &ConsulCluster, agent: Template) -> Manifest<Job> {
-    command_job(cluster, agent, vec!["version".to_owned()])
+/// A Job with the template of a workload, whose agent exits at once.
+fn idle_job(cluster: &ConsulCluster, mut template: Template) -> Manifest<Job> {
+    // The spec's common metadata may be what blocks pods.
+    let mut cluster = cluster.clone();
+    cluster.spec.common_metadata = common_metadata::recorded(template.metadata());
+    command_job(&cluster, template, vec!["version".to_owned()])
 }
 
 /// A Job that runs a command instead of the agent.
@@ -152,6 +160,7 @@ pub(super) fn quantities(cpu: &str, memory: &str) -> BTreeMap<String, Quantity> 
 
 fn job(cluster: &ConsulCluster, mut template: Template, hash: &str) -> Manifest<Job> {
     common_metadata::add(template.metadata(), &cluster.spec.common_metadata);
+    operator_plan::pods::select_linux(&mut template);
     let hash = hash_with_common_metadata(cluster, hash);
 
     let retry = cluster.annotations().get(names::RETRY);

@@ -15,6 +15,7 @@ use operator_api::k8s::{
 use operator_api::typed;
 use operator_plan::agent_config;
 use operator_plan::plan::Mode;
+use operator_plan::plan::rollout::Role;
 use operator_plan::pods::{self, Pod, PodKind, Template};
 use operator_plan::security;
 use operator_plan::security::agent_files::{self, HTTPS_PORT};
@@ -39,6 +40,16 @@ pub(crate) enum PodRole {
     Clients,
     /// Clients of the DaemonSet.
     ClientAgents,
+}
+
+impl From<Role> for PodRole {
+    fn from(role: Role) -> PodRole {
+        match role {
+            Role::Servers => PodRole::Servers,
+            Role::Clients => PodRole::Clients,
+            Role::NodeAgents => PodRole::ClientAgents,
+        }
+    }
 }
 
 impl PodRole {

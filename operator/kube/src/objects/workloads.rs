@@ -12,7 +12,7 @@ use operator_api::k8s::types::{
 use operator_api::k8s::{set_label, variant};
 use operator_api::typed;
 use operator_plan::common_metadata;
-use operator_plan::pods::{Manifest, Template};
+use operator_plan::pods::{self, Manifest, Template};
 
 /// A StatefulSet or a DaemonSet.
 pub(crate) trait Workload: super::Object {
@@ -117,13 +117,18 @@ pub(crate) fn client_daemon(
     let role = PodRole::ClientAgents;
     let mut metadata = cluster.child_metadata(&names::client_agent(own_name(cluster)));
     let live = live.and_then(|set| Some((&set.metadata, set.template()?)));
+    let pods = cluster.spec.client_pods.as_ref();
+    let max_unavailable = pods
+        .and_then(|pods| pods.max_unavailable.clone())
+        .unwrap_or(IntOrString::Int(1));
+
     labelled_template(cluster, image, role, &mut metadata, live).map(|template| {
         let spec = typed! { DaemonSetSpec {
             selector: selector(cluster, role),
             template,
             update_strategy: DaemonSetUpdateStrategy {
                 type_: "RollingUpdate",
-                rolling_update: RollingUpdateDaemonSet { max_unavailable: IntOrString::Int(1) },
+                rolling_update: RollingUpdateDaemonSet { max_unavailable },
             },
             revision_history_limit: 1,
         }};
@@ -257,13 +262,19 @@ fn labelled_template(
 
     // Any edit of a template can make Kubernetes replace pods, so within a revision `relabel` chooses the moment.
     let same = live
-        .and_then(|(_, live)| live.metadata.as_ref())
-        .filter(|live| pod_status::revision(live) == label);
-    let common = same.map_or_else(
+        .map(|(_, live)| live)
+        .filter(|live| pod_status::template_revision(live) == label);
+    let common = same.and_then(|same| same.metadata.as_ref()).map_or_else(
         || cluster.spec.common_metadata.clone(),
         common_metadata::recorded,
     );
     common_metadata::add(template.metadata(), &common);
+
+    // A template from before release 0.7.0 gets the selector with its next revision: a new operator restarts nothing.
+    if same.is_none_or(pods::selects_os) {
+        pods::select_linux(&mut template);
+    }
+
     set_label(template.metadata(), names::REVISION, label);
     template
 }

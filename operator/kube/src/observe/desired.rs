@@ -4,6 +4,7 @@ use kube::ResourceExt as _;
 
 use crate::objects::{self, PodRole, Workload, mounted_files};
 use crate::revisions::Wanted;
+use crate::rollout::stored_record;
 use crate::snapshot::{KubeObjects, Snapshot};
 use crate::trial::Fallback;
 use crate::{Error, names, pod_status};
@@ -54,6 +55,7 @@ pub(super) fn wanted_revisions(snapshot: &Snapshot) -> Result<Vec<Wanted>, Error
             .filter(|pod| pod_status::revision(&pod.metadata) == revision)
             .find_map(|pod| mounted_files(pod.spec.as_ref()))
     };
+    let retry_suffix = retry_suffix(live);
     let wanted = |role, workload: &dyn Workload| Wanted {
         role,
         revision: workload.revision(),
@@ -62,7 +64,7 @@ pub(super) fn wanted_revisions(snapshot: &Snapshot) -> Result<Vec<Wanted>, Error
             .files()
             .or(mounted(&workload.revision()))
             .map(str::to_owned),
-        check: objects::check_hash(cluster, &image, role),
+        check: objects::check_hash(cluster, &image, role) + &retry_suffix,
     };
 
     let servers = objects::servers(cluster, &image, 0, live.servers.as_ref());
@@ -76,6 +78,17 @@ pub(super) fn wanted_revisions(snapshot: &Snapshot) -> Result<Vec<Wanted>, Error
         all.push(wanted(PodRole::ClientAgents, &daemon.typed));
     }
     Ok(all)
+}
+
+/// Distinguishes the check of each automatic retry from the earlier ones, so that it runs again.
+fn retry_suffix(live: &KubeObjects) -> String {
+    let sets = live.servers.iter().chain(&live.clients);
+    let records = sets.filter_map(stored_record);
+    let records = records.chain(live.daemon_set.as_ref().and_then(stored_record));
+    match records.map(|record| record.rollout.retries).sum() {
+        0_u32 => String::new(),
+        retries => format!("-{retries}"),
+    }
 }
 
 /// Labels of server pods that differ from the spec in the agent's resources alone.

@@ -58,7 +58,7 @@ fn with_set(servers: StatefulSet, pods: Vec<Pod>) -> KubeObjects {
 
 fn observe(cluster: &ConsulCluster, objects: &KubeObjects) -> Observed {
     let snapshot = fixtures::snapshot(cluster.clone(), objects.clone());
-    super::observe(&snapshot, None).unwrap().observed
+    super::observe(&snapshot).unwrap().observed
 }
 
 fn process(snapshot: &KubeObjects) -> Process {
@@ -302,15 +302,15 @@ fn a_server_that_ended_before_the_configuration_changed_is_outdated() {
     let failed: Pod = parse(failed);
     let running = pod(0, json!({"running": {"startedAt": "2026-11-23T11:50:00Z"}}));
     for (pod, changed, expected) in [
-        (&failed, "2026-11-23T11:49:59Z", "r0"),
-        (&failed, "2026-11-23T11:50:01Z", "r0-former"),
-        (&running, "2026-11-23T11:50:01Z", "r0"),
+        (&failed, "2026-11-23T11:49:59Z", false),
+        (&failed, "2026-11-23T11:50:01Z", true),
+        (&running, "2026-11-23T11:50:01Z", false),
     ] {
         let snapshot = KubeObjects {
             config_changed: Some(changed.parse().unwrap()),
             ..with_pods(vec![pod.clone()])
         };
-        assert_eq!(first_agent(&snapshot).revision, expected, "{changed}");
+        assert_eq!(first_agent(&snapshot).is_stale, expected, "{changed}");
     }
 }
 
@@ -336,7 +336,7 @@ fn agents_that_do_not_start_name_their_pod_and_get_a_changed_configuration() {
         let running = agents[node].running().unwrap();
         let expected = format!("ErrImagePull: because (pod {pod})");
         assert_eq!(running.start_problem, expected);
-        assert_eq!(running.revision, "r0-former");
+        assert!(running.is_stale);
     }
 }
 

@@ -83,7 +83,7 @@ fn federated_leader(snapshot: &Snapshot) -> Result<Option<Target>, Error> {
 
     let Observation {
         desired, observed, ..
-    } = observe(snapshot, None)?;
+    } = observe(snapshot)?;
     let leader = targets::leader(snapshot.targets.clone(), &desired, &observed);
     Ok(leader.map(|leader| Target {
         credentials: Arc::new(AgentCredentials {

@@ -96,13 +96,16 @@ fn a_pod_is_outdated_until_it_has_the_resources_of_its_label() {
             ..Running::default()
         };
         observe(&mut running, &pod, "new", &resizable, now());
-        (running.revision, running.resize)
+        (running.revision, running.is_stale, running.resize)
     };
     let accepted = "new 2026-11-23T11:59:00Z";
-    assert_eq!(observed("old", accepted, 2), ("new".to_owned(), None));
-    let (revision, resize) = observed("old", accepted, 1);
-    assert_eq!(revision, "old-resized");
+    assert_eq!(
+        observed("old", accepted, 2),
+        ("new".to_owned(), false, None)
+    );
+    let (revision, is_stale, resize) = observed("old", accepted, 1);
+    assert_eq!((revision.as_str(), is_stale), ("old", true));
     assert!(matches!(resize, Some(Resize::Pending(_))), "{resize:?}");
     let taken_back = observed("new", "old 2026-11-23T11:59:00Z", 2);
-    assert_eq!(taken_back, ("new-resized".to_owned(), Some(Resize::Due)));
+    assert_eq!(taken_back, ("new".to_owned(), true, Some(Resize::Due)));
 }

@@ -105,7 +105,7 @@ impl Kube {
     async fn look_at_daemons(&self, evidence: &mut Evidence) -> Vec<String> {
         let name = names::client_agent(&self.name);
         let rolled = match self.api::<DaemonSet>().get_opt(&name).await {
-            Ok(Some(set)) => pod_status::is_rolled_out(&set),
+            Ok(Some(set)) => self.objects.node_agents.are_rolled_out(&set),
             Ok(None) => true,
             Err(_) => false,
         };

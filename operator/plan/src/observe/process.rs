@@ -30,6 +30,10 @@ pub struct Running {
     /// Hash of the configuration that it was started with. Empty if it matches the spec.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub revision: String,
+    /// Whether it needs a restart even for that configuration: somebody has asked for one, or its resources, address or
+    /// files have changed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_stale: bool,
     /// Uptime in seconds.
     pub uptime_seconds: f64,
     /// Whether it was told to stop.
@@ -91,9 +95,9 @@ impl Start {
 }
 
 impl Running {
-    /// Whether it was started with another configuration than that with this hash.
+    /// Whether it needs a restart or a resize to have the configuration with this hash.
     pub fn is_outdated(&self, revision: &str) -> bool {
-        !self.revision.is_empty() && self.revision != revision
+        self.is_stale || (!self.revision.is_empty() && self.revision != revision)
     }
 
     /// What the platform reports about the agent or one of its sidecars.
@@ -136,7 +140,7 @@ pub struct Exited {
 }
 
 /// The end of a container or process that nobody has asked for.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Crash {
     /// Name of the container.

@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::cluster_state::{ClusterState, startable};
 use super::healthy::Healthy;
 use super::reconfigure::paused;
-use super::rollout::{self, Role};
+use super::rollout::{self, Role, State};
 use super::{Slot, Step, Waiting};
 use crate::observe::Answers;
 use operator_api::crd::PauseBefore;
@@ -66,34 +66,30 @@ fn is_of_other_cluster(answers: &Answers, cluster: Option<Uuid>) -> bool {
     !known.is_empty() && known.iter().all(|id| Some(*id) != cluster)
 }
 
-pub(super) fn outdated(state: &ClusterState<'_>, slot: &Slot) -> bool {
-    let agent = state.client(slot);
-    agent.is_outdated(&state.desired.client_revision)
-}
-
 /// Waits until every client is a member, then restarts those with an outdated configuration one at
 /// a time. Those that do not start come first: they may start with the current one.
 pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
-    if let Some(wait) = rollout::await_verdict(state, Role::Clients) {
+    if let Some(wait) = rollout::report::await_verdict(state, Role::Clients) {
         return Some(wait);
     }
 
-    // Turns go from the highest ordinal down.
-    let rollout = &state.observed.rollout;
     let slots = &state.desired.client_slots;
-    let mut outdated: Vec<_> = slots.iter().filter(|slot| outdated(state, slot)).collect();
-    if rollout.clients_on_trial {
-        outdated.reverse();
-    }
+    let is_outdated = |slot: &&Slot| state.is_outdated(Role::Clients, &slot.name);
+    let outdated: Vec<_> = slots.iter().filter(is_outdated).collect();
     let leader = state.leader();
     let is_broken = |slot: &&&Slot| {
         let agent = state.client(slot);
         let is_out = agent.answers.is_none() || !leader.answers.sees_alive(&slot.name);
-        (agent.stuck().is_some() || (is_out && rollout.abandoned.contains(&slot.name)))
+        (agent.stuck().is_some() || (is_out && state.is_abandoned(Role::Clients, &slot.name)))
             && !state.stopping(agent, slot)
     };
     if let Some(slot) = outdated.iter().find(is_broken) {
         return Some(Step::stop_client(slot));
+    }
+
+    // The client on which the change has failed may never respond.
+    if let State::Stuck(..) = state.rollouts.state(Role::Clients) {
+        return None;
     }
 
     for slot in slots {
@@ -120,10 +116,11 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     }
 
     let next = Step::stop_client(outdated.first()?);
-    if rollout.is_rolled_back(Role::Clients) {
+    if state.rollouts.is_rolled_back(Role::Clients) {
         return Some(next);
     }
-    let is_due =
-        state.observed.image_check.is_none() && !rollout.trials.contains_key(&Role::Servers);
-    is_due.then(|| paused(state, PauseBefore::Updating).unwrap_or(next))
+    if !state.rollouts.are_servers_updated() {
+        return None;
+    }
+    Some(paused(state, PauseBefore::Updating).unwrap_or(next))
 }

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use uuid::Uuid;
 
+use super::rollout::Rollouts;
 use super::{Desired, Launch, MAX_FAILED_STARTS, Slot, Waiting};
 use crate::observe::{
     Agent, Answers, BootstrapState, GossipMember, GossipStatus, Observed, Peer, Process, Raft,
@@ -19,6 +20,9 @@ static UNKNOWN_AGENT: Agent = Agent {
     crash: None,
     silence: String::new(),
 };
+
+/// Stands for the rollouts until the planner has advanced them.
+static NO_ROLLOUTS: Rollouts = Rollouts::NONE;
 
 /// The leader of the cluster.
 #[derive(Debug, Clone, Copy)]
@@ -61,6 +65,8 @@ pub struct ClusterState<'a> {
     pub cluster: Option<Uuid>,
     /// The leader, if a server of the cluster says that it leads.
     pub leader: Option<Leader<'a>>,
+    /// The target of each agent.
+    pub(super) rollouts: &'a Rollouts,
 }
 
 impl<'a> ClusterState<'a> {
@@ -71,6 +77,7 @@ impl<'a> ClusterState<'a> {
             observed,
             cluster: None,
             leader: None,
+            rollouts: &NO_ROLLOUTS,
         };
         state.cluster = state.our_cluster();
         state.leader = state.our_leader();

@@ -30,6 +30,7 @@ impl Stall {
             | Stall::ImageRefused { .. }
             | Stall::ConfigRefused { .. }
             | Stall::RolledBack(_)
+            | Stall::NotRolledBack { .. }
             | Stall::SnapshotFailed { .. }
             | Stall::Abandoned { .. }
             | Stall::Refused { .. }

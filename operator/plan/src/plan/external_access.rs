@@ -2,6 +2,7 @@
 
 use super::cluster_state::ClusterState;
 use super::reconfigure::outdated;
+use super::rollout::{Role, Target};
 use super::safety::{StopMode, may_stop};
 use super::{Slot, Step, Waiting};
 use crate::observe::{BootstrapState, Observed, SILENCE_MAX};
@@ -47,7 +48,7 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
                     && is_spared
             }
         };
-        is_due && !leads
+        is_due && !leads && !awaits_turn(state, slot)
     };
     // Also those that a scale-down has yet to remove, because they still vote.
     let slot = state.slots().iter().find(is_due);
@@ -62,6 +63,12 @@ fn is_lost(state: &ClusterState<'_>, slot: &Slot) -> bool {
     state.observed.addresses.lost.contains(&slot.name) && state.server(slot).answers.is_some()
 }
 
+/// Whether a restart would not help this server before its turn, because only the new template has another address.
+fn awaits_turn(state: &ClusterState<'_>, slot: &Slot) -> bool {
+    state.observed.addresses.outdated.contains(&slot.name)
+        && state.rollouts.target(Role::Servers, &slot.name) != Target::Change
+}
+
 /// A server with a lost address, the leader last, once another one has failed to catch up. Connections from before the
 /// loss keep such servers in their quorum, but one that has restarted cannot reach them, so none could ever be spared.
 fn unreachable<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
@@ -71,7 +78,8 @@ fn unreachable<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
             .is(|running| running.uptime() > SILENCE_MAX);
         had_time && state.stuck(slot).is_none() && !is_lost(state, slot) && !state.caught_up(slot)
     };
-    let lost = state.slots().iter().filter(|slot| is_lost(state, slot));
+    let lost = state.slots().iter();
+    let lost = lost.filter(|slot| is_lost(state, slot) && !awaits_turn(state, slot));
     let leads = |slot: &&Slot| state.leader.is_some_and(|leader| leader.slot == *slot);
     lost.min_by_key(leads)
         .filter(|_| state.slots().iter().any(is_cut_off))

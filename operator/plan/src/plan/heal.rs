@@ -2,7 +2,7 @@
 
 use super::cluster_state::{ClusterState, startable};
 use super::reconfigure::{outdated, report_abandoned};
-use super::rollout::check;
+use super::rollout::{check, report};
 use super::step::KeepReason;
 use super::{Slot, Stall, Step};
 use crate::observe::{Agent, Process, RaftData, SILENCE_MAX};
@@ -157,14 +157,12 @@ pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
         }
     }
     let stuck = |slot: &Slot| {
-        let mut error = state
+        let error = state
             .stuck(slot)
             .filter(|_| !outdated(state, slot))?
             .to_owned();
-        if state.observed.rollout.is_trying(&slot.name) {
-            let seconds = state.desired.update_policy.progress_deadline().as_secs();
-            error =
-                format!("{error}; the change is rolled back unless it starts within {seconds} s");
+        if let Some(step) = report::explain_stuck_server(state, &slot.name) {
+            return Some(step);
         }
         let agent = slot.name.clone();
         Some(Step::Stalled(Stall::Stuck { agent, error }))

@@ -99,7 +99,7 @@ impl<'a> Healthy<'a> {
     pub(super) fn replace(&self, slot: &Slot) -> Result<Step, Unsafe> {
         may_stop(self, slot, StopMode::Stop)?;
         // The last good revision needs no further proof.
-        if !self.observed.rollout.is_rolled_back(Role::Servers) {
+        if !self.rollouts.is_rolled_back(Role::Servers) {
             settled(self, slot)?;
         }
         Ok(Step::replace_server(slot))

@@ -52,7 +52,7 @@ pub(super) fn stay_hibernated(state: &ClusterState<'_>) -> Option<Step> {
 /// but none of them would start again.
 pub(super) fn begin(state: &Healthy<'_>) -> Option<Step> {
     // A failed change is reported instead, because the clients would wake with it.
-    if !state.desired.hibernate || state.observed.rollout.failure().is_some() {
+    if !state.desired.hibernate || state.rollouts.failure().is_some() {
         return None;
     }
     if let Some(step) = reload::reload_server(state) {

@@ -250,6 +250,8 @@ fn limit(step: &Step, progress_deadline: Duration) -> Option<Duration> {
         | Waiting::Copy { .. }
         | Waiting::ImageCheck(_)
         | Waiting::Trial { .. }
+        | Waiting::RollbackCheck(_)
+        | Waiting::Retry(_)
         | Waiting::ConfigCheck => None,
         Waiting::Snapshot { problem, .. } if problem.is_empty() => None,
         // Kubernetes has named a cause.

@@ -4,7 +4,7 @@
 use super::cluster_state::{ClusterState, Leader, startable};
 use super::healthy::Healthy;
 use super::hibernation::takes_changes;
-use super::rollout::Role;
+use super::rollout::{Role, Target};
 use super::safety::{StopMode, Unsafe, may_stop};
 use super::{Slot, Stall, Step, Waiting};
 use crate::observe::{Agent, Peer, RaftData, Resize, Running, SILENCE_MAX};
@@ -16,30 +16,15 @@ pub(super) fn paused(state: &ClusterState<'_>, kind: PauseBefore) -> Option<Step
 }
 
 pub(super) fn outdated(state: &ClusterState<'_>, slot: &Slot) -> bool {
-    state.server(slot).is_outdated(&state.desired.revision) && takes_changes(state)
-}
-
-/// Whether a server's trial has no verdict yet, so that no other one may get the change as a remedy.
-fn awaits_trial(state: &ClusterState<'_>) -> bool {
-    state.slots().iter().any(|slot| {
-        let agent = state.server(slot);
-        // Without a majority no revision becomes ready, and this one may be the remedy for the others.
-        let needs_others = agent.answers.is_some() && !state.majority_responds();
-        state.observed.rollout.is_trying(&slot.name)
-            && !outdated(state, slot)
-            && !needs_others
-            && agent.lost().is_none()
-    })
+    state.is_outdated(Role::Servers, &slot.name) && takes_changes(state)
 }
 
 /// The server that a reverted change keeps out of the cluster, although it runs.
 fn abandoned<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
-    let (rollout, wanted) = (&state.observed.rollout, state.desired.wanted());
-    wanted.iter().find(|slot| {
+    state.wanted().find(|slot| {
         let agent = state.server(slot);
         let had_time = agent.is(|running| running.uptime() > SILENCE_MAX && !running.stopping);
-        rollout.abandoned.contains(&slot.name)
-            && (!rollout.servers_on_trial || wanted.last() == Some(slot))
+        state.is_abandoned(Role::Servers, &slot.name)
             && outdated(state, slot)
             && had_time
             && agent.answers.is_some()
@@ -52,13 +37,10 @@ pub(super) fn replace_abandoned(state: &ClusterState<'_>) -> Option<Step> {
     let is_down = |slot: &&Slot| {
         let agent = state.server(slot);
         let waits = |running: &Running| running.start.is_down() && !running.stopping;
-        state.observed.rollout.abandoned.contains(&slot.name)
-            && agent.is_silent()
-            && agent.is(waits)
+        state.is_abandoned(Role::Servers, &slot.name) && agent.is_silent() && agent.is(waits)
     };
     if let Some(slot) = state.slots().iter().rfind(is_down)
         && state.observed.hibernation.is_none()
-        && !awaits_trial(state)
     {
         return Some(Step::replace_server(slot));
     }
@@ -86,33 +68,20 @@ pub(super) fn report_abandoned(state: &ClusterState<'_>) -> Option<Step> {
 /// can be reverted. A server that does not come up at all is in no quorum, so this needs no leader.
 pub(super) fn replace_stuck(state: &ClusterState<'_>) -> Option<Step> {
     let stuck = |slot: &&Slot| state.stuck(slot).is_some() && outdated(state, slot);
-    if awaits_trial(state) {
-        return None;
-    }
-    let mut stuck = state.slots().iter().filter(stuck);
-    let next = if state.observed.rollout.servers_on_trial {
-        stuck.next_back()
-    } else {
-        stuck.next()
-    };
-    if let Some(slot) = next {
+    if let Some(slot) = state.slots().iter().find(stuck) {
         return Some(Step::replace_server(slot));
     }
+
     let silent = |slot: &&Slot| {
         let agent = state.server(slot);
         let long = agent.is(|running| running.uptime() > SILENCE_MAX && !running.stopping);
         long && agent.answers.is_none() && agent.lost().is_none() && outdated(state, slot)
     };
     let slot = state.wanted().find(silent)?;
-    // Silence is no evidence against the former revision, so it gives no server its turn early.
-    let next = state.wanted().rfind(|slot| outdated(state, slot));
-    if state.observed.rollout.servers_on_trial && next != Some(slot) {
-        return None;
-    }
+
     // A single server that a withdrawn change has silenced cannot report that it leads.
-    let rollout = &state.observed.rollout;
-    let is_withdrawn =
-        rollout.abandoned.contains(&slot.name) || rollout.is_rolled_back(Role::Servers);
+    let is_withdrawn = state.is_abandoned(Role::Servers, &slot.name)
+        || state.rollouts.is_rolled_back(Role::Servers);
     let running = state.observed.servers.values().filter_map(Agent::running);
     let is_alone =
         state.desired.servers == 1 && running.count() == 1 && state.server(slot).has_state();
@@ -177,23 +146,22 @@ pub(super) fn scale_up(state: &Healthy<'_>) -> Option<Step> {
 /// Gives running servers changed resources, one at a time, in the order of [`roll`]. Nobody stops, so this
 /// depends on no quorum and no image. A server that cannot get them this way restarts in [`roll`].
 pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
-    if state.observed.rollout.is_rolled_back(Role::Servers) {
-        // Only the former template has the former resources.
+    if state.observed.resize_refused {
         return None;
     }
 
+    // Only the spec says which resources a revision has, so any other target needs a restart.
+    let is_due = |slot: &&Slot| {
+        outdated(state, slot) && state.rollouts.target(Role::Servers, &slot.name) == Target::Change
+    };
+    let due = state.wanted().rev().filter(is_due);
+    let resizes =
+        due.filter_map(|slot| Some((slot, state.server(slot).running()?.resize.as_ref()?)));
+
+    // A resize that has begun comes first, and the leader last.
     let leader = state.leader();
-    let progress = |slot: &Slot| state.server(slot).running()?.resize.as_ref();
-    let all = state.wanted().rev();
-    let all = all.filter(|slot| outdated(state, slot));
-    // In a trial, a server that has to restart holds up those after it, which would be refused the same resources.
-    let all =
-        all.take_while(|slot| progress(slot).is_some() || !state.observed.rollout.servers_on_trial);
-    let resizes = all.filter_map(|slot| Some((slot, progress(slot)?)));
-    let is_last = |slot| slot == leader.slot && !state.observed.rollout.servers_on_trial;
-    // A resize that has begun comes first.
     let (slot, resize) =
-        resizes.min_by_key(|(slot, resize)| (**resize == Resize::Due, is_last(*slot)))?;
+        resizes.min_by_key(|(slot, resize)| (**resize == Resize::Due, *slot == leader.slot))?;
     if let Some(wait) = paused(state, PauseBefore::Updating) {
         return Some(wait);
     }
@@ -207,32 +175,24 @@ pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
     })
 }
 
-/// Rolling update: followers from the highest ordinal down, the leader last, after a leadership
-/// transfer. In a trial the leader has its turn by its ordinal, too.
+/// Restarts a server that differs from its target. The leader transfers its leadership first.
+///
+/// While a change is being tried, only the server that has its turn differs. Several do after a rollback or a revert.
 pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
-    let rollout = &state.observed.rollout;
-    let is_rollback = rollout.is_rolled_back(Role::Servers);
+    let is_rollback = state.rollouts.is_rolled_back(Role::Servers);
     if state.observed.image_check.is_some() && !state.desired.hibernate && !is_rollback {
         // Every server would have to restart a second time for the image. Before a hibernation they
         // restart all the same. Otherwise all would wake with a configuration that none has tried.
         return None;
     }
 
-    // A server that counts as down uses up the disruption budget, so it comes first, even if it leads.
+    // A server that counts as down uses up the disruption budget, so it comes first, even if it leads. The server on
+    // which the change has failed comes next, and the leader last.
     let leader = state.leader();
-    let failed = rollout.failure().map(|failure| &failure.agent);
+    let failed = state.rollouts.failure().map(|failure| &failure.agent);
     let order = |slot: &&Slot| {
-        let agent = state.server(slot);
-        if rollout.servers_on_trial {
-            (!agent.is(Running::stays_unready), false, false)
-        } else {
-            let is_unready = agent.is(|running| running.unready);
-            (
-                !is_unready,
-                failed != Some(&slot.name),
-                *slot == leader.slot,
-            )
-        }
+        let is_ready = !state.server(slot).is(|running| running.unready);
+        (is_ready, failed != Some(&slot.name), *slot == leader.slot)
     };
     let all = state.wanted().rev();
     let slot = all.filter(|slot| outdated(state, slot)).min_by_key(order)?;

@@ -4,7 +4,6 @@
 use serde::Deserialize;
 
 use super::Step;
-use super::rollout::Role;
 use crate::observe::{ImageCheckState, Observed};
 
 /// Why a step cannot be carried out until somebody changes something.
@@ -34,27 +33,31 @@ pub enum RefusedObjects {
     Others,
 }
 
-/// Most steps that are planned from one observation: the first one, and one after each of the five
+/// Most steps that are planned from one observation: the first one, and one after each of the six
 /// kinds of refusal.
-pub const STEPS_PER_OBSERVATION_MAX: usize = 6;
+pub const STEPS_PER_OBSERVATION_MAX: usize = 7;
 
-/// The observation with what follows from the refusal of `step`; `None` if no other step can take
-/// its place.
+/// A new observation that includes the refusal of `step`. None if no other step can take its place.
 pub fn after_refusal(observed: &Observed, step: &Step, refusal: &Refusal) -> Option<Observed> {
     let mut next = observed.clone();
     match (step, refusal.objects) {
         (Step::StartClients(_) | Step::StopClient { .. }, Some(_)) => next.clients_refused = true,
         (Step::CheckImage { .. } | Step::CheckConfig { .. }, _) => {
-            next.image_check.as_mut()?.state = ImageCheckState::Refused(refusal.error.clone());
+            next.image_check.as_mut()?.state = ImageCheckState::Blocked(refusal.error.clone());
+        }
+        // A check that cannot run holds up no rollback.
+        (Step::CheckRollback { role }, Some(_)) => {
+            next.rollout.workloads.get_mut(role)?.rollback_check = None;
         }
         // What Kubernetes refuses for one server, it refuses for all. They restart instead.
-        (Step::Resize { .. }, Some(RefusedObjects::Others)) => next.forget_resizes(),
+        (Step::Resize { .. }, Some(RefusedObjects::Others)) => next.resize_refused = true,
         (Step::TransferLeader { .. }, _) if refusal.is_forbidden && !observed.transfer_refused => {
             next.transfer_refused = true
         }
         (Step::Reload { agents }, _) if refusal.is_agent_error => {
-            let trial = next.rollout.trials.get_mut(&Role::Servers)?;
-            if !trial.note_refusal(agents.first()?, &refusal.error) {
+            let errors = &mut next.rollout.reload_errors;
+            let known = errors.insert(agents.first()?.clone(), refusal.error.clone());
+            if known.is_some() {
                 return None;
             }
         }

@@ -2,8 +2,7 @@
 
 use super::cluster_state::ClusterState;
 use super::rollout::Role;
-use super::{Slot, Step, clients, reconfigure};
-use crate::observe::Agent;
+use super::{Slot, Step};
 
 /// Maximum number of clients that are told at once.
 const CLIENTS_MAX: usize = 10;
@@ -14,11 +13,8 @@ const CLIENTS_MAX: usize = 10;
 /// Agents that have to restart anyway load all settings then.
 pub(super) fn reload(state: &ClusterState<'_>) -> Option<Step> {
     reload_server(state).or_else(|| {
-        let clients = state.desired.client_slots.iter().filter(|slot| {
-            is_behind(state, state.client(slot), slot)
-                && !clients::outdated(state, slot)
-                && !state.observed.rollout.is_rolled_back(Role::Clients)
-        });
+        let clients = state.desired.client_slots.iter();
+        let clients = clients.filter(|slot| is_behind(state, Role::Clients, slot));
         let clients = clients.take(CLIENTS_MAX);
         let agents: Vec<String> = clients.map(|slot| slot.name.clone()).collect();
         (!agents.is_empty()).then_some(Step::Reload { agents })
@@ -36,45 +32,34 @@ pub(super) fn instead_of_waiting(state: &ClusterState<'_>, step: Step) -> Step {
 
 /// Takes the settings of a failed trial back. They may be why the cluster is not healthy.
 pub(super) fn roll_back(state: &ClusterState<'_>) -> Option<Step> {
-    reload_server(state).filter(|_| state.observed.rollout.is_rolled_back(Role::Servers))
-}
-
-/// Takes the settings of an earlier edit back from a server that awaits a new template.
-pub(super) fn withdraw(state: &ClusterState<'_>) -> Option<Step> {
-    let observed = state.observed;
-    let trial = observed.rollout.trials.get(&Role::Servers)?;
-    let good = trial.good.settings.as_ref()?;
-    let server = state.wanted().find(|slot| {
-        let agent = state.server(slot);
-        let answers = agent.answers.as_ref();
-        answers.is_some_and(|answers| answers.live_settings != *good)
-            && agent.has_template(&trial.good.template)
-            && !trial.has_reached(&slot.name)
-    })?;
-
-    let agents = vec![server.name.clone()];
-    (trial.changes_template() && !observed.holds_spec()).then_some(Step::Reload { agents })
+    if !state.rollouts.is_rolled_back(Role::Servers) {
+        return None;
+    }
+    reload_server(state)
 }
 
 /// As [`reload`], for the servers alone.
 pub(super) fn reload_server(state: &ClusterState<'_>) -> Option<Step> {
-    let mut servers = state.wanted().rev();
-    let server = servers.find(|slot| {
-        is_behind(state, state.server(slot), slot) && !reconfigure::outdated(state, slot)
-    })?;
+    let mut servers = state.slots().iter().rev();
+    let server = servers.find(|slot| is_behind(state, Role::Servers, slot))?;
     let agents = vec![server.name.clone()];
     Some(Step::Reload { agents })
 }
 
-/// Whether a running agent uses former settings, and its files have others. They do not until the
-/// servers are back from a hibernation.
-fn is_behind(state: &ClusterState<'_>, agent: &Agent, slot: &Slot) -> bool {
-    let answers = agent.answers.as_ref();
-    let differs = answers.is_some_and(|a| a.live_settings != state.desired.live_settings);
+/// Whether a running agent uses other settings than its files have. The files do not change until the servers are back
+/// from a hibernation.
+fn is_behind(state: &ClusterState<'_>, role: Role, slot: &Slot) -> bool {
+    let agent = match role {
+        Role::Servers => state.server(slot),
+        Role::Clients | Role::NodeAgents => state.client(slot),
+    };
+    let (Some(answers), Some(target)) = (&agent.answers, state.target_settings(role, &slot.name))
+    else {
+        return false;
+    };
+
     let runs = agent.running().is_some() && !state.stopping(agent, slot);
-    let reloadable = state.observed.rollout.reloadable.as_ref();
-    let has_files = reloadable.is_none_or(|agents| agents.contains(&slot.name));
-    differs && runs && has_files && state.observed.hibernation.is_none()
+    answers.live_settings != target && runs && state.observed.hibernation.is_none()
 }
 
 #[cfg(test)]
@@ -82,7 +67,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::observe::{Answers, Observed, Process, Running};
+    use crate::observe::{Agent, Answers, Observed, Process, Running};
     use crate::plan::Desired;
 
     fn desired() -> Desired {

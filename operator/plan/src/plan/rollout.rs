@@ -1,29 +1,30 @@
-//! Rule 22: every change is tried on one agent at a time, and a bad one is undone.
+//! Rules 19, 22 and 24: a change is checked, reaches one agent at a time, and is rolled back if an agent fails.
 //!
-//! ```text
-//! Checking --passed, or cannot run--> Trying --each agent works without a break--> done
-//!    | refused                          | a crash, a refusal, or the deadline
-//!    v                                  v
-//! Refused                             Failed: all agents return to the last good revision
-//! ```
-//!
-//! [`advance`] computes the next state of each role's [`Trial`], which the driver stores. The planner's stages then
-//! restart, resize or reload the agents that differ from the revision which the trial asks for.
+//! 1. [`health`] says how each agent is doing.
+//! 2. [`facts`] collects that, and the results of the [`check`]s, for one role.
+//! 3. [`machine`] computes the next state of that role's rollout, and the target revision of each agent.
+//! 4. The planner's stages restart, resize or reload agents that differ from their targets, and [`report`] explains a wait.
+//! 5. The driver stores the [`Record`] before it acts on the targets.
 
 pub mod check;
-mod member;
-mod trial;
+mod facts;
+pub mod health;
+pub mod machine;
+mod record;
+pub(super) mod report;
+mod targets;
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterState, Desired, Mode, Stall, Step, Waiting};
-use crate::observe::{Agent, Observed, Process, Running};
-pub use trial::{Failure, Retry, Trial};
+use super::{ClusterState, Mode};
+use crate::observe::{Agent, ImageCheckState};
+use machine::Facts;
+pub use machine::{Failure, Obstacle, State, Target, Verdict};
+pub use record::Record;
 
-/// Agents that share a template. A change reaches the roles in this order.
+/// Agents that share a template. A change reaches the servers first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Role {
@@ -53,154 +54,186 @@ pub struct Revision {
     pub settings: Option<String>,
 }
 
-/// What the platform knows about one role.
-#[derive(Debug, Clone, Default)]
+/// What a driver observes about a role whose agents get changes in turns.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Workload {
-    /// The revision with which an agent starts before its turn.
+    /// The last revision with which all agents have worked.
     pub good: Revision,
-    /// Hash of the latest template that has passed its check.
+    /// Hash of the template that the spec asks for, whether or not it has passed its check.
     pub wanted: String,
-    /// The stored trial.
-    pub trial: Option<Trial>,
-    /// Whether the role has agents to protect, and the user has not turned trials off.
-    pub is_guarded: bool,
-    /// Whether the good template could not be kept, or a new pod would lose the only copy of the data.
+    /// The stored rollout.
+    pub record: Option<Record>,
+    /// Whether the last good template could not be kept, or a new pod would lose the only copy of the data.
     pub is_irreversible: bool,
-    /// State of the pod that waits for the cause of a failure to go away.
-    pub probe: Option<Probe>,
-    /// Some of the changed node agents, by pod name.
+    /// The check of the last good template. None if it has passed, cannot run, or the platform has no checks.
+    pub rollback_check: Option<ImageCheckState>,
+    /// Some of the node agents that have a new template, by pod name. There may be thousands.
     pub sample: BTreeMap<String, Agent>,
     /// Whether some node agents lack the wanted template.
     pub is_updating: bool,
-    /// Whether some node agents are not ready.
-    pub is_degraded: bool,
 }
 
-/// Result of a pod that has the failed template, but runs no agent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Probe {
-    /// It is refused, or lacks a node, an image or a volume.
-    Blocked,
-    /// All of its containers were created.
-    Started,
+/// The rollouts of all roles, after they have been advanced by one observation.
+#[derive(Debug, Clone)]
+pub struct Rollouts {
+    roles: BTreeMap<Role, RoleRollout>,
+    /// Whether the spec has yet to pass its check.
+    is_unchecked: bool,
+    /// Whether every running server has the template of the spec.
+    have_servers_template: bool,
 }
 
-/// Advances the trial of each role into `observed.rollout`. After a failure, `desired` gets the last good revision.
-pub fn advance(
-    desired: &mut Desired,
-    observed: &mut Observed,
-    workloads: &BTreeMap<Role, Workload>,
-    now: Timestamp,
-) {
-    for (&role, workload) in workloads.iter().filter(|(_, workload)| workload.is_guarded) {
-        let state = ClusterState::new(desired, observed);
-        if let Some(trial) = trial::next(&state, role, workload, now) {
-            observed.rollout.trials.insert(role, trial);
-        }
-    }
-
-    // The order of the servers' and clients' restarts follows from these fields.
-    let rollout = &mut observed.rollout;
-    for (&role, workload) in workloads {
-        let is_rolled_back = rollout.is_rolled_back(role);
-        let trial = rollout.trials.get(&role);
-        let (revision, agents, on_trial) = match role {
-            Role::Servers => (
-                &mut desired.revision,
-                &observed.servers,
-                &mut rollout.servers_on_trial,
-            ),
-            Role::Clients => (
-                &mut desired.client_revision,
-                &observed.clients,
-                &mut rollout.clients_on_trial,
-            ),
-            Role::NodeAgents => continue,
-        };
-        *on_trial = !is_rolled_back && trial.is_some_and(Trial::changes_template);
-        if is_rolled_back {
-            revision.clone_from(&workload.good.template);
-        }
-
-        let abandoned = agents.iter().filter(|(_, agent)| {
-            agent.is_outdated(revision)
-                && !agent.has_template(revision)
-                && !agent.has_template(&workload.good.template)
-        });
-        rollout
-            .abandoned
-            .extend(abandoned.map(|(name, _)| name.clone()));
-    }
-
-    stage_settings(desired, observed, now);
+#[derive(Debug, Clone)]
+struct RoleRollout {
+    record: Record,
+    facts: Facts,
 }
 
-/// Decides which reloadable settings count, and which agents may have them.
-fn stage_settings(desired: &mut Desired, observed: &mut Observed, now: Timestamp) {
-    let trial = observed.rollout.trials.get(&Role::Servers);
-    let Some((trial, good)) = trial.and_then(|trial| Some((trial, trial.good.settings.as_ref()?)))
-    else {
-        observed.rollout.reloadable = observed.holds_spec().then(Vec::new);
-        return;
+impl Rollouts {
+    /// No role has a rollout.
+    pub const NONE: Rollouts = Rollouts {
+        roles: BTreeMap::new(),
+        is_unchecked: false,
+        have_servers_template: true,
     };
 
-    if !observed.rollout.is_rolled_back(Role::Servers) {
-        desired.live_settings = trial.target.settings.clone().unwrap_or_default();
-        observed.rollout.reloadable = Some(trial.turns.keys().cloned().collect());
-        return;
+    /// Advances the stored rollout of each role.
+    pub(super) fn advance(state: &ClusterState<'_>) -> Rollouts {
+        let (desired, observed) = (state.desired, state.observed);
+        let mut servers = observed.servers.values();
+        let mut rollouts = Rollouts {
+            roles: BTreeMap::new(),
+            is_unchecked: observed.image_check.is_some(),
+            have_servers_template: !servers.any(|server| server.is_outdated(&desired.revision)),
+        };
+
+        // The servers come first, because the other roles wait for them.
+        for (&role, workload) in &observed.rollout.workloads {
+            let is_checked = match role {
+                Role::Servers => !rollouts.is_unchecked,
+                Role::Clients | Role::NodeAgents => rollouts.are_servers_updated(),
+            };
+
+            let mut record = workload.record.clone().unwrap_or_default();
+            record.baseline.update(state, role, workload);
+            let facts = facts::collect(state, role, workload, &record.baseline, is_checked);
+            if !desired.paused {
+                record.advance(&facts);
+            }
+            rollouts.roles.insert(role, RoleRollout { record, facts });
+        }
+        rollouts
     }
 
-    desired.live_settings.clone_from(good);
-    observed.rollout.reloadable = Some(observed.servers.keys().cloned().collect());
-    // A server that the settings have silenced cannot be told to reload, so it restarts.
-    for (name, agent) in &mut observed.servers {
-        if let (Process::Running(running), None) = (&mut agent.process, &agent.answers)
-            && trial.turns.contains_key(name)
-            && running.uptime_seconds > now.duration_since(trial.since).as_secs_f64()
-        {
-            running.revision.push_str("-reloaded");
+    /// What the driver stores for this role. None if there is no rollout.
+    pub fn record(&self, role: Role) -> Option<&Record> {
+        let record = &self.roles.get(&role)?.record;
+        (record.rollout.state != State::Idle).then_some(record)
+    }
+
+    /// The state of this role's rollout.
+    pub fn state(&self, role: Role) -> &State {
+        static IDLE: State = State::Idle;
+        self.record(role)
+            .map_or(&IDLE, |record| &record.rollout.state)
+    }
+
+    /// The revision that this agent should have.
+    pub fn target(&self, role: Role, agent: &str) -> Target {
+        let Some(RoleRollout { record, facts }) = self.roles.get(&role) else {
+            return Target::Change;
+        };
+
+        let mut members = facts.members.iter();
+        match members.find(|member| member.name == agent) {
+            Some(member) => record.rollout.target(member, facts),
+            None if record.rollout.state == State::Idle => Target::Change,
+            None => Target::Good,
         }
     }
-}
 
-/// Whether all servers work with what the spec asks for, so that the node agents may follow.
-pub fn servers_are_updated(desired: &Desired, observed: &Observed) -> bool {
-    let mut servers = observed.servers.values().filter_map(Agent::running);
-    observed.image_check.is_none()
-        && !observed.rollout.trials.contains_key(&Role::Servers)
-        && servers.all(|running| !running.is_outdated(&desired.revision))
-}
+    /// The template that the role's workload should have, so that its agents can reach their targets.
+    pub fn workload_target(&self, role: Role) -> Target {
+        let Some(RoleRollout { record, facts }) = self.roles.get(&role) else {
+            return if self.holds_spec() {
+                Target::Current
+            } else {
+                Target::Change
+            };
+        };
 
-/// Waits while an agent of this role has the change and no verdict. No other agent gets it meanwhile.
-pub(super) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Option<Step> {
-    let (observed, desired) = (state.observed, state.desired);
-    let trial = observed.rollout.trials.get(&role)?;
-    if let Some(failure) = &trial.failure {
-        return failure
-            .is_irreversible
-            .then(|| Step::Stalled(Stall::RolledBack(failure.clone())));
+        let is_any_returning = facts.members.iter().any(|member| {
+            !facts.has_good_template(member) && record.rollout.target(member, facts) == Target::Good
+        });
+        match record.rollout.state {
+            State::Idle | State::Updating(_) if !self.holds_spec() => Target::Change,
+            State::Idle if !facts.changes_template() => Target::Good,
+            State::RollingBack(_) | State::Failed(_) => Target::Good,
+            State::Checking if is_any_returning => Target::Good,
+            _ => Target::Current,
+        }
     }
 
-    trial.open_turns().find_map(|name| {
-        let agent = observed.servers.get(name).or(observed.clients.get(name));
-        let running = agent.and_then(Agent::running);
-        // Such an agent has yet to be resized or restarted.
-        if running.is_some_and(|running| running.is_outdated(&trial.target.template)) {
+    /// Hashes of the last good revision, and of the change. None if the role gets changes without turns.
+    pub(super) fn revisions(&self, role: Role) -> Option<(&Revision, &machine::Change)> {
+        let facts = &self.roles.get(&role)?.facts;
+        Some((&facts.good, &facts.change))
+    }
+
+    /// Whether the agents of this role get changes in turns.
+    pub fn has_turns(&self, role: Role) -> bool {
+        self.roles.contains_key(&role)
+    }
+
+    /// Whether the spec asks for another template than the last good one of this role.
+    pub fn changes_template(&self, role: Role) -> bool {
+        let rollout = self.roles.get(&role);
+        rollout.is_some_and(|rollout| rollout.facts.changes_template())
+    }
+
+    /// Whether the spec is kept from all agents, because it has not passed its check or has failed on a server.
+    pub fn holds_spec(&self) -> bool {
+        let servers = self.state(Role::Servers);
+        self.is_unchecked || !matches!(servers, State::Idle | State::Updating(_))
+    }
+
+    /// Whether all servers work with what the spec asks for, so that the other roles may follow.
+    pub fn are_servers_updated(&self) -> bool {
+        !self.is_unchecked
+            && *self.state(Role::Servers) == State::Idle
+            && self.have_servers_template
+    }
+
+    /// Whether the agents of this role return to the last good revision, or have done so.
+    pub fn is_rolled_back(&self, role: Role) -> bool {
+        matches!(self.state(role), State::RollingBack(_) | State::Failed(_))
+    }
+
+    /// The failure of the first role that has one.
+    pub fn failure(&self) -> Option<&Failure> {
+        let mut roles = self.roles.keys();
+        roles.find_map(|role| self.state(*role).failure())
+    }
+
+    /// Whether agents of any role are getting a change.
+    pub fn is_updating(&self) -> bool {
+        let mut roles = self.roles.keys();
+        roles.any(|role| matches!(self.state(*role), State::Updating(_)))
+    }
+
+    /// Node names of the agents whose files may have the reloadable settings of the spec. None if all may.
+    pub fn agents_with_new_settings(&self) -> Option<Vec<&str>> {
+        if self.holds_spec() {
+            return Some(Vec::new());
+        }
+
+        let State::Updating(progress) = self.state(Role::Servers) else {
             return None;
-        }
-
-        let problem = running.and_then(Running::problem).unwrap_or_default();
-        Some(Step::Wait(Waiting::Trial {
-            agent: name.clone(),
-            seconds: trial.required(role, desired).as_secs(),
-            problem: problem.to_owned(),
-            deadline_seconds: desired.update_policy.progress_deadline().as_secs(),
-        }))
-    })
-}
-
-/// Reports a failed trial once its agents have the last good revision again.
-pub(super) fn report_failure(state: &ClusterState<'_>) -> Option<Step> {
-    let failure = state.observed.rollout.failure()?;
-    Some(Step::Stalled(Stall::RolledBack(failure.clone())))
+        };
+        let facts = &self.roles.get(&Role::Servers)?.facts;
+        facts.good.settings.as_ref()?;
+        let names = facts.members.iter().map(|member| member.name.as_str());
+        Some(names.filter(|name| progress.has_reached(name)).collect())
+    }
 }

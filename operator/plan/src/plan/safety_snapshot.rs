@@ -27,8 +27,7 @@ pub(super) fn take(state: &Healthy<'_>) -> Option<Step> {
 
 /// Whether the next step acts on a healthy server. The removal of one that is dead or silent is a repair.
 fn begins_change(state: &Healthy<'_>) -> bool {
-    let roll =
-        reconfigure::roll(state).filter(|_| !state.observed.rollout.is_rolled_back(Role::Servers));
+    let roll = reconfigure::roll(state).filter(|_| !state.rollouts.is_rolled_back(Role::Servers));
     let next = reconfigure::scale_down(state).or(roll);
     let acts = !matches!(
         next,

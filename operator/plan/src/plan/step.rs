@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::rollout::Failure;
+use super::rollout::{Failure, Obstacle, Role};
 use super::safety::Unsafe;
 use super::{FederationCheck, Slot};
 use operator_api::crd::PauseBefore;
@@ -181,7 +181,12 @@ pub enum Step {
         /// The image whose agent checks it.
         image: String,
     },
-    /// Stop a server without leaving, so that it restarts with the current configuration.
+    /// Check the last good revision before agents return to it.
+    CheckRollback {
+        /// The agents.
+        role: Role,
+    },
+    /// Stop a server without leaving, so that it restarts with its target revision.
     ReplaceServer {
         /// Node name.
         server: String,
@@ -342,6 +347,10 @@ pub enum Waiting {
         /// How long such a problem may last.
         deadline_seconds: u64,
     },
+    /// A change has failed, and the last good revision is being checked.
+    RollbackCheck(Failure),
+    /// A turn has ended without evidence against the change, which is tried again.
+    Retry(Failure),
     /// The servers match the spec, but gossip encryption, TLS or ACLs do not yet.
     Security,
     /// Agents of the DaemonSet do not match the spec yet, as the text says.
@@ -467,6 +476,13 @@ pub enum Stall {
     },
     /// A change has failed its trial.
     RolledBack(Failure),
+    /// A change has failed its trial, and the agents cannot return to the last good revision.
+    NotRolledBack {
+        /// The failure.
+        failure: Failure,
+        /// Why they cannot.
+        obstacle: Obstacle,
+    },
     /// The data of another cluster cannot be copied. It is tried again all the same.
     CopyFailed {
         /// URL of the other cluster.

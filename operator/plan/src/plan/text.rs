@@ -114,8 +114,11 @@ impl Display for Step {
             Step::CheckConfig { image } => {
                 write!(f, "check the new configuration with the agent of {image}")
             }
+            Step::CheckRollback { .. } => {
+                f.write_str("check the former revision before the rollback")
+            }
             Step::ReplaceServer { server } => {
-                write!(f, "restart {server} with the new configuration")
+                write!(f, "restart {server}")
             }
             Step::Resize { server } => {
                 write!(f, "resize {server} without a restart")

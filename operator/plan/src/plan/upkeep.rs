@@ -78,7 +78,8 @@ impl Upkeep<'_> {
             // The cluster may serve like this for months, but no server gets a new template.
             Step::Stalled(
                 Stall::ImageRefused { .. } | Stall::ConfigRefused { .. } | Stall::RolledBack(_),
-            ) => {
+            )
+            | Step::Wait(Waiting::Retry(_)) => {
                 vec![
                     self.revoke(),
                     self.secure_if_serving(Scope::WithoutRestarts),

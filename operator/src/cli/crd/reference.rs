@@ -188,7 +188,14 @@ fn items(schema: &JSONSchemaProps) -> Option<&JSONSchemaProps> {
 
 fn type_name(schema: &JSONSchemaProps) -> String {
     if schema.x_kubernetes_int_or_string == Some(true) {
-        return "quantity".to_owned();
+        // A quantity has no numeric range.
+        let has_range = schema.minimum.is_some();
+        return if has_range {
+            "integer or string"
+        } else {
+            "quantity"
+        }
+        .to_owned();
     }
     if let Some(item) = items(schema) {
         return format!("list of {}", type_name(item));

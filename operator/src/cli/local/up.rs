@@ -18,7 +18,7 @@ use operator_local::cluster_dir::ClusterDir;
 use operator_local::{Local, Tokens, address, process, program};
 use operator_plan::agent_config::{splits_gossip, web_interface};
 use operator_plan::observe::Observed;
-use operator_plan::plan::{ClusterState, Stall, Step, plan};
+use operator_plan::plan::{ClusterState, Plan, Stall, Step};
 
 /// Interval between observations while a change is in progress. Agents need 50 to 100 ms for most
 /// of them.
@@ -240,7 +240,8 @@ impl Up {
         let mut waiting_since = Instant::now();
         loop {
             let observed = self.local.observe().await?;
-            let step = plan(self.local.desired(), &observed);
+            let Plan { rollouts, step } = Plan::new(self.local.desired(), &observed);
+            self.local.set_rollouts(rollouts);
             let evidence = self.local.evidence();
             self.progress.evidence(&evidence);
             self.save_status(&observed, &step)?;

@@ -1,7 +1,8 @@
-//! A Job checks a change before any agent gets it. A check that cannot run leaves the decision to the trial.
+//! A Job checks a revision before any agent gets it. A check that cannot run leaves the decision to the trial.
 
 use agent_types::formats::Formats;
 
+use super::{Role, Target};
 use crate::observe::{CheckSubject, ImageCheckState};
 use crate::plan::{ClusterState, Stall, Step, Waiting};
 
@@ -23,9 +24,13 @@ pub enum CheckResult {
     Open,
     /// The agent runs, accepts the configuration, and understands these formats.
     Understands(Formats),
-    /// An agent with this change would not start.
+    /// The command of a Job without a report has succeeded.
+    Succeeded,
+    /// An agent with this revision would not start.
     Refused(String),
-    /// The pod does not get past this obstacle.
+    /// The pod lacks something that only this revision needs, and that may appear: a node, an image, a Secret.
+    Lacks(String),
+    /// The pod does not get past this obstacle, which may stop the pods of all revisions.
     Blocked(Obstacle, String),
     /// There will be no result, for a reason that has nothing to do with the change.
     Impossible(String),
@@ -62,8 +67,8 @@ impl CheckResult {
         )
     }
 
-    /// Compares a blocked check with its control: the same Job with the last good template. If that gets further, the
-    /// change is the cause, and would also stop an agent.
+    /// Compares a blocked check with its control: the same Job with the template that the agents have. If that gets
+    /// further, the checked revision is the cause, and would also stop an agent.
     pub fn compared_with(self, control: CheckResult) -> CheckResult {
         let Self::Blocked(obstacle, why) = self else {
             return self;
@@ -72,7 +77,11 @@ impl CheckResult {
             Self::Absent | Self::Open => control,
             Self::Blocked(other, _) if other <= obstacle => Self::Impossible(why),
             Self::Impossible(_) => Self::Impossible(why),
-            Self::Blocked(..) | Self::Understands(_) | Self::Refused(_) => Self::Refused(why),
+            Self::Blocked(..)
+            | Self::Understands(_)
+            | Self::Succeeded
+            | Self::Refused(_)
+            | Self::Lacks(_) => Self::Lacks(why),
         }
     }
 }
@@ -85,30 +94,41 @@ pub(crate) fn start(state: &ClusterState<'_>) -> Option<Step> {
     result(state).filter(|_| check.state == ImageCheckState::Due && !is_later)
 }
 
-/// Servers try a new configuration before they hibernate, so they wait for its check.
+/// Servers hibernate with one revision that all of them have run. So they wait for the check of a new configuration, and
+/// for that of an image which has interrupted a rollout.
 pub(crate) fn before_hibernation(state: &ClusterState<'_>) -> Option<Step> {
     let check = state.observed.image_check.as_ref()?;
-    result(state).filter(|_| state.desired.hibernate && check.subject == CheckSubject::Config)
+    let is_interrupted = state
+        .wanted()
+        .any(|slot| state.rollouts.target(Role::Servers, &slot.name) == Target::Current);
+    if state.desired.hibernate && (check.subject == CheckSubject::Config || is_interrupted) {
+        return result(state);
+    }
+    None
 }
 
 /// What servers and clients wait for until they may have the change. In a cluster that is about to
 /// hibernate the check of an image is still due. It starts if a server does not: another image may be the remedy.
 pub(crate) fn result(state: &ClusterState<'_>) -> Option<Step> {
-    use CheckSubject::{Config, Image};
     let check = state.observed.image_check.as_ref()?;
     let image = check.image.clone();
-    Some(match (&check.state, check.subject) {
-        (ImageCheckState::Due, Image) => Step::CheckImage { image },
-        (ImageCheckState::Due, Config) => Step::CheckConfig { image },
-        (ImageCheckState::Running, Image) => Step::Wait(Waiting::ImageCheck(image)),
-        (ImageCheckState::Running, Config) => Step::Wait(Waiting::ConfigCheck),
-        (ImageCheckState::Refused(error), Image) => Step::Stalled(Stall::ImageRefused {
-            image,
+    let refused = |error: &str| match check.subject {
+        CheckSubject::Image => Stall::ImageRefused {
+            image: check.image.clone(),
             current: check.current.clone(),
-            error: error.clone(),
-        }),
-        (ImageCheckState::Refused(error), Config) => Step::Stalled(Stall::ConfigRefused {
-            error: error.clone(),
-        }),
+            error: error.to_owned(),
+        },
+        CheckSubject::Config => Stall::ConfigRefused {
+            error: error.to_owned(),
+        },
+    };
+
+    Some(match (&check.state, check.subject) {
+        (ImageCheckState::Due, CheckSubject::Image) => Step::CheckImage { image },
+        (ImageCheckState::Due, CheckSubject::Config) => Step::CheckConfig { image },
+        (ImageCheckState::Running, CheckSubject::Image) => Step::Wait(Waiting::ImageCheck(image)),
+        (ImageCheckState::Running, CheckSubject::Config) => Step::Wait(Waiting::ConfigCheck),
+        (ImageCheckState::Blocked(error), _) => Step::blocked(refused(error)),
+        (ImageCheckState::Refused(error), _) => Step::Stalled(refused(error)),
     })
 }

@@ -67,6 +67,9 @@ pub fn explain(step: &Step) -> &'static str {
         Step::CheckConfig { .. } => {
             "no agent is stopped for a change with which it could not start"
         }
+        Step::CheckRollback { .. } => {
+            "no working agent is stopped for a revision that can no longer start"
+        }
         Step::ReplaceServer { .. } => {
             "it has an outdated configuration, and the others form a quorum of caught-up voters or cannot reach it"
         }
@@ -129,6 +132,10 @@ fn wait(waiting: &Waiting) -> &'static str {
         Waiting::Death(_) => "only failed members can be forced to leave",
         Waiting::Start { .. } | Waiting::Member(_) => "a client is ready once it is a member",
         Waiting::Trial { .. } => "a bad change must not reach a second agent",
+        Waiting::RollbackCheck(_) => {
+            "the agents keep what they have until the former revision is known to start"
+        }
+        Waiting::Retry(_) => "each attempt may keep an agent down, so the pauses between them grow",
         Waiting::ConfigCheck => "no agent gets a configuration before its check has passed",
         Waiting::Security | Waiting::NodeAgents(_) => {
             "the servers match the spec, but it asks for more"

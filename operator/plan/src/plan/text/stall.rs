@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use crate::plan::rollout::{Failure, Retry};
+use crate::plan::rollout::{Failure, Obstacle};
 use crate::plan::{KeepReason, RecoveryOffer, Stall, Step};
 use operator_api::crd::Remedy;
 use operator_api::names;
@@ -33,8 +33,7 @@ impl Stall {
             Stall::OtherCluster { .. } => "OtherCluster",
             Stall::UnknownVoter { .. } => "UnknownVoter",
             Stall::StartFails { .. } => "StartFails",
-            Stall::Stuck { .. } | Stall::Abandoned { .. } => "Stuck",
-            Stall::RolledBack(failure) if failure.is_irreversible => "Stuck",
+            Stall::Stuck { .. } | Stall::Abandoned { .. } | Stall::NotRolledBack { .. } => "Stuck",
             Stall::RolledBack(_) => "RolledBack",
             Stall::NodeLost { .. } => "NodeLost",
             Stall::Overdue { .. } | Stall::WithoutEffect { .. } => "Overdue",
@@ -164,6 +163,26 @@ fn duration(limit: Duration) -> String {
     }
 }
 
+/// What leads to another try of a failed change.
+pub(super) struct NextTry<'a>(pub &'a Failure);
+
+impl Display for NextTry<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self.0.retry_at {
+            Some(at) => write!(
+                f,
+                "the change is tried again automatically at {at:.0}; request an earlier try"
+            )?,
+            None => f.write_str("correct the spec, or request another try")?,
+        }
+        write!(
+            f,
+            " with `kubectl consulcluster retry` or a new value of the annotation {}",
+            names::RETRY
+        )
+    }
+}
+
 fn move_instead(from: &str, code: &str) -> String {
     format!(
         "if {from} is permanently gone and this resource replaces it, set that token to \"{code}\""
@@ -272,20 +291,23 @@ impl Display for Cause<'_> {
                  spec.updatePolicy.snapshotBeforeChange to false to continue without it"
             ),
             Stall::RolledBack(failure) => {
-                let outcome = match failure.retry {
-                    _ if failure.is_irreversible => {
-                        "it was stopped, but not rolled back, because the data is ephemeral or has a newer format, or the former template was too large to keep"
-                    }
-                    Retry::AfterProbe => {
-                        "it was rolled back, and is tried again automatically when such a pod can start"
-                    }
-                    Retry::Never | Retry::Undecided => "it was rolled back",
-                };
+                write!(f, "{failure}; it was rolled back; {}", NextTry(failure))
+            }
+            Stall::NotRolledBack { failure, obstacle } => {
                 write!(
                     f,
-                    "{failure}; {outcome}; correct the spec, or request another try with `kubectl consulcluster retry` or a new value of the annotation {}; until then, the cluster does not hibernate",
-                    names::RETRY
-                )
+                    "{failure}; it was stopped, but not rolled back, because "
+                )?;
+                match obstacle {
+                    Obstacle::Irreversible => f.write_str(
+                        "the data is ephemeral or has a newer format, or the former template was too large to keep",
+                    )?,
+                    Obstacle::CannotStart(cause) => write!(
+                        f,
+                        "the former revision cannot start: {cause}; the rollback follows when it can"
+                    )?,
+                }
+                write!(f, "; {}", NextTry(failure))
             }
             Stall::Stuck { agent, error } => write!(f, "{agent} does not start: {error}"),
             Stall::Abandoned { server } => write!(

@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use super::stall::NextTry;
 use crate::observe::Observed;
 use crate::plan::safety::Unsafe;
 use crate::plan::{FederationCheck, Waiting};
@@ -60,6 +61,8 @@ impl Waiting {
             | Waiting::Copy { .. }
             | Waiting::ImageCheck(_)
             | Waiting::Trial { .. }
+            | Waiting::RollbackCheck(_)
+            | Waiting::Retry(_)
             | Waiting::ConfigCheck => "see kubectl consulcluster status",
             Waiting::Security => "see status.security.message",
             Waiting::NodeAgents(_) => "inspect the pods of the DaemonSet with kubectl describe pod",
@@ -126,6 +129,15 @@ impl Display for Waiting {
                     "{agent} is not ready with the change, which is rolled back if that lasts for {deadline_seconds} s: {problem}"
                 ),
             },
+            Waiting::RollbackCheck(failure) => write!(
+                f,
+                "{failure}; the former revision is being checked before the rollback"
+            ),
+            Waiting::Retry(failure) => write!(
+                f,
+                "{failure}; the cause may be another one than the change; {}",
+                NextTry(failure)
+            ),
             Waiting::NodeAgents(what) => f.write_str(what),
             Waiting::Resize { server, reason } => {
                 write!(f, "{server} is not resized yet: {reason}")

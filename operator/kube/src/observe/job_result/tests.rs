@@ -66,12 +66,38 @@ fn a_refusal_is_in_the_words_of_the_agent_or_of_kubernetes() {
         (ended(0, ""), no_agent),
         (ended(0, "Hello from Docker!"), no_agent),
         (
-            json!({"state": {"waiting": {"reason": "ErrImagePull", "message": "no match for platform in manifest"}}}),
-            "ErrImagePull: no match for platform in manifest",
+            json!({"state": {"waiting": {"reason": "InvalidImageName"}}}),
+            "InvalidImageName",
         ),
     ] {
         assert_eq!(result(status), CheckResult::Refused(why.to_owned()));
     }
+}
+
+#[test]
+fn an_image_that_cannot_be_pulled_may_still_arrive() {
+    let waiting = json!({"state": {"waiting": {"reason": "ErrImagePull", "message": "503"}}});
+    let lacks = CheckResult::Lacks("ErrImagePull: 503".to_owned());
+    assert_eq!(result(waiting), lacks);
+}
+
+#[test]
+fn a_sidecar_can_start_if_only_its_command_is_missing() {
+    let with_sidecar = |state: Value| {
+        let container = |name: &str, state: Value| json!({"name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state});
+        let agent = container("agent", json!({"terminated": {"exitCode": 0}}));
+        let status = json!({"containerStatuses": [agent, container("shipper", state)]});
+        of_start(&pod(status, "2026-11-23T11:59:00Z"), now())
+    };
+    let waiting = |reason: &str| with_sidecar(json!({"waiting": {"reason": reason}}));
+
+    let containerd = json!({"terminated": {"exitCode": 128, "reason": "StartError"}});
+    assert_eq!(with_sidecar(containerd), CheckResult::Succeeded);
+    assert_eq!(waiting("RunContainerError"), CheckResult::Succeeded);
+    assert_eq!(waiting("CreateContainerError"), CheckResult::Succeeded);
+    assert_eq!(waiting("ContainerCreating"), CheckResult::Open);
+    let lacks = CheckResult::Lacks("container shipper: CreateContainerConfigError".to_owned());
+    assert_eq!(waiting("CreateContainerConfigError"), lacks);
 }
 
 #[test]

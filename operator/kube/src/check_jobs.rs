@@ -1,0 +1,104 @@
+//! Creates and deletes the Jobs of a rollout's checks.
+
+use k8s_openapi::api::batch::v1::Job;
+use kube::ResourceExt as _;
+use serde_json::json;
+
+use super::objects::{Kind, Object as _};
+use super::observe::check::skip_note;
+use super::{Error, Kube, names};
+use operator_backup::job_status;
+use operator_plan::plan::rollout::Role;
+use operator_plan::pods::Manifest;
+
+impl Kube {
+    /// Creates the Job that the spec's check needs next. If the API server refuses it, records that the check is over.
+    pub(super) async fn start_check(&mut self) -> Result<(), Error> {
+        let checks = &self.facts.checks;
+        let Some(wanted) = checks.revision.clone() else {
+            return Ok(());
+        };
+        let why = match self.create_first_job(&checks.of_spec.due).await {
+            Err(Error::Impossible(problem)) => problem.message,
+            other => return other,
+        };
+
+        if let Some(set) = &self.objects.servers {
+            let checked = format!("{} {}", self.objects.checked(), wanted.check);
+            let patch = json!({"metadata": {"annotations": {names::CHECKED: checked}}});
+            self.patch_set(set, patch).await?;
+        }
+        let note = skip_note("change", wanted.role, &why);
+        self.warnings.push(("CheckSkipped", note));
+        Ok(())
+    }
+
+    /// Creates the Job that the check before this role's rollback needs next.
+    pub(super) async fn start_rollback_check(&mut self, role: Role) -> Result<(), Error> {
+        let Some(jobs) = self.facts.checks.of_rollbacks.get(&role) else {
+            return Ok(());
+        };
+
+        let created = self.create_first_job(&jobs.due).await;
+        if let Err(Error::Impossible(problem)) = &created {
+            let note = skip_note("rollback", role.into(), &problem.message);
+            self.warnings.push(("CheckSkipped", note));
+        }
+        created
+    }
+
+    /// Creates the first of these Jobs that the API server accepts.
+    async fn create_first_job(&self, jobs: &[Manifest<Job>]) -> Result<(), Error> {
+        let mut result = Ok(());
+        for job in jobs {
+            result = self.create_job(job).await;
+            if !matches!(result, Err(Error::Impossible(_))) {
+                break;
+            }
+        }
+        result
+    }
+
+    /// A Job that has ended without a result is deleted instead, and the next reconcile creates it again.
+    async fn create_job(&self, job: &Manifest<Job>) -> Result<(), Error> {
+        let mut existing = self.objects.check_jobs.jobs.iter();
+        match existing.find(|found| found.name_any() == job.name()) {
+            Some(found) if job_status::is_finished(found) => {
+                self.delete_found(Kind::Job, &found.metadata).await
+            }
+            Some(_) => Ok(()),
+            None => self.create(job).await.map(drop),
+        }
+    }
+
+    /// Deletes the Jobs whose results no longer count. Their pods could take the place that a stopped server frees in a quota.
+    ///
+    /// # Errors
+    /// Transient API errors.
+    pub(super) async fn delete_unneeded_check_jobs(&self) -> Result<(), Error> {
+        let checks = &self.facts.checks;
+        let mut needed: Vec<_> = checks
+            .of_rollbacks
+            .values()
+            .flat_map(|jobs| &jobs.needed)
+            .collect();
+        let mut revisions = self.facts.wanted.iter();
+        if !revisions.all(|wanted| self.objects.is_checked(wanted)) {
+            needed.extend(&checks.of_spec.needed);
+        }
+
+        for job in &self.objects.check_jobs.jobs {
+            let name = job.name_any();
+            if needed.contains(&&name) {
+                continue;
+            }
+            match self.delete_own(Kind::Job, &name).await {
+                // Kubernetes deletes the Job after an hour, so this holds up no agent.
+                Err(error)
+                    if matches!(error, Error::Impossible(_)) || error.refusal().is_some() => {}
+                other => other?,
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,225 @@
+//! The pods of the DaemonSet, and which of them say something about a change. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use operator_plan::observe::Agent;
+
+use super::POD_GENERATION;
+use crate::objects::Workload as _;
+use crate::observe::running_agent;
+use crate::rollout::stored_record;
+use crate::{names, pod_status};
+
+/// Maximum number of pods in the sample of a trial, whose state is stored in an annotation.
+const SAMPLE_SIZE_MAX: usize = 20;
+
+/// Time in which a live kubelet acknowledges a pod that was bound to its node.
+const ACKNOWLEDGEMENT_SECONDS_MAX: f64 = 60.0;
+
+/// What was read about the pods of the DaemonSet.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NodeAgents {
+    /// Generation of the DaemonSet when the pods were read.
+    generation: Option<i64>,
+    /// Empty if the pods were not read, because the DaemonSet is at rest.
+    pub(super) pods: Vec<AgentPod>,
+    /// Why the DaemonSet cannot create the pods of a trial.
+    pub(super) refusal: Option<String>,
+}
+
+/// The summary of a pod.
+#[derive(Debug, Clone)]
+pub(super) struct AgentPod {
+    name: String,
+    /// The Kubernetes node that the pod is meant for.
+    pub node: String,
+    pub revision: String,
+    /// The label [`POD_GENERATION`].
+    pub template_generation: Option<String>,
+    pub is_terminating: bool,
+    pub state: State,
+    agent: Agent,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum State {
+    Ready,
+    /// The pod is starting, stopping or failing.
+    Unready,
+    /// The node has no room for the pod.
+    Unschedulable,
+    /// The node's kubelet no longer reports.
+    Lost,
+}
+
+impl AgentPod {
+    /// None for a deleted pod that has ended, which Kubernetes ignores too. Crashes count in the agent and in `sidecars`.
+    pub(super) fn new(pod: &Pod, sidecars: &[String], now: Timestamp) -> Option<Self> {
+        let is_terminating = pod.metadata.deletion_timestamp.is_some();
+        let phase = pod
+            .status
+            .as_ref()
+            .and_then(|status| status.phase.as_deref());
+        if is_terminating && matches!(phase, Some("Succeeded" | "Failed")) {
+            return None;
+        }
+
+        let running = pod_status::running(pod, now);
+        let state = if !running.lost.is_empty() || is_unacknowledged(pod, now) {
+            State::Lost
+        } else if is_unschedulable(pod) {
+            State::Unschedulable
+        } else if pod_status::is_ready(pod) {
+            State::Ready
+        } else {
+            State::Unready
+        };
+
+        let mut agent = running_agent(running);
+        agent.crash = pod_status::last_crash(pod, sidecars);
+        Some(AgentPod {
+            name: pod.name_any(),
+            node: target_node(pod).cloned().unwrap_or_default(),
+            revision: pod_status::revision(&pod.metadata),
+            template_generation: pod.labels().get(POD_GENERATION).cloned(),
+            is_terminating,
+            state,
+            agent,
+        })
+    }
+
+    /// Whether the pod is unavailable because its node is dead, or is one of `full_nodes`.
+    pub(super) fn is_excused(&self, full_nodes: &BTreeSet<&str>) -> bool {
+        match self.state {
+            State::Lost => true,
+            State::Unschedulable => full_nodes.contains(self.node.as_str()),
+            State::Ready | State::Unready => false,
+        }
+    }
+
+    /// Whether the pod has another revision, and can be replaced.
+    pub(super) fn is_outdated(&self, revision: &str) -> bool {
+        self.revision != revision && self.state != State::Lost
+    }
+}
+
+impl NodeAgents {
+    pub(super) fn new(set: &DaemonSet) -> Self {
+        NodeAgents {
+            generation: set.metadata.generation,
+            ..NodeAgents::default()
+        }
+    }
+
+    /// Whether the pods and the DaemonSet's status both belong to its latest spec.
+    pub(super) fn is_current(&self, set: &DaemonSet) -> bool {
+        self.generation == set.metadata.generation && is_processed(set)
+    }
+
+    /// Whether a pod on a live node may have another revision than the DaemonSet.
+    pub(crate) fn is_rolling(&self, set: &DaemonSet) -> bool {
+        let revision = set.revision();
+        !self.is_current(set) || self.pods.iter().any(|pod| pod.is_outdated(&revision))
+    }
+
+    /// Whether a node has no pod, or the status counts an unready pod that was not found.
+    pub(super) fn lacks_pods(&self, set: &DaemonSet) -> bool {
+        let status = set.status.clone().unwrap_or_default();
+        let unready = self.pods.iter().filter(|pod| pod.state != State::Ready);
+        let expected_unready = status.desired_number_scheduled - status.number_ready;
+
+        status.current_number_scheduled < status.desired_number_scheduled
+            || unready.count() < usize::try_from(expected_unready).unwrap_or(0)
+    }
+
+    /// Whether every node that can run an agent has a ready one with the DaemonSet's revision.
+    pub(crate) fn are_rolled_out(&self, set: &DaemonSet) -> bool {
+        let status = set.status.clone().unwrap_or_default();
+        let has_agents = status.number_ready > 0 || status.desired_number_scheduled == 0;
+
+        // Outside of a trial, no change is suspected of needing more room.
+        let is_on_trial = stored_record(set).is_some();
+        let full_nodes = recorded_full_nodes(set);
+        let is_done = |pod: &AgentPod| match pod.state {
+            State::Ready => true,
+            State::Unschedulable if !is_on_trial => true,
+            _ => pod.is_excused(&full_nodes),
+        };
+
+        has_agents
+            && !self.is_rolling(set)
+            && !self.lacks_pods(set)
+            && self.pods.iter().all(is_done)
+    }
+
+    /// Some pods by which this revision can be judged, by name. Those that are not ready or have crashed come first.
+    pub(super) fn sample(&self, set: &DaemonSet, revision: &str) -> BTreeMap<String, Agent> {
+        let full_nodes = recorded_full_nodes(set);
+        let mut pods: Vec<_> = self
+            .pods
+            .iter()
+            .filter(|pod| pod.revision == revision)
+            .filter(|pod| !pod.is_terminating && !pod.is_excused(&full_nodes))
+            .collect();
+        pods.sort_by_key(|pod| (pod.state == State::Ready, pod.agent.crash.is_none()));
+
+        pods.into_iter()
+            .take(SAMPLE_SIZE_MAX)
+            .map(|pod| (pod.name.clone(), pod.agent.clone()))
+            .collect()
+    }
+}
+
+/// Whether the DaemonSet controller has processed the latest spec.
+pub(super) fn is_processed(set: &DaemonSet) -> bool {
+    let status = set.status.as_ref();
+    status.is_some_and(|status| status.observed_generation >= set.metadata.generation)
+}
+
+/// The nodes in the annotation [`names::FULL_NODES`].
+pub(super) fn recorded_full_nodes(set: &DaemonSet) -> BTreeSet<&str> {
+    let note = set.annotations().get(names::FULL_NODES);
+    note.map_or("", String::as_str).split_whitespace().collect()
+}
+
+/// The DaemonSet controller names the node in an affinity, and leaves the binding to the scheduler.
+fn target_node(pod: &Pod) -> Option<&String> {
+    let spec = pod.spec.as_ref()?;
+    if let Some(node) = &spec.node_name {
+        return Some(node);
+    }
+
+    let affinity = spec.affinity.as_ref()?.node_affinity.as_ref()?;
+    let required = affinity
+        .required_during_scheduling_ignored_during_execution
+        .as_ref()?;
+    let fields = required
+        .node_selector_terms
+        .first()?
+        .match_fields
+        .as_ref()?;
+    let name = fields.iter().find(|field| field.key == "metadata.name")?;
+    name.values.as_ref()?.first()
+}
+
+fn is_unschedulable(pod: &Pod) -> bool {
+    let unscheduled = pod_status::condition(pod, "PodScheduled", "False");
+    unscheduled.is_some_and(|condition| condition.reason.as_deref() == Some("Unschedulable"))
+}
+
+/// A pod that tolerates every taint is also bound to a dead node.
+fn is_unacknowledged(pod: &Pod, now: Timestamp) -> bool {
+    let start_time = pod
+        .status
+        .as_ref()
+        .and_then(|status| status.start_time.as_ref());
+    let bound_at = pod_status::condition(pod, "PodScheduled", "True")
+        .and_then(|condition| condition.last_transition_time.as_ref());
+
+    start_time.is_none()
+        && bound_at.is_some_and(|at| pod_status::age_seconds(at, now) > ACKNOWLEDGEMENT_SECONDS_MAX)
+}

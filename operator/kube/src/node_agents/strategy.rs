@@ -1,0 +1,173 @@
+//! Adapts the DaemonSet's update strategy to its pods. Pure.
+//!
+//! - Pods on dead and full nodes count against `maxUnavailable`, so the limit is raised by their number. A change can
+//!   make a pod too large for its node, so only nodes that were full before the change count as full.
+//! - Kubernetes takes a pod for outdated if only `spec.commonMetadata` has changed. So the rolling update is paused
+//!   with `OnDelete`, until [`crate::relabel`] has marked the pods of the template's revision as updated.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::apps::v1::{DaemonSet, DaemonSetUpdateStrategy};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::ResourceExt as _;
+use operator_api::crd::percentage;
+use operator_api::k8s::annotate;
+
+use super::pods::{NodeAgents, State, is_processed, recorded_full_nodes};
+use crate::objects::Workload as _;
+use crate::trial::former_template;
+use crate::{names, pod_status};
+
+/// Annotation of a DaemonSet, which the API server increments with each change of the template.
+const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
+
+/// A pod counts as updated if this label equals [`TEMPLATE_GENERATION`]. The template's hash would do too, but only a
+/// ControllerRevision has it, which the operator may not read.
+pub(crate) const POD_GENERATION: &str = "pod-template-generation";
+
+/// Maximum size of [`names::FULL_NODES`]. All annotations share 256 KiB, and the former template needs most of that.
+const FULL_NODES_BYTES_MAX: usize = 32 << 10;
+
+/// The facts about pods on which the strategy depends. They can change while the DaemonSet does not.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Progress {
+    lost: usize,
+    unschedulable: usize,
+    is_rolling: bool,
+    needs_pause: bool,
+}
+
+impl Progress {
+    pub(crate) fn of(set: &DaemonSet, agents: &NodeAgents) -> Self {
+        let count = |state| agents.pods.iter().filter(|pod| pod.state == state).count();
+        Progress {
+            lost: count(State::Lost),
+            unschedulable: count(State::Unschedulable),
+            is_rolling: agents.is_rolling(set),
+            needs_pause: needs_pause(&set.revision(), set, agents),
+        }
+    }
+}
+
+/// Adapts `wanted`, which is to be applied over `live`.
+pub(super) fn adapt(wanted: &mut DaemonSet, live: &DaemonSet, agents: &NodeAgents) {
+    let revision = wanted.revision();
+    let full_nodes = full_nodes(&revision, live, agents);
+    if !full_nodes.is_empty() || live.annotations().contains_key(names::FULL_NODES) {
+        let nodes = Vec::from_iter(full_nodes.iter().copied());
+        annotate(&mut wanted.metadata, names::FULL_NODES, nodes.join(" "));
+    }
+
+    let spec = wanted.spec.get_or_insert_default();
+    let strategy = spec.update_strategy.get_or_insert_default();
+    if needs_pause(&revision, live, agents) {
+        strategy.type_ = Some("OnDelete".to_owned());
+    }
+
+    // Kubernetes replaces an outdated pod that is unavailable at once, and not every version counts it until then.
+    let skipped = agents
+        .pods
+        .iter()
+        .filter(|pod| pod.is_excused(&full_nodes))
+        .filter(|pod| pod.is_terminating || pod.revision == revision)
+        .count();
+    if skipped > 0 && agents.pods.iter().any(|pod| pod.is_outdated(&revision)) {
+        raise_max_unavailable(strategy, live, skipped);
+    }
+}
+
+/// Whether Kubernetes leaves outdated pods alone.
+pub(super) fn is_paused(set: &DaemonSet) -> bool {
+    let strategy = set
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.update_strategy.as_ref());
+    strategy.is_some_and(|strategy| strategy.type_.as_deref() == Some("OnDelete"))
+}
+
+/// The value of [`POD_GENERATION`] that the pods of the template's revision need. None unless the update is paused,
+/// so that `kubectl rollout restart` works.
+pub(crate) fn generation_label(set: &DaemonSet) -> Option<&String> {
+    if !is_paused(set) || !is_processed(set) {
+        return None;
+    }
+    set.annotations().get(TEMPLATE_GENERATION)
+}
+
+/// The nodes that were full before the DaemonSet got this revision.
+fn full_nodes<'a>(
+    revision: &str,
+    live: &'a DaemonSet,
+    agents: &'a NodeAgents,
+) -> BTreeSet<&'a str> {
+    let recorded = recorded_full_nodes(live);
+    let present = live.revision();
+
+    // One unproven template must not excuse the next. A rollback may start from it, because its target is proven.
+    let good = former_template(live).map(|former| pod_status::template_revision(&former));
+    let are_both_unproven = good.is_some_and(|good| good != present && good != revision);
+    if revision == present || are_both_unproven {
+        return recorded;
+    }
+
+    let mut nodes = BTreeSet::new();
+    let mut size_bytes = 0;
+    for pod in &agents.pods {
+        let node = pod.node.as_str();
+        let is_full = pod.state == State::Unschedulable
+            && (pod.revision == present || recorded.contains(node));
+        if is_full && size_bytes < FULL_NODES_BYTES_MAX {
+            size_bytes += node.len() + 1;
+            nodes.insert(node);
+        }
+    }
+    nodes
+}
+
+/// Whether Kubernetes might replace pods that have this revision already.
+fn needs_pause(revision: &str, live: &DaemonSet, agents: &NodeAgents) -> bool {
+    let kept: Vec<_> = agents
+        .pods
+        .iter()
+        .filter(|pod| pod.revision == revision)
+        .collect();
+    if revision != live.revision() {
+        // After a rollback or a revert, they may be from a template with other metadata.
+        return !kept.is_empty();
+    }
+    if !is_paused(live) {
+        return false;
+    }
+    if !agents.is_current(live) {
+        return true;
+    }
+
+    // The status proves that the controller has seen the labels. It does not tell whether misscheduled pods are updated.
+    let status = live.status.clone().unwrap_or_default();
+    let mut updated = status.updated_number_scheduled.unwrap_or(0);
+    let label = generation_label(live);
+    if kept
+        .iter()
+        .all(|pod| pod.template_generation.as_ref() == label)
+    {
+        updated += status.number_misscheduled;
+    }
+    usize::try_from(updated).unwrap_or(0) < kept.len()
+}
+
+fn raise_max_unavailable(strategy: &mut DaemonSetUpdateStrategy, live: &DaemonSet, skipped: usize) {
+    let nodes = live
+        .status
+        .as_ref()
+        .map_or(0, |status| status.desired_number_scheduled);
+    let rolling_update = strategy.rolling_update.get_or_insert_default();
+    let configured = match &rolling_update.max_unavailable {
+        Some(IntOrString::Int(pods)) => *pods,
+        // Rounded up, as Kubernetes does.
+        Some(IntOrString::String(text)) => (percentage(text).unwrap_or(0) * nodes + 99) / 100,
+        None => 1,
+    };
+
+    let skipped = i32::try_from(skipped).unwrap_or(0);
+    rolling_update.max_unavailable = Some(IntOrString::Int(configured.saturating_add(skipped)));
+}

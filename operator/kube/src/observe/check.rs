@@ -1,0 +1,275 @@
+//! Observes the [checks](operator_plan::plan::rollout::check) of a change, and of the last good revision before a rollback.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
+
+use super::bootstrap_state;
+use super::job_result::{self, mismatch};
+use crate::objects::{self, Object as _, PodRole};
+use crate::revisions::Wanted;
+use crate::snapshot::Snapshot;
+use crate::trial::good_template;
+use crate::{pod_status, relabel};
+use operator_plan::live_settings::Settings;
+use operator_plan::observe::{BootstrapState, CheckSubject, ImageCheck, ImageCheckState};
+use operator_plan::plan::Mode;
+use operator_plan::plan::rollout::Role;
+use operator_plan::plan::rollout::check::{CheckResult, CheckSize};
+use operator_plan::pods::Manifest;
+
+/// What the apply stage needs to know about the checks.
+#[derive(Debug, Default)]
+pub(crate) struct Checks {
+    /// The Jobs of the spec's check.
+    pub of_spec: Jobs,
+    /// The revision whose check is due or open.
+    pub revision: Option<Wanted>,
+    /// The Jobs of the checks before a rollback.
+    pub of_rollbacks: BTreeMap<Role, Jobs>,
+    /// A note for each check that cannot run.
+    pub skipped: Vec<String>,
+}
+
+/// The Jobs of one check.
+#[derive(Debug, Default)]
+pub(crate) struct Jobs {
+    /// Names of the Jobs whose results count.
+    pub needed: Vec<String>,
+    /// The Jobs to try next, in this order, until the API server accepts one.
+    pub due: Vec<Manifest<Job>>,
+}
+
+/// How the pod of a Job is read.
+type PodReader<'a> = &'a dyn Fn(&Pod) -> CheckResult;
+
+impl Jobs {
+    fn result(
+        &mut self,
+        snapshot: &Snapshot,
+        job: &Manifest<Job>,
+        read: PodReader<'_>,
+    ) -> CheckResult {
+        self.needed.push(job.name().to_owned());
+        job_result::of(snapshot, job.name(), read)
+    }
+
+    /// The result of the small Job, or if that cannot run, of one with the agents' resources. If the pod is blocked, a
+    /// control Job with the template `other` shows whether the checked revision is the cause.
+    fn run(
+        &mut self,
+        snapshot: &Snapshot,
+        job: impl Fn(CheckSize) -> Manifest<Job>,
+        read: PodReader<'_>,
+        other: &PodTemplateSpec,
+    ) -> (CheckResult, CheckSize) {
+        let small = job(CheckSize::Small);
+        let large = job(CheckSize::OfAgents);
+        let of_small = self.result(snapshot, &small, read);
+        let of_large = self.result(snapshot, &large, read);
+
+        let (result, size) = if of_small == CheckResult::Absent && of_large == CheckResult::Absent {
+            self.due = vec![small, large];
+            (CheckResult::Absent, CheckSize::Small)
+        } else if of_small.depends_on_size() {
+            self.due = vec![large];
+            (of_large, CheckSize::OfAgents)
+        } else {
+            (of_small, CheckSize::Small)
+        };
+        if !result.needs_control(size) {
+            return (result, size);
+        }
+
+        let control = objects::control_job(&snapshot.cluster, other, size);
+        let read = |pod: &Pod| job_result::of_command(pod, snapshot.now);
+        let of_control = self.result(snapshot, &control, &read);
+        self.due = vec![control];
+        (result.compared_with(of_control), size)
+    }
+
+    /// The result for changed DNS settings. None if they have not changed.
+    ///
+    /// No trial shows this: a restarted server knows its peers' addresses, but new agents and all Jobs need names.
+    fn run_dns(
+        &mut self,
+        snapshot: &Snapshot,
+        good: &PodTemplateSpec,
+        size: CheckSize,
+    ) -> Option<CheckResult> {
+        let [job, control] = objects::dns_jobs(&snapshot.cluster, good, size)?;
+        let read = |pod: &Pod| job_result::of_command(pod, snapshot.now);
+
+        let result = self.result(snapshot, &job, &read);
+        self.due = vec![job];
+        let CheckResult::Refused(why) = result else {
+            return Some(result);
+        };
+
+        let of_control = self.result(snapshot, &control, &read);
+        self.due = vec![control];
+        Some(match of_control {
+            CheckResult::Succeeded => CheckResult::Refused(format!(
+                "with spec.dnsPolicy and spec.dnsConfig, a pod cannot reach the cluster's Service: {why}"
+            )),
+            // The cluster may be down, and the change its remedy.
+            CheckResult::Refused(_) => CheckResult::Impossible(why),
+            other => other,
+        })
+    }
+}
+
+impl Checks {
+    /// The check of the spec. None if the agents may have what the spec asks for.
+    pub(super) fn observe_spec(
+        &mut self,
+        snapshot: &Snapshot,
+        revisions: &[Wanted],
+        image: &str,
+    ) -> Option<ImageCheck> {
+        let current = protected_image(snapshot)?;
+        let subject = if image == current {
+            CheckSubject::Config
+        } else {
+            CheckSubject::Image
+        };
+
+        // One role at a time, because a quota may have room for only one Job.
+        let state = revisions.iter().find_map(|wanted| {
+            let good = good_template_of(snapshot, wanted.role)?;
+            if !needs_check(snapshot, wanted, &good) {
+                return None;
+            }
+
+            self.revision = Some(wanted.clone());
+            let result = self.check_revision(snapshot, wanted.role, &good, image, subject);
+            self.state(result, wanted.role, "change")
+        })?;
+        Some(ImageCheck {
+            image: image.to_owned(),
+            current: current.to_owned(),
+            state,
+            subject,
+        })
+    }
+
+    fn check_revision(
+        &mut self,
+        snapshot: &Snapshot,
+        role: PodRole,
+        good: &PodTemplateSpec,
+        image: &str,
+        subject: CheckSubject,
+    ) -> CheckResult {
+        let cluster = &snapshot.cluster;
+        let job = |size| objects::check_job(cluster, image, role, size);
+        let read =
+            |pod: &Pod| job_result::of_validation(pod, &cluster.spec.init_containers, snapshot.now);
+        let (result, size) = self.of_spec.run(snapshot, job, &read, good);
+
+        let CheckResult::Understands(formats) = &result else {
+            return result;
+        };
+        if subject == CheckSubject::Image
+            && let Some(why) = mismatch(formats, &snapshot.answers)
+        {
+            return CheckResult::Refused(why);
+        }
+        if role != PodRole::Servers {
+            return result;
+        }
+        self.of_spec.run_dns(snapshot, good, size).unwrap_or(result)
+    }
+
+    /// The check of a role's `good` template, which its agents should get instead of the `failed` one.
+    pub(super) fn observe_rollback(
+        &mut self,
+        snapshot: &Snapshot,
+        role: Role,
+        good: &PodTemplateSpec,
+        failed: &PodTemplateSpec,
+    ) -> Option<ImageCheckState> {
+        let job = |size| objects::rollback_job(&snapshot.cluster, good, size);
+        let read = |pod: &Pod| job_result::of_start(pod, snapshot.now);
+        let jobs = self.of_rollbacks.entry(role).or_default();
+        let (result, _) = jobs.run(snapshot, job, &read, failed);
+        self.state(result, role.into(), "rollback")
+    }
+
+    /// None if the check has passed, or cannot run.
+    fn state(
+        &mut self,
+        result: CheckResult,
+        role: PodRole,
+        subject: &str,
+    ) -> Option<ImageCheckState> {
+        let with_role = |why: String| match role {
+            PodRole::FirstServer | PodRole::Servers => why,
+            PodRole::Clients | PodRole::ClientAgents => format!("for clients: {why}"),
+        };
+        match result {
+            CheckResult::Absent => Some(ImageCheckState::Due),
+            CheckResult::Open => Some(ImageCheckState::Running),
+            CheckResult::Lacks(why) => Some(ImageCheckState::Blocked(with_role(why))),
+            CheckResult::Refused(why) => Some(ImageCheckState::Refused(with_role(why))),
+            CheckResult::Understands(_) | CheckResult::Succeeded => None,
+            CheckResult::Blocked(_, why) | CheckResult::Impossible(why) => {
+                self.skipped.push(skip_note(subject, role, &why));
+                None
+            }
+        }
+    }
+}
+
+/// The note of the Event about a check that cannot run. `subject` is `change` or `rollback`.
+pub(crate) fn skip_note(subject: &str, role: PodRole, why: &str) -> String {
+    let role = role.role();
+    let why = operator_plan::problem::one_line(why);
+    format!("the {subject} of the {role} pods was not checked, and one pod tries it first: {why}")
+}
+
+/// The image that servers are started with, if changes are checked first. A cluster that is being formed has no servers
+/// to protect, and a hibernated one wakes with what it had.
+fn protected_image(snapshot: &Snapshot) -> Option<&str> {
+    let set = snapshot.objects.servers.as_ref()?;
+    let is_on = snapshot.cluster.spec.update_policy.check_image != Some(false);
+    let is_formed = matches!(bootstrap_state(&snapshot.cluster), BootstrapState::Done(_))
+        && !pod_status::has_bootstrap_template(set);
+    if !is_on || !is_formed || snapshot.objects.hibernation().is_some() {
+        return None;
+    }
+    pod_status::template_image(set)
+}
+
+/// The last good template of a role that has agents.
+fn good_template_of(snapshot: &Snapshot, role: PodRole) -> Option<PodTemplateSpec> {
+    let live = &snapshot.objects;
+    match role {
+        PodRole::FirstServer | PodRole::Servers => good_template(live.servers.as_ref()?),
+        PodRole::Clients if live.replicas(Mode::Client) == 0 => None,
+        PodRole::Clients => good_template(live.clients.as_ref()?),
+        PodRole::ClientAgents => good_template(live.daemon_set.as_ref()?),
+    }
+}
+
+/// Whether agents could lose something by a revision, because it has been neither checked nor in use.
+fn needs_check(snapshot: &Snapshot, wanted: &Wanted, good: &PodTemplateSpec) -> bool {
+    let objects = &snapshot.objects;
+    if objects.is_checked(wanted) {
+        return false;
+    }
+    if relabel::template_changes(&snapshot.cluster, good).is_some() {
+        return true;
+    }
+
+    let runs = |pod: &Pod| {
+        pod_status::is_ready(pod) && pod_status::revision(&pod.metadata) == wanted.revision
+    };
+    let is_template_in_use =
+        pod_status::template_revision(good) == wanted.revision || objects.pods.iter().any(runs);
+    let settings = Settings::of(&snapshot.cluster).live_hash();
+    let mut answers = snapshot.answers.values();
+    let are_settings_in_use = answers.any(|answers| answers.live_settings == settings);
+    !(is_template_in_use && are_settings_in_use)
+}

@@ -1,0 +1,190 @@
+//! Collects the [`Facts`] of one role from the observation.
+
+use std::time::Duration;
+
+use super::health::{Context, Health, Member, Presence};
+use super::machine::{Change, Check, Facts, Quorum};
+use super::record::Baseline;
+use super::{Role, Workload};
+use crate::observe::{Agent, ImageCheckState, Process, Resize, Start};
+use crate::plan::{ClusterState, Slot};
+
+/// Minimum time for which the first agent must work with a change. Most bad changes crash within seconds.
+const TRIAL_TIME_MIN: Duration = Duration::from_secs(15);
+
+/// The facts about a role.
+pub(super) fn collect(
+    state: &ClusterState<'_>,
+    role: Role,
+    workload: &Workload,
+    baseline: &Baseline,
+    is_checked: bool,
+) -> Facts {
+    let desired = state.desired;
+    let has_quorum = has_quorum(state);
+    let min_ready = desired.update_policy.min_ready();
+
+    let members = agents(state, role, workload).into_iter().map(|listed| {
+        let context = Context {
+            responds: listed.responds,
+            serves: listed.serves,
+            has_quorum,
+            is_any_server_unfit: state.responses().any(|answers| answers.not_ready.is_some()),
+            needs_ready_pod: !baseline.were_pods_unready,
+            unreachable: listed.unreachable,
+        };
+        member(state, workload, &listed, context)
+    });
+
+    Facts {
+        now: state.observed.now,
+        good: workload.good.clone(),
+        change: Change {
+            template: workload.wanted.clone(),
+            settings: desired.live_settings.clone(),
+            request: desired.retry.clone(),
+        },
+        is_checked,
+        rollback_check: match &workload.rollback_check {
+            None => Check::Passed,
+            Some(ImageCheckState::Due | ImageCheckState::Running) => Check::Pending,
+            Some(ImageCheckState::Blocked(cause) | ImageCheckState::Refused(cause)) => {
+                Check::Failed(cause.clone())
+            }
+        },
+        can_restore_template: !workload.is_irreversible && !baseline.has_newer_data,
+        members: members.collect(),
+        has_unlisted_outdated: workload.is_updating,
+        quorum: match role {
+            Role::Servers if has_quorum => Quorum::Present,
+            Role::Servers => Quorum::Missing,
+            Role::Clients | Role::NodeAgents => Quorum::NotNeeded,
+        },
+        first_trial_time: min_ready.max(TRIAL_TIME_MIN),
+        later_trial_time: match role {
+            Role::Servers => min_ready,
+            Role::Clients | Role::NodeAgents => Duration::ZERO,
+        },
+        deadline: desired.update_policy.progress_deadline(),
+    }
+}
+
+/// An agent of a role, and its place in the cluster.
+pub(super) struct Listed<'a> {
+    pub name: &'a str,
+    pub agent: &'a Agent,
+    pub responds: bool,
+    pub serves: bool,
+    pub unreachable: Option<&'static str>,
+}
+
+/// The agents of a role, by ordinal. Those that were started by hand have no revision, and are left out.
+pub(super) fn agents<'a>(
+    state: &ClusterState<'a>,
+    role: Role,
+    workload: &'a Workload,
+) -> Vec<Listed<'a>> {
+    let mut agents: Vec<_> = match role {
+        Role::Servers => {
+            let takes_part = |slot: &&Slot| {
+                state.server(slot).running().is_some() || state.desired.wanted().contains(slot)
+            };
+            let slots = state.slots().iter().filter(takes_part);
+            slots.map(|slot| server(state, slot)).collect()
+        }
+        Role::Clients => {
+            let slots = state.desired.client_slots.iter();
+            slots.map(|slot| client(state, slot)).collect()
+        }
+        Role::NodeAgents => {
+            let pods = workload.sample.iter();
+            pods.map(|(name, agent)| node_agent(name, agent)).collect()
+        }
+    };
+
+    agents.retain(|listed| !listed.agent.is(|running| running.revision.is_empty()));
+    agents
+}
+
+fn server<'a>(state: &ClusterState<'a>, slot: &'a Slot) -> Listed<'a> {
+    let agent = state.server(slot);
+    Listed {
+        name: &slot.name,
+        agent,
+        responds: agent.answers.is_some(),
+        serves: state.caught_up(slot),
+        unreachable: is_unreachable(state, slot)
+            .then_some("the other servers cannot reach the address that it advertises"),
+    }
+}
+
+fn client<'a>(state: &ClusterState<'a>, slot: &'a Slot) -> Listed<'a> {
+    let agent = state.client(slot);
+    let leader = state.leader;
+    let has_joined = leader.is_some_and(|leader| leader.answers.sees_alive(&slot.name));
+    Listed {
+        name: &slot.name,
+        agent,
+        responds: agent.answers.is_some(),
+        serves: agent.answers.is_some() && has_joined,
+        unreachable: None,
+    }
+}
+
+/// Node agents are too many to query, so their probes count.
+fn node_agent<'a>(name: &'a str, agent: &'a Agent) -> Listed<'a> {
+    let responds = agent.is(|running| running.start == Start::Complete);
+    Listed {
+        name,
+        agent,
+        responds,
+        serves: responds,
+        unreachable: None,
+    }
+}
+
+/// Whether a server needs the address of the spec to take part in the cluster.
+fn is_unreachable(state: &ClusterState<'_>, slot: &Slot) -> bool {
+    let addresses = &state.observed.addresses;
+    let is_cut_off = addresses.lost.contains(&slot.name) || !state.caught_up(slot);
+    state.server(slot).answers.is_some() && addresses.outdated.contains(&slot.name) && is_cut_off
+}
+
+/// Whether most servers respond, and can be reached by a server that has restarted.
+fn has_quorum(state: &ClusterState<'_>) -> bool {
+    let lost = state.observed.addresses.lost.len();
+    state.majority_responds() && 2 * lost < state.voters()
+}
+
+fn member(
+    state: &ClusterState<'_>,
+    workload: &Workload,
+    listed: &Listed<'_>,
+    context: Context<'_>,
+) -> Member {
+    let agent = listed.agent;
+    let template = match &agent.process {
+        Process::Running(running) if matches!(running.resize, Some(Resize::Pending(_))) => {
+            Some(&workload.wanted)
+        }
+        Process::Running(running) if running.is_stale => None,
+        Process::Running(running) => Some(&running.revision),
+        Process::Exited(exited) => Some(&exited.revision),
+        Process::Absent => Some(&workload.good.template),
+    };
+    let settings = match (&workload.good.settings, &agent.answers) {
+        (Some(_), Some(answers)) => Some(answers.live_settings.clone()),
+        _ => None,
+    };
+
+    let reload_errors = &state.observed.rollout.reload_errors;
+    Member {
+        name: listed.name.to_owned(),
+        template: template.cloned(),
+        settings,
+        health: Health::of(agent, context),
+        presence: Presence::of(agent, context),
+        crash: agent.crash.clone(),
+        reload_error: reload_errors.get(listed.name).cloned(),
+    }
+}

@@ -1,0 +1,371 @@
+//! The state machine of a rollout. Each role has one: the servers, the clients and the node agents.
+//!
+//! [`Rollout::advance`] computes the next state from [`Facts`]. The only output is the [`Target`] of each agent. The
+//! planner restarts, resizes or reloads an agent that differs from its target, as soon as that is safe.
+//!
+//! | state | condition | next state |
+//! | --- | --- | --- |
+//! | any | the spec asks for the last good revision | `Idle` |
+//! | any | the spec was edited, or the user asks for a retry | `Checking` |
+//! | any with a failure | the failure's time for a retry has come | `Checking` |
+//! | `Checking` | the change has passed its check | `Updating` |
+//! | `Updating` | every agent has passed its turn | `Idle` |
+//! | `Updating` | a turn has failed | `CheckingRollback` |
+//! | `CheckingRollback`, `Stuck` | the rollback would lose data, or the last good revision cannot start | `Stuck` |
+//! | `CheckingRollback`, `Stuck` | the last good revision has passed its check, or needs none | `RollingBack` |
+//! | `RollingBack` | every agent is back | `Failed` |
+//!
+//! A change that its check refuses stays in `Checking`, and goes on by itself if the cause goes away.
+//! [`progress`] describes the turns within `Updating`.
+
+#[cfg(test)]
+mod exploration;
+mod progress;
+mod turn;
+
+use std::time::Duration;
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::Revision;
+use super::health::{Member, Presence};
+use crate::observe::Crash;
+use progress::Outcome;
+pub use progress::Progress;
+
+/// Pause before the first automatic retry.
+const RETRY_PAUSE_MIN: SignedDuration = SignedDuration::from_mins(2);
+
+/// Longest pause between automatic retries.
+const RETRY_PAUSE_MAX: SignedDuration = SignedDuration::from_hours(4);
+
+/// Factor by which the pause grows. It is large, because each attempt may keep an agent down until the deadline.
+const RETRY_PAUSE_FACTOR: i32 = 4;
+
+/// The rollout of one change in one role.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Rollout {
+    /// The change that the state is about.
+    pub change: Change,
+    /// Number of automatic retries of this change so far.
+    pub retries: u32,
+    /// How far the rollout is.
+    pub state: State,
+}
+
+/// What the user asks for. Any difference makes it another change, which starts from the beginning.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Change {
+    /// Hash of everything that needs a restart or a resize.
+    pub template: String,
+    /// Hash of the settings that a running agent can reload.
+    pub settings: String,
+    /// The user's latest request for a retry.
+    pub request: String,
+}
+
+/// The states of a rollout.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum State {
+    /// There is no change, or every agent has passed.
+    #[default]
+    Idle,
+    /// No agent gets the change before it has passed its check.
+    Checking,
+    /// One agent after the other gets the change.
+    Updating(Progress),
+    /// The change has failed. The agents keep it until the last good revision has passed its check.
+    CheckingRollback(Failure),
+    /// The change has failed, and the agents return to the last good revision.
+    RollingBack(Failure),
+    /// The change has failed, and all agents have the last good revision.
+    Failed(Failure),
+    /// The change has failed, and cannot be rolled back. Every agent keeps what it has.
+    Stuck(Failure, Obstacle),
+}
+
+/// Why a turn has failed.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Failure {
+    /// Node name of the agent.
+    pub agent: String,
+    /// What happened.
+    pub cause: String,
+    /// The crash, if that is what happened.
+    pub crash: Option<Crash>,
+    /// What the failure says about the change.
+    pub verdict: Verdict,
+    /// When the turn failed.
+    pub at: Timestamp,
+    /// When the change is tried again automatically. None if the verdict is [`Verdict::Broken`].
+    pub retry_at: Option<Timestamp>,
+}
+
+/// What a failed turn says about the change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Verdict {
+    /// There is evidence against the change. The cluster is `Stalled` until a person edits the spec or asks for a retry.
+    Broken,
+    /// The deadline has passed without such evidence. The cluster is `Stalled` until the automatic retry.
+    Overdue,
+    /// The turn ended early without such evidence. The cluster is `Reconciling` until the automatic retry.
+    Postponed,
+}
+
+/// Why a change cannot be rolled back.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Obstacle {
+    /// See [`Facts::can_restore_template`].
+    Irreversible,
+    /// The last good revision has failed its check, for this reason.
+    CannotStart(String),
+}
+
+/// The revision that an agent should have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Target {
+    /// The last good revision.
+    Good,
+    /// The revision of the spec.
+    Change,
+    /// Whatever it has now.
+    Current,
+}
+
+/// Result of the check of the last good revision.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Check {
+    /// There is no result yet.
+    Pending,
+    /// The revision may be used. That includes a check that cannot run at all, which is reported.
+    Passed,
+    /// An agent with the revision would not start now, for this reason.
+    Failed(String),
+}
+
+/// Everything that the machine knows about one role, at one moment.
+#[derive(Debug, Clone)]
+pub struct Facts {
+    /// The time of the observation.
+    pub now: Timestamp,
+    /// The last revision with which all agents have worked.
+    pub good: Revision,
+    /// What the spec asks for.
+    pub change: Change,
+    /// Whether the change has passed its check. For clients and node agents, the servers must have it, too.
+    pub is_checked: bool,
+    /// The check of the last good revision.
+    pub rollback_check: Check,
+    /// False if the last good template is lost, or an agent would lose its data or could not read it with that template.
+    pub can_restore_template: bool,
+    /// The agents, from the lowest ordinal to the highest.
+    pub members: Vec<Member>,
+    /// Whether Kubernetes has yet to update agents that are not among the members. Only node agents have such.
+    pub has_unlisted_outdated: bool,
+    /// Whether the members are servers, and whether they have a quorum.
+    pub quorum: Quorum,
+    /// How long the first agent must work with the change.
+    pub first_trial_time: Duration,
+    /// How long each further agent must work with it.
+    pub later_trial_time: Duration,
+    /// How long an agent may take to begin working: `updatePolicy.progressDeadlineSeconds`.
+    pub deadline: Duration,
+}
+
+/// The quorum among the members of a role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Quorum {
+    /// The members are clients or node agents, which do not depend on each other.
+    NotNeeded,
+    /// Most servers respond.
+    Present,
+    /// Most servers do not respond, so none of them can become ready.
+    Missing,
+}
+
+impl Rollout {
+    /// Takes all transitions that the facts allow.
+    #[must_use]
+    pub fn advance(mut self, facts: &Facts) -> Rollout {
+        if !facts.changes_template() && !facts.changes_settings() {
+            return Rollout::default();
+        }
+
+        if self.change != facts.change {
+            self = Rollout {
+                change: facts.change.clone(),
+                retries: 0,
+                state: State::Checking,
+            };
+        }
+
+        let retry_at = self.state.failure().and_then(|failure| failure.retry_at);
+        if retry_at.is_some_and(|at| at <= facts.now) {
+            // Stop here, because `facts.is_checked` is still the result for the failed attempt.
+            return Rollout {
+                retries: self.retries + 1,
+                state: State::Checking,
+                ..self
+            };
+        }
+
+        loop {
+            let next = self.transition(facts);
+            if next == self.state {
+                return self;
+            }
+            self.state = next;
+        }
+    }
+
+    /// The state after one transition. It is the present state if none applies.
+    fn transition(&self, facts: &Facts) -> State {
+        match &self.state {
+            State::Checking if facts.is_checked => State::Updating(Progress::begin(facts)),
+            State::Updating(progress) => self.update(progress, facts),
+            State::CheckingRollback(failure) | State::Stuck(failure, _) => {
+                self.decide_rollback(failure, facts)
+            }
+            State::RollingBack(failure) if is_rolled_back(failure, facts) => {
+                State::Failed(failure.clone())
+            }
+            State::Idle | State::Checking | State::RollingBack(_) | State::Failed(_) => {
+                self.state.clone()
+            }
+        }
+    }
+
+    fn update(&self, progress: &Progress, facts: &Facts) -> State {
+        match progress.clone().advance(facts) {
+            Outcome::Open(progress) => State::Updating(progress),
+            Outcome::Complete => State::Idle,
+            Outcome::Failed(mut failure) => {
+                if failure.verdict != Verdict::Broken {
+                    failure.retry_at = facts.now.checked_add(self.retry_pause()).ok();
+                }
+                State::CheckingRollback(failure)
+            }
+        }
+    }
+
+    fn retry_pause(&self) -> SignedDuration {
+        let factor = RETRY_PAUSE_FACTOR.saturating_pow(self.retries);
+        RETRY_PAUSE_MIN.saturating_mul(factor).min(RETRY_PAUSE_MAX)
+    }
+
+    fn decide_rollback(&self, failure: &Failure, facts: &Facts) -> State {
+        let failure = failure.clone();
+
+        // Settings are taken back by a reload, which stops no agent and needs no check.
+        if !facts.changes_template() {
+            return State::RollingBack(failure);
+        }
+        if !facts.can_restore_template {
+            return State::Stuck(failure, Obstacle::Irreversible);
+        }
+
+        // The quorum cannot wait for a check. The failed server is down and has nothing to lose, and the planner stops
+        // no working server before that one is back.
+        let failed = facts.member(&failure.agent);
+        let is_urgent = failed
+            .is_some_and(|member| !member.responds() && facts.other_server_down(member).is_some());
+
+        match &facts.rollback_check {
+            Check::Passed => State::RollingBack(failure),
+            Check::Pending if is_urgent => State::RollingBack(failure),
+            Check::Pending => self.state.clone(),
+            Check::Failed(cause) => State::Stuck(failure, Obstacle::CannotStart(cause.clone())),
+        }
+    }
+
+    /// The revision that this agent should have.
+    pub fn target(&self, member: &Member, facts: &Facts) -> Target {
+        match &self.state {
+            State::Idle => Target::Change,
+            State::RollingBack(_) | State::Failed(_) => Target::Good,
+            State::Updating(progress) if progress.has_reached(&member.name) => Target::Change,
+
+            // In all remaining cases, an agent with the last good template keeps it, with the last good settings.
+            _ if facts.has_good_template(member) => Target::Good,
+            // An earlier edit keeps this agent from starting, and the check of the new edit may take long.
+            State::Checking if member.health.cannot_start() && facts.can_restore_template => {
+                Target::Good
+            }
+            State::Checking
+            | State::Updating(_)
+            | State::CheckingRollback(_)
+            | State::Stuck(..) => Target::Current,
+        }
+    }
+}
+
+/// Whether every agent has the last good revision, and the failed one responds again or no longer exists.
+fn is_rolled_back(failure: &Failure, facts: &Facts) -> bool {
+    let is_back = |member: &Member| facts.has_good_revision(member);
+    facts.members.iter().all(is_back) && facts.member(&failure.agent).is_none_or(Member::responds)
+}
+
+impl State {
+    /// The failure, in the states that follow one.
+    pub fn failure(&self) -> Option<&Failure> {
+        match self {
+            State::Idle | State::Checking | State::Updating(_) => None,
+            State::CheckingRollback(failure)
+            | State::RollingBack(failure)
+            | State::Failed(failure)
+            | State::Stuck(failure, _) => Some(failure),
+        }
+    }
+}
+
+impl Facts {
+    /// Whether the change needs a restart or a resize.
+    pub fn changes_template(&self) -> bool {
+        self.change.template != self.good.template
+    }
+
+    /// Whether the change has other reloadable settings, and the agents can get them one at a time.
+    pub fn changes_settings(&self) -> bool {
+        let good = self.good.settings.as_ref();
+        good.is_some_and(|good| *good != self.change.settings)
+    }
+
+    pub(super) fn member(&self, name: &str) -> Option<&Member> {
+        self.members.iter().find(|member| member.name == name)
+    }
+
+    /// Whether the agent has the template of the spec. If only the settings change, so has an unchanged agent.
+    fn has_new_template(&self, member: &Member) -> bool {
+        member.template.as_ref() == Some(&self.change.template)
+    }
+
+    pub(super) fn has_good_template(&self, member: &Member) -> bool {
+        member.template.as_ref() == Some(&self.good.template)
+    }
+
+    /// Whether the agent has the last good template, and reports no other settings than the last good ones.
+    fn has_good_revision(&self, member: &Member) -> bool {
+        let has_good_settings = member.settings.is_none() || member.settings == self.good.settings;
+        self.has_good_template(member) && has_good_settings
+    }
+
+    /// Whether the agent reports other settings than those of the spec.
+    fn lacks_new_settings(&self, member: &Member) -> bool {
+        let reported = member.settings.as_ref();
+        reported.is_some_and(|settings| *settings != self.change.settings)
+    }
+
+    /// A server besides this member that is down. Always None for clients and node agents.
+    fn other_server_down(&self, member: &Member) -> Option<&Member> {
+        if self.quorum == Quorum::NotNeeded {
+            return None;
+        }
+
+        let mut others = self.members.iter();
+        others.find(|other| other.name != member.name && other.presence == Presence::Down)
+    }
+}

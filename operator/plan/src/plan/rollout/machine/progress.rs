@@ -1,0 +1,241 @@
+//! The state `Updating`: which agent has its turn, and which agents have passed.
+//!
+//! At most one agent has a turn. [`Turn::judge`] decides how that turn ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use k8s_openapi::jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::turn::{Judgement, Purpose, Turn};
+use super::{Facts, Failure, Verdict};
+use crate::plan::rollout::health::{Health, Member, Presence};
+
+/// How far a change has come.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Progress {
+    /// The agents that have worked with the change for long enough.
+    passed: BTreeSet<String>,
+    /// The present turn.
+    turn: Option<Turn>,
+    /// For each agent, the time of its last crash that says nothing about the change.
+    excused_crashes: BTreeMap<String, Timestamp>,
+}
+
+/// Result of [`Progress::advance`].
+pub(super) enum Outcome {
+    Open(Progress),
+    Complete,
+    Failed(Failure),
+}
+
+impl Progress {
+    /// No agent has had a turn, and all crashes so far are excused.
+    pub(super) fn begin(facts: &Facts) -> Progress {
+        let mut progress = Progress::default();
+        for member in &facts.members {
+            progress.excuse_crash(member);
+        }
+        progress
+    }
+
+    /// The progress that an earlier release has stored.
+    pub(in crate::plan::rollout) fn resume(
+        passed: BTreeSet<String>,
+        excused_crashes: BTreeMap<String, Timestamp>,
+    ) -> Progress {
+        Progress {
+            passed,
+            turn: None,
+            excused_crashes,
+        }
+    }
+
+    /// The agent that has its turn.
+    pub fn agent(&self) -> Option<&str> {
+        Some(&self.turn.as_ref()?.agent)
+    }
+
+    /// Whether this agent has its turn, or has passed.
+    pub fn has_reached(&self, agent: &str) -> bool {
+        self.agent() == Some(agent) || self.passed.contains(agent)
+    }
+
+    /// Whether a crash at this time is already known to say nothing about the change.
+    pub fn is_excused(&self, crashed_at: Timestamp) -> bool {
+        self.excused_crashes.values().any(|at| *at == crashed_at)
+    }
+
+    /// How long the agent that has its turn must work without a break.
+    pub(in crate::plan::rollout) fn trial_time(&self, facts: &Facts) -> Duration {
+        if self.passed.is_empty() {
+            facts.first_trial_time
+        } else {
+            facts.later_trial_time
+        }
+    }
+
+    /// Looks for a crash, judges the present turn, and begins the next turn if there is none.
+    pub(super) fn advance(mut self, facts: &Facts) -> Outcome {
+        self.follow_members(facts);
+
+        let mut members = facts.members.iter();
+        if let Some(failure) = members.find_map(|member| self.judge_crash(member, facts)) {
+            return Outcome::Failed(failure);
+        }
+
+        if let Some(turn) = self.turn.take()
+            && let Some(member) = facts.member(&turn.agent)
+        {
+            match turn.judge(member, self.trial_time(facts), facts) {
+                Judgement::Open(turn) => {
+                    self.turn = Some(turn);
+                    return Outcome::Open(self);
+                }
+                Judgement::Failed(failure) => return Outcome::Failed(failure),
+                Judgement::Passed => {
+                    self.passed.insert(member.name.clone());
+                }
+                Judgement::NotBegun => {}
+            }
+        }
+
+        if let Some(member) = self.next_member(facts) {
+            self.passed.remove(&member.name);
+            self.turn = Some(Turn::offer(member, facts));
+            return Outcome::Open(self);
+        }
+
+        if self.is_complete(facts) {
+            Outcome::Complete
+        } else {
+            Outcome::Open(self)
+        }
+    }
+
+    /// Forgets agents that are gone or have lost the new template, and excuses crashes that the change did not cause.
+    fn follow_members(&mut self, facts: &Facts) {
+        self.passed.retain(|name| {
+            let member = facts.member(name);
+            member.is_some_and(|member| facts.has_new_template(member))
+        });
+        self.excused_crashes
+            .retain(|name, _| facts.member(name).is_some());
+
+        for member in &facts.members {
+            if !self.is_exposed(member, facts) || member.sidecar_waits_for_agent() {
+                self.excuse_crash(member);
+            }
+        }
+    }
+
+    /// Whether the change can be the cause of this agent's crash.
+    fn is_exposed(&self, member: &Member, facts: &Facts) -> bool {
+        if facts.changes_template() {
+            return facts.has_new_template(member);
+        }
+
+        // An agent that was crashing before its turn goes on crashing until the kubelet has updated its files.
+        self.has_reached(&member.name) && !self.is_remedy_for(member)
+    }
+
+    fn is_remedy_for(&self, member: &Member) -> bool {
+        let turn = self.turn.as_ref();
+        turn.is_some_and(|turn| turn.agent == member.name && turn.purpose == Purpose::Remedy)
+    }
+
+    fn excuse_crash(&mut self, member: &Member) {
+        if let Some(crash) = &member.crash {
+            self.excused_crashes.insert(member.name.clone(), crash.at);
+        }
+    }
+
+    /// One crash that is not excused fails the change, also after the agent has passed.
+    fn judge_crash(&self, member: &Member, facts: &Facts) -> Option<Failure> {
+        let crash = member.crash.as_ref()?;
+        let excused_until = self.excused_crashes.get(&member.name);
+        if excused_until.is_some_and(|until| crash.at <= *until) {
+            return None;
+        }
+
+        let verdict = if self.is_remedy_for(member) {
+            Verdict::Postponed
+        } else {
+            Verdict::Broken
+        };
+        Some(Failure {
+            agent: member.name.clone(),
+            cause: crash.cause.clone(),
+            crash: Some(crash.clone()),
+            verdict,
+            at: facts.now,
+            retry_at: None,
+        })
+    }
+
+    /// The agent that gets the next turn: the most urgent one, and among equals the one with the highest ordinal.
+    fn next_member<'a>(&self, facts: &'a Facts) -> Option<&'a Member> {
+        let due = facts.members.iter();
+        let due = due.filter(|member| self.needs_turn(member, facts));
+        due.max_by_key(|member| Urgency::of(member, facts))
+    }
+
+    fn needs_turn(&self, member: &Member, facts: &Facts) -> bool {
+        if self.passed.contains(&member.name) {
+            // The change may have a late effect.
+            return matches!(member.health, Health::Unready(_));
+        }
+
+        let needs_only_reload = !facts.changes_template() && facts.has_new_template(member);
+        if !needs_only_reload {
+            return true;
+        }
+
+        // A reload needs an agent that responds. If no agent responds, the former settings may be the cause.
+        let is_everyone_silent = !facts.members.iter().any(Member::responds);
+        member.responds() || (is_everyone_silent && member.health.cannot_start())
+    }
+
+    /// Whether the rollout is over, given that no agent needs a turn.
+    fn is_complete(&self, facts: &Facts) -> bool {
+        // An agent that has missed its reload reads the new settings when it starts, but they must have been tried.
+        let was_tried = !self.passed.is_empty() || facts.members.is_empty();
+        was_tried && !facts.has_unlisted_outdated
+    }
+}
+
+/// The order of turns, from the last to the first. It keeps the number of agents that are down or unproven at one.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Urgency {
+    /// Its pod cannot be replaced now.
+    Lost,
+    /// It has the last good revision.
+    Unchanged,
+    /// It has the revision of an earlier edit.
+    EarlierEdit,
+    /// It cannot start, or serves in an unready pod. No other agent can be stopped now, and the change may be the remedy.
+    Impaired,
+    /// It has the new template already, for example because of a retry.
+    Unproven,
+}
+
+impl Urgency {
+    fn of(member: &Member, facts: &Facts) -> Urgency {
+        let serves_unready =
+            matches!(member.health, Health::Unready(_)) && member.presence == Presence::Serving;
+
+        if member.health == Health::Lost {
+            Urgency::Lost
+        } else if facts.changes_template() && facts.has_new_template(member) {
+            Urgency::Unproven
+        } else if member.health.cannot_start() || serves_unready {
+            Urgency::Impaired
+        } else if facts.has_good_revision(member) {
+            Urgency::Unchanged
+        } else {
+            Urgency::EarlierEdit
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! One agent's turn, from the moment at which its target becomes the change until it passes or fails.
+//!
+//! A crash ends a turn, too. [`super::progress`] handles that, because it also applies to agents that have passed.
+
+use std::time::Duration;
+
+use k8s_openapi::jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{Facts, Failure, Quorum, Verdict};
+use crate::plan::rollout::health::{Health, Member};
+
+/// Time in which Kubernetes usually creates a pod and starts its containers.
+const CREATION_TIME: Duration = Duration::from_secs(10);
+
+/// Time for which an agent must refuse a reload. Until the kubelet has updated its files, it may refuse older settings.
+const REFUSAL_TIME: Duration = Duration::from_secs(60);
+
+/// The turn of one agent.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Turn {
+    /// Node name.
+    pub agent: String,
+    pub purpose: Purpose,
+    /// The time that counts towards the deadline.
+    clock: Stopwatch,
+    /// Since when each observation has found the agent working with the change.
+    working_since: Option<Timestamp>,
+    /// Since when the agent refuses to reload, and its answer.
+    refusal: Option<(Timestamp, String)>,
+}
+
+/// What a turn can show.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum Purpose {
+    /// The agent was working with the last good revision, or had the change already. A failure is due to the change.
+    Trial,
+    /// The agent was not working, or had the revision of an earlier edit. A failure may have that older cause.
+    Remedy,
+}
+
+/// Result of [`Turn::judge`].
+pub(super) enum Judgement {
+    /// The agent has not been touched, so the turn may go to a more urgent agent.
+    NotBegun,
+    Open(Turn),
+    Passed,
+    Failed(Failure),
+}
+
+impl Turn {
+    /// A new turn for this agent.
+    pub(super) fn offer(member: &Member, facts: &Facts) -> Turn {
+        let is_working = matches!(member.health, Health::Working(_));
+        let has_change = facts.has_new_template(member)
+            && !facts.lacks_new_settings(member)
+            && (facts.changes_template() || member.responds());
+        let purpose = if has_change || (is_working && facts.has_good_revision(member)) {
+            Purpose::Trial
+        } else {
+            Purpose::Remedy
+        };
+
+        Turn {
+            agent: member.name.clone(),
+            purpose,
+            clock: Stopwatch::default(),
+            working_since: None,
+            refusal: None,
+        }
+    }
+
+    /// Decides whether the turn goes on. The agent passes after `trial_time` of work without a break.
+    pub(super) fn judge(
+        mut self,
+        member: &Member,
+        trial_time: Duration,
+        facts: &Facts,
+    ) -> Judgement {
+        if !facts.has_new_template(member) {
+            // An agent that is stopping or being created may be about to get the change.
+            return match member.health {
+                Health::Starting | Health::Pending(_) => Judgement::Open(self),
+                _ => Judgement::NotBegun,
+            };
+        }
+
+        let awaits_reload = facts.lacks_new_settings(member);
+        self.observe(member, awaits_reload, facts.now);
+
+        if let Some((since, error)) = &self.refusal
+            && age(*since, facts.now) >= REFUSAL_TIME
+        {
+            return self.fail(error.clone(), self.verdict_on_evidence(), facts);
+        }
+
+        let elapsed = self.clock.elapsed(facts.now);
+        match &member.health {
+            Health::Working(unbroken) => {
+                // The platform also knows of breaks between two observations.
+                let observed = self.working_since.map(|since| age(since, facts.now));
+                if observed.is_some_and(|observed| observed.min(*unbroken) >= trial_time) {
+                    return Judgement::Passed;
+                }
+            }
+            Health::Starting => {
+                // This server has started, and can only work once a server that cannot start has got the change, too.
+                let lacks_only_quorum =
+                    facts.quorum == Quorum::Missing && member.responds() && !awaits_reload;
+                let mut members = facts.members.iter();
+                if lacks_only_quorum && members.any(|other| other.health.cannot_start()) {
+                    return Judgement::Passed;
+                }
+            }
+            Health::Lost => {}
+            Health::Pending(cause) | Health::Blocked(cause) => {
+                if elapsed >= facts.deadline {
+                    return self.fail(missed_deadline(cause, facts), Verdict::Overdue, facts);
+                }
+
+                // With the last good revision, this server could take the place of the failed one in the quorum.
+                if let Some(other) = facts.other_server_down(member)
+                    && self.purpose == Purpose::Trial
+                    && elapsed >= CREATION_TIME
+                    && !member.responds()
+                {
+                    let cause = format!("it had not started when {} failed: {cause}", other.name);
+                    return self.fail(cause, Verdict::Postponed, facts);
+                }
+            }
+            Health::Unready(cause) | Health::Broken(cause) => {
+                // The agent may have spent up to `trial_time` working.
+                if elapsed >= facts.deadline + trial_time {
+                    let verdict = match self.purpose {
+                        Purpose::Trial => Verdict::Broken,
+                        Purpose::Remedy => Verdict::Overdue,
+                    };
+                    return self.fail(missed_deadline(cause, facts), verdict, facts);
+                }
+            }
+        }
+        Judgement::Open(self)
+    }
+
+    /// Updates the clock, the start of the agent's work, and its refusal to reload.
+    fn observe(&mut self, member: &Member, awaits_reload: bool, now: Timestamp) {
+        match member.health {
+            Health::Working(_) if !awaits_reload => {
+                self.clock.run(now);
+                self.working_since.get_or_insert(now);
+            }
+            // None of these says anything about the change.
+            Health::Working(_) | Health::Starting | Health::Lost => {
+                self.clock.stop(now);
+                self.working_since = None;
+            }
+            Health::Pending(_) | Health::Blocked(_) | Health::Unready(_) | Health::Broken(_) => {
+                self.clock.run(now);
+                self.working_since = None;
+            }
+        }
+
+        if !awaits_reload {
+            self.refusal = None;
+        } else if let Some(error) = &member.reload_error {
+            let since = self.refusal.as_ref().map_or(now, |(since, _)| *since);
+            self.refusal = Some((since, error.clone()));
+        }
+    }
+
+    fn verdict_on_evidence(&self) -> Verdict {
+        match self.purpose {
+            Purpose::Trial => Verdict::Broken,
+            Purpose::Remedy => Verdict::Postponed,
+        }
+    }
+
+    fn fail(&self, cause: String, verdict: Verdict, facts: &Facts) -> Judgement {
+        Judgement::Failed(Failure {
+            agent: self.agent.clone(),
+            cause,
+            crash: None,
+            verdict,
+            at: facts.now,
+            retry_at: None,
+        })
+    }
+}
+
+fn missed_deadline(cause: &str, facts: &Facts) -> String {
+    let seconds = facts.deadline.as_secs();
+    format!("it was not ready within {seconds} s: {cause}")
+}
+
+/// Time since `since`. Zero if that is in the future, because the clocks of two operators may differ.
+fn age(since: Timestamp, now: Timestamp) -> Duration {
+    Duration::try_from(now.duration_since(since)).unwrap_or_default()
+}
+
+/// Adds up periods of time. Its value only changes when it is started or stopped, so it is rarely stored.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Stopwatch {
+    /// Sum of the periods that have ended.
+    earlier: Duration,
+    running_since: Option<Timestamp>,
+}
+
+impl Stopwatch {
+    fn run(&mut self, now: Timestamp) {
+        self.running_since.get_or_insert(now);
+    }
+
+    fn stop(&mut self, now: Timestamp) {
+        self.earlier = self.elapsed(now);
+        self.running_since = None;
+    }
+
+    fn elapsed(&self, now: Timestamp) -> Duration {
+        let running = self.running_since.map(|since| age(since, now));
+        self.earlier + running.unwrap_or_default()
+    }
+}

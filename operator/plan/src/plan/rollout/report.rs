@@ -1,0 +1,102 @@
+//! The planner's stages that wait for a rollout, or report its failure. They change no agent.
+
+use super::health::Member;
+use super::{Role, RoleRollout, State, Verdict};
+use crate::observe::ImageCheckState;
+use crate::plan::{ClusterState, Stall, Step, Waiting};
+
+impl Step {
+    /// Whether its text has the failure of a rollout.
+    pub fn reports_failure(&self) -> bool {
+        matches!(
+            self,
+            Step::Wait(Waiting::RollbackCheck(_) | Waiting::Retry(_))
+                | Step::Stalled(Stall::RolledBack(_) | Stall::NotRolledBack { .. })
+        )
+    }
+}
+
+/// Starts the check of the last good revision. It stops no agent, so it does not wait for a healthy cluster.
+pub(crate) fn start_rollback_check(state: &ClusterState<'_>) -> Option<Step> {
+    let mut workloads = state.observed.rollout.workloads.iter();
+    let (&role, _) = workloads.find(|(role, workload)| {
+        let needs_check = matches!(
+            state.rollouts.state(**role),
+            State::CheckingRollback(_) | State::Stuck(..)
+        );
+        needs_check && workload.rollback_check == Some(ImageCheckState::Due)
+    })?;
+    Some(Step::CheckRollback { role })
+}
+
+/// Waits while an agent of this role has the change, and has neither passed nor been rolled back.
+pub(crate) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Option<Step> {
+    let RoleRollout { record, facts } = state.rollouts.roles.get(&role)?;
+    match &record.rollout.state {
+        State::Updating(progress) => {
+            let member = facts.member(progress.agent()?)?;
+            if awaits_step(state, role, member) {
+                return None;
+            }
+
+            Some(Step::Wait(Waiting::Trial {
+                agent: member.name.clone(),
+                seconds: progress.trial_time(facts).as_secs(),
+                problem: member.health.cause().unwrap_or_default().to_owned(),
+                deadline_seconds: facts.deadline.as_secs(),
+            }))
+        }
+        State::CheckingRollback(failure) => {
+            Some(Step::Wait(Waiting::RollbackCheck(failure.clone())))
+        }
+        State::Idle
+        | State::Checking
+        | State::RollingBack(_)
+        | State::Failed(_)
+        | State::Stuck(..) => None,
+    }
+}
+
+/// Whether the agent has yet to be started, restarted or resized for its turn.
+fn awaits_step(state: &ClusterState<'_>, role: Role, member: &Member) -> bool {
+    let agent = match role {
+        Role::Servers => state.observed.servers.get(&member.name),
+        Role::Clients => state.observed.clients.get(&member.name),
+        Role::NodeAgents => return false,
+    };
+    agent.is_none_or(|agent| agent.running().is_none() || state.is_outdated(role, &member.name))
+}
+
+/// What the rollout says about a server that does not start. None if the rollout is not the cause.
+pub(crate) fn explain_stuck_server(state: &ClusterState<'_>, server: &str) -> Option<Step> {
+    let agent = match state.rollouts.state(Role::Servers) {
+        State::Updating(progress) => progress.agent()?,
+        State::CheckingRollback(failure) | State::Stuck(failure, _) => &failure.agent,
+        State::Idle | State::Checking | State::RollingBack(_) | State::Failed(_) => return None,
+    };
+    if agent != server {
+        return None;
+    }
+
+    await_verdict(state, Role::Servers).or_else(|| failure_of(state, Role::Servers))
+}
+
+/// Reports a change that has been rolled back, or cannot be.
+pub(crate) fn failure(state: &ClusterState<'_>) -> Option<Step> {
+    let mut roles = state.rollouts.roles.keys();
+    roles.find_map(|role| failure_of(state, *role))
+}
+
+fn failure_of(state: &ClusterState<'_>, role: Role) -> Option<Step> {
+    let rollout = state.rollouts.state(role);
+    let failure = rollout.failure()?.clone();
+    Some(match rollout {
+        State::CheckingRollback(_) => Step::Wait(Waiting::RollbackCheck(failure)),
+        _ if failure.verdict == Verdict::Postponed => Step::Wait(Waiting::Retry(failure)),
+        State::Stuck(_, obstacle) => Step::Stalled(Stall::NotRolledBack {
+            failure,
+            obstacle: obstacle.clone(),
+        }),
+        _ => Step::Stalled(Stall::RolledBack(failure)),
+    })
+}

@@ -1,0 +1,103 @@
+//! Compares each agent with the target that its rollout gives it.
+
+use super::{Role, State, Target};
+use crate::observe::Agent;
+use crate::plan::ClusterState;
+
+impl<'a> ClusterState<'a> {
+    /// Whether this agent needs a restart or a resize to reach its target.
+    pub(crate) fn is_outdated(&self, role: Role, name: &str) -> bool {
+        let Some(agent) = self.agent_of(role, name) else {
+            return false;
+        };
+        let template = self.target_template(role, name);
+        template.is_some_and(|template| agent.is_outdated(template))
+            || self.is_silenced_by_settings(role, name, agent)
+    }
+
+    /// Whether this agent is outdated because its change was rolled back, reverted or corrected.
+    pub(crate) fn is_abandoned(&self, role: Role, name: &str) -> bool {
+        if self
+            .observed
+            .rollout
+            .abandoned
+            .iter()
+            .any(|listed| listed == name)
+        {
+            return true;
+        }
+
+        let (Some(agent), Some((good, change))) =
+            (self.agent_of(role, name), self.rollouts.revisions(role))
+        else {
+            return false;
+        };
+        let is_rolled_back = self.rollouts.target(role, name) == Target::Good;
+        self.is_outdated(role, name)
+            && !agent.has_template(&good.template)
+            && (is_rolled_back || !agent.has_template(&change.template))
+    }
+
+    /// Hash of the reloadable settings that this agent's files have. None if a reload would not bring it to its target.
+    pub(crate) fn target_settings(&self, role: Role, name: &str) -> Option<&'a str> {
+        if self.is_outdated(role, name) {
+            return None;
+        }
+
+        let revisions = self.rollouts.revisions(role);
+        if let Some(good) = revisions.and_then(|(good, _)| good.settings.as_deref()) {
+            return match self.rollouts.target(role, name) {
+                Target::Good => Some(good),
+                Target::Change if !self.rollouts.holds_spec() => Some(&self.desired.live_settings),
+                Target::Change | Target::Current => None,
+            };
+        }
+
+        // These agents share their files, which get new settings after the servers have tried them.
+        let has_files = self.rollouts.agents_with_new_settings().is_none()
+            && self.rollouts.target(role, name) == Target::Change;
+        has_files.then_some(&self.desired.live_settings)
+    }
+
+    fn target_template(&self, role: Role, name: &str) -> Option<&'a str> {
+        let Some((good, change)) = self.rollouts.revisions(role) else {
+            return match role {
+                Role::Servers => Some(&self.desired.revision),
+                Role::Clients | Role::NodeAgents => Some(&self.desired.client_revision),
+            };
+        };
+
+        match self.rollouts.target(role, name) {
+            Target::Good => Some(&good.template),
+            Target::Change => Some(&change.template),
+            Target::Current => None,
+        }
+    }
+
+    /// Whether failed settings have silenced this server. It cannot be told to reload, so it has to restart.
+    fn is_silenced_by_settings(&self, role: Role, name: &str, agent: &Agent) -> bool {
+        let (State::RollingBack(failure), Some((good, change))) =
+            (self.rollouts.state(role), self.rollouts.revisions(role))
+        else {
+            return false;
+        };
+
+        let had_other_settings = good
+            .settings
+            .as_ref()
+            .is_some_and(|good| *good != change.settings);
+        let failure_age = self.observed.now.duration_since(failure.at).as_secs_f64();
+        had_other_settings
+            && failure.agent == name
+            && agent.is_silent()
+            && agent.is(|running| running.uptime_seconds > failure_age)
+    }
+
+    fn agent_of(&self, role: Role, name: &str) -> Option<&'a Agent> {
+        match role {
+            Role::Servers => self.observed.servers.get(name),
+            Role::Clients => self.observed.clients.get(name),
+            Role::NodeAgents => None,
+        }
+    }
+}

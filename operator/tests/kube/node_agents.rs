@@ -1,0 +1,394 @@
+//! The DaemonSet is updated past dead and full nodes, runs on Linux only, and restarts for no change of metadata.
+
+use serde_json::{Value, json};
+
+use crate::common_metadata::set_team;
+use crate::fake_kube::{FakeKube, MANY_CPUS, Node, World};
+use crate::image_check::{rounds, settled};
+use crate::security::unprotected;
+use crate::timeline::Timeline;
+
+const SET: &str = "demo-client-agent";
+const OS: &str = "kubernetes.io/os";
+
+/// A ready cluster with an agent on each of the nodes `n00`, `n01` and so on.
+async fn with_nodes(count: usize) -> FakeKube {
+    let mut spec = unprotected(1);
+    spec["clientDaemonSet"] = json!(true);
+    spec["updatePolicy"] = json!({"progressDeadlineSeconds": 30});
+    let platform = settled(spec).await;
+
+    for number in 0..count {
+        platform
+            .world()
+            .set_node(&format!("n{number:02}"), Node::Healthy);
+    }
+    platform.world().skip(6);
+    rounds(&platform, 1).await;
+    platform
+}
+
+/// Adds a node in this state. A dead one has had an agent.
+fn add_node(platform: &FakeKube, name: &str, node: Node) {
+    let mut world = platform.world();
+    if node == Node::Dead {
+        world.set_node(name, Node::Healthy);
+        world.skip(6);
+    }
+    world.set_node(name, node);
+    world.skip(20);
+}
+
+fn daemon_set(world: &World) -> &Value {
+    world.get("daemonsets", SET).unwrap()
+}
+
+fn strategy(world: &World) -> &Value {
+    &daemon_set(world)["spec"]["updateStrategy"]
+}
+
+fn cpu_request(pod: &Value) -> &Value {
+    &pod["spec"]["containers"][0]["resources"]["requests"]["cpu"]
+}
+
+fn with_cpu(cpu: &str) -> Value {
+    json!({"resources": {"requests": {"cpu": cpu}}})
+}
+
+fn crashing() -> Value {
+    json!({"resources": {"limits": {"memory": "1Mi"}}})
+}
+
+fn is_ready(world: &World) -> bool {
+    let cluster = world.cluster();
+    cluster["status"]["observedGeneration"] == cluster["metadata"]["generation"]
+        && world.condition("Ready").starts_with("True")
+}
+
+fn is_on_trial(world: &World) -> bool {
+    !daemon_set(world)["metadata"]["annotations"]["consulcluster.dev/rollout"].is_null()
+}
+
+/// Whether Kubernetes counts all pods as updated, and would replace outdated ones.
+fn is_at_rest(world: &World) -> bool {
+    let set = daemon_set(world);
+    strategy(world)["type"] == "RollingUpdate"
+        && set["status"]["observedGeneration"] == set["metadata"]["generation"]
+        && set["status"]["updatedNumberScheduled"] == set["status"]["desiredNumberScheduled"]
+}
+
+/// Runs until the cluster is ready and has no trial. It must never be stalled.
+async fn complete(platform: &FakeKube) {
+    let is_complete = |world: &World| {
+        let stalled = world.condition("Stalled");
+        assert!(stalled.starts_with("False"), "{stalled}");
+        is_ready(world) && !is_on_trial(world)
+    };
+    Timeline::new(platform)
+        .until("the update", 600, is_complete)
+        .await;
+}
+
+/// Runs until the change is rolled back, and this many agents are ready with the former template.
+async fn roll_back(platform: &FakeKube, ready: usize) {
+    let is_back = |world: &World| {
+        world.condition("Stalled").starts_with("True RolledBack")
+            && is_at_rest(world)
+            && daemon_set(world)["status"]["numberReady"] == ready
+    };
+    Timeline::new(platform)
+        .until("the rollback", 600, is_back)
+        .await;
+}
+
+#[track_caller]
+fn assert_cpu(platform: &FakeKube, nodes: &[&str], cpu: Option<&str>) {
+    let world = platform.world();
+    for node in nodes {
+        assert_eq!(
+            cpu_request(world.daemon_pods()[node]).as_str(),
+            cpu,
+            "{node}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn good_change_passes_dead_and_full_nodes() {
+    for tolerations in [json!([]), json!([{"operator": "Exists"}])] {
+        let platform = with_nodes(3).await;
+        add_node(&platform, "dead", Node::Dead);
+        add_node(&platform, "full", Node::Full);
+
+        let mut pods = with_cpu("200m");
+        pods["tolerations"] = tolerations;
+        platform.world().change("clientPods", pods);
+        complete(&platform).await;
+
+        assert_cpu(&platform, &["n00", "n01", "n02"], Some("200m"));
+        assert_eq!(
+            strategy(&platform.world())["rollingUpdate"]["maxUnavailable"],
+            1
+        );
+    }
+}
+
+#[tokio::test]
+async fn good_change_passes_a_node_that_dies_with_its_updated_agent() {
+    let platform = with_nodes(4).await;
+    platform.world().change("clientPods", with_cpu("200m"));
+    let has_second_turn = |world: &World| world.daemon_set.restarts >= 2;
+    Timeline::new(&platform)
+        .until("the second turn", 120, has_second_turn)
+        .await;
+
+    platform.world().set_node("n00", Node::Dead);
+    complete(&platform).await;
+    assert_cpu(&platform, &["n00", "n01", "n02", "n03"], Some("200m"));
+}
+
+#[tokio::test]
+async fn bad_change_stops_at_max_unavailable_and_is_rolled_back() {
+    for (mut pods, max_unavailable, restarts) in [
+        (with_cpu(MANY_CPUS), Value::Null, 1),
+        (with_cpu(MANY_CPUS), json!("30%"), 2),
+        (crashing(), json!(3), 3),
+    ] {
+        let platform = with_nodes(5).await;
+        add_node(&platform, "dead", Node::Dead);
+        add_node(&platform, "full", Node::Full);
+
+        pods["maxUnavailable"] = max_unavailable;
+        platform.world().change("clientPods", pods.clone());
+        roll_back(&platform, 5).await;
+        assert_eq!(platform.world().daemon_set.restarts, restarts, "{pods}");
+    }
+}
+
+#[tokio::test]
+async fn second_bad_change_does_not_take_the_first_ones_node_for_full() {
+    let platform = with_nodes(3).await;
+    platform.world().change("updatePolicy", json!({}));
+    let mut pods = with_cpu(MANY_CPUS);
+    platform.world().change("clientPods", pods.clone());
+    let is_pending = |world: &World| {
+        let mut pods = world.daemon_pods().into_values();
+        pods.any(|pod| pod["status"]["conditions"][0]["reason"] == "Unschedulable")
+    };
+    Timeline::new(&platform)
+        .until("a pending pod", 120, is_pending)
+        .await;
+
+    pods["resources"]["requests"]["memory"] = json!("1Gi");
+    platform.world().change("clientPods", pods);
+    let is_applied = |world: &World| daemon_set(world)["spec"].to_string().contains("1Gi");
+    Timeline::new(&platform)
+        .until("the second change", 120, is_applied)
+        .await;
+
+    let annotations = daemon_set(&platform.world())["metadata"]["annotations"].clone();
+    assert_eq!(annotations["consulcluster.dev/full-nodes"], Value::Null);
+}
+
+#[tokio::test]
+async fn rollback_passes_a_node_that_filled_up_during_the_trial() {
+    let platform = with_nodes(3).await;
+    platform.world().set_node("n02", Node::Full);
+    platform.world().change("clientPods", with_cpu("200m"));
+    roll_back(&platform, 2).await;
+    assert_cpu(&platform, &["n00", "n01"], None);
+}
+
+#[tokio::test]
+async fn failing_pod_is_found_behind_many_working_ones() {
+    let platform = with_nodes(24).await;
+    // This node's next pod never starts.
+    add_node(&platform, "slow", Node::Starting);
+    let mut pods = with_cpu("200m");
+    pods["maxUnavailable"] = json!("100%");
+    platform.world().change("clientPods", pods);
+
+    roll_back(&platform, 24).await;
+    let stalled = platform.world().condition("Stalled");
+    assert!(stalled.contains("demo-client-agent-slow"), "{stalled}");
+}
+
+#[tokio::test]
+async fn edit_that_restarts_no_node_agent_becomes_ready_despite_dead_and_full_nodes() {
+    let platform = with_nodes(2).await;
+    add_node(&platform, "dead", Node::Dead);
+    add_node(&platform, "full", Node::Full);
+    platform
+        .world()
+        .change("clientPods", json!({"maxUnavailable": 2}));
+    complete(&platform).await;
+
+    let world = platform.world();
+    assert_eq!(strategy(&world)["rollingUpdate"]["maxUnavailable"], 2);
+    assert_eq!(world.daemon_set.restarts, 0);
+}
+
+#[tokio::test]
+async fn late_node_only_delays_a_change() {
+    let platform = with_nodes(2).await;
+    platform.world().change("updatePolicy", json!({}));
+    platform.world().change("clientPods", with_cpu("200m"));
+    add_node(&platform, "late", Node::Starting);
+    let waits = |world: &World| !is_ready(world) && world.condition("Stalled").starts_with("False");
+    Timeline::new(&platform)
+        .during("the wait", 300, waits)
+        .await;
+
+    platform.world().set_node("late", Node::Healthy);
+    complete(&platform).await;
+    assert_cpu(&platform, &["n00", "n01", "late"], Some("200m"));
+}
+
+#[tokio::test]
+async fn windows_node_gets_an_agent_only_if_the_spec_selects_it() {
+    let platform = with_nodes(1).await;
+    add_node(&platform, "windows", Node::Windows);
+    assert!(platform.world().daemon_pods().into_keys().eq(["n00"]));
+
+    platform
+        .world()
+        .change("clientPods", json!({"nodeSelector": {OS: "windows"}}));
+    let has_agent = |world: &World| world.daemon_pods().contains_key("windows");
+    Timeline::new(&platform)
+        .until("the agent", 120, has_agent)
+        .await;
+}
+
+#[tokio::test]
+async fn templates_of_release_0_6_0_select_linux_with_their_next_revision() {
+    let platform = with_nodes(1).await;
+    let workloads = [("daemonsets", SET), ("statefulsets", "demo-server")];
+    let templates = || {
+        workloads.map(|(plural, name)| {
+            platform.world().get(plural, name).unwrap()["spec"]["template"].clone()
+        })
+    };
+    for (plural, name) in workloads {
+        let mut world = platform.world();
+        let pod = &mut world.edit(plural, name)["spec"]["template"]["spec"];
+        pod.as_object_mut()
+            .unwrap()
+            .shift_remove("nodeSelector")
+            .unwrap();
+    }
+    add_node(&platform, "windows", Node::Windows);
+
+    let before = templates();
+    rounds(&platform, 5).await;
+    assert_eq!(templates(), before);
+
+    platform.world().change("image", json!("agent:2"));
+    complete(&platform).await;
+    for template in templates() {
+        assert_eq!(template["spec"]["nodeSelector"], json!({OS: "linux"}));
+    }
+    assert!(platform.world().daemon_pods().into_keys().eq(["n00"]));
+}
+
+async fn change_team(platform: &FakeKube, team: Option<&str>) {
+    set_team(platform, team);
+    let has_team = |world: &World| {
+        let template = &daemon_set(world)["spec"]["template"];
+        template["metadata"]["labels"]["team"].as_str() == team && is_at_rest(world)
+    };
+    Timeline::new(platform)
+        .until("the label", 120, has_team)
+        .await;
+}
+
+#[tokio::test]
+async fn common_metadata_restarts_no_node_agent_and_leaves_all_updated() {
+    let platform = with_nodes(3).await;
+    add_node(&platform, "dead", Node::Dead);
+    add_node(&platform, "full", Node::Full);
+    for team in [Some("a"), Some("b"), None] {
+        change_team(&platform, team).await;
+    }
+
+    platform.world().writes.clear();
+    rounds(&platform, 3).await;
+    let world = platform.world();
+    assert_eq!(world.daemon_set.restarts, 0);
+    assert!(
+        world.writes.iter().all(|write| write.ends_with("/status")),
+        "{:?}",
+        world.writes
+    );
+}
+
+#[tokio::test]
+async fn rollback_after_common_metadata_restarts_only_the_agents_of_the_trial() {
+    let platform = with_nodes(3).await;
+    change_team(&platform, Some("a")).await;
+    platform.world().change("clientPods", crashing());
+    roll_back(&platform, 3).await;
+    assert_eq!(platform.world().daemon_set.restarts, 1);
+}
+
+#[tokio::test]
+async fn revert_with_other_common_metadata_restarts_only_the_agents_of_the_trial() {
+    let platform = with_nodes(3).await;
+    platform.world().change("clientPods", with_cpu(MANY_CPUS));
+    let has_begun = |world: &World| world.daemon_set.restarts == 1;
+    Timeline::new(&platform)
+        .until("the first turn", 120, has_begun)
+        .await;
+
+    platform.world().change("clientPods", json!({}));
+    change_team(&platform, Some("a")).await;
+    complete(&platform).await;
+    assert_eq!(platform.world().daemon_set.restarts, 1);
+}
+
+#[tokio::test]
+async fn rollback_that_release_0_6_0_began_under_on_delete_ends_with_a_rolling_update() {
+    let platform = with_nodes(3).await;
+    change_team(&platform, Some("a")).await;
+    {
+        let mut world = platform.world();
+        let set = world.edit("daemonsets", SET);
+        let revision =
+            set["spec"]["template"]["metadata"]["labels"]["consulcluster.dev/revision"].clone();
+        set["spec"]["updateStrategy"]["type"] = json!("OnDelete");
+        set["metadata"]["annotations"]["consulcluster.dev/relabeled-revision"] = revision;
+        set["metadata"]["annotations"]["consulcluster.dev/rolling-back"] = json!("true");
+
+        // That release marked no pod as updated. One pod is left from the trial.
+        let pods = world.daemon_pods().into_values();
+        let pods: Vec<_> = pods
+            .map(|pod| pod["metadata"]["name"].as_str().unwrap().to_owned())
+            .collect();
+        for pod in &pods {
+            world.edit("pods", pod)["metadata"]["labels"]["pod-template-generation"] = json!("1");
+        }
+        world.edit("pods", &pods[0])["metadata"]["labels"]["consulcluster.dev/revision"] =
+            json!("tried");
+        world.turn();
+    }
+
+    Timeline::new(&platform)
+        .until("the rolling update", 120, is_at_rest)
+        .await;
+    assert_eq!(platform.world().daemon_set.restarts, 1);
+}
+
+#[tokio::test]
+async fn rollout_restart_still_replaces_every_node_agent() {
+    let platform = with_nodes(3).await;
+    change_team(&platform, Some("a")).await;
+    {
+        let mut world = platform.world();
+        let template = &mut world.edit("daemonsets", SET)["spec"]["template"];
+        template["metadata"]["annotations"]["kubectl.kubernetes.io/restartedAt"] = json!("now");
+    }
+
+    Timeline::new(&platform)
+        .until("the restarts", 120, is_at_rest)
+        .await;
+    assert_eq!(platform.world().daemon_set.restarts, 3);
+}
