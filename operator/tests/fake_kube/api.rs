@@ -43,7 +43,7 @@ fn list_item(plural: &str, object: &Value) -> String {
 }
 
 /// JSON merge patch.
-pub(super) fn merge(live: &mut Value, patch: &Value) {
+pub(crate) fn merge(live: &mut Value, patch: &Value) {
     let Value::Object(patch) = patch else {
         *live = patch.clone();
         return;
@@ -322,6 +322,9 @@ impl World {
                 StatusCode::FORBIDDEN,
                 "admission webhook denied the request",
             );
+        }
+        if let Some(refusal) = self.write_outage(method, rest) {
+            return refusal;
         }
         match (method.as_str(), rest.get(1), rest.get(2)) {
             ("POST", None, _) => {
@@ -617,9 +620,18 @@ impl World {
         if *uid != pod["metadata"]["uid"] {
             return refuse(StatusCode::CONFLICT, "Conflict");
         }
-        let allowed = self
-            .get("poddisruptionbudgets", "demo-server")
-            .and_then(|pdb| pdb["spec"]["maxUnavailable"].as_u64());
+        if !self.budget_allows_eviction(&pod) {
+            return refuse(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests");
+        }
+        self.terminate(name, !self.expired.contains(&uid.to_string()));
+        (StatusCode::CREATED, body.to_string())
+    }
+
+    pub(crate) fn budget_allows_eviction(&self, pod: &Value) -> bool {
+        let Some(budget) = self.get("poddisruptionbudgets", "demo-server") else {
+            return true;
+        };
+        let allowed = budget["spec"]["maxUnavailable"].as_u64().unwrap_or(0);
         let wanted = self
             .get("statefulsets", "demo-server")
             .and_then(|set| set["spec"]["replicas"].as_u64())
@@ -631,13 +643,10 @@ impl World {
                 && !self.deletions.contains_key(&name)
         };
         let servers = self.list("pods").filter(|pod| counts(pod));
+
         // A running pod that is not ready is only evicted if the budget holds without it.
-        let left = servers.count() as u64 - u64::from(counts(&pod));
-        if left + allowed.unwrap_or(0) < wanted && pod["status"]["phase"] != "Pending" {
-            return refuse(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests");
-        }
-        self.terminate(name, !self.expired.contains(&uid.to_string()));
-        (StatusCode::CREATED, body.to_string())
+        let left = servers.count() as u64 - u64::from(counts(pod));
+        left + allowed >= wanted || pod["status"]["phase"] == "Pending"
     }
 
     fn proxy(&mut self, target: &str, call: &Call<'_>) -> Answer {
@@ -694,6 +703,11 @@ impl World {
                 if call.query.contains("linger") {
                     self.lingering.insert(uid, 30);
                 }
+            }
+            "/v1/operator/raft/transfer-leader" if self.fails_next_transfer => {
+                self.fails_next_transfer = false;
+                let why = "leadership transfer timeout".to_owned();
+                return (StatusCode::INTERNAL_SERVER_ERROR, why);
             }
             "/v1/operator/raft/transfer-leader" => self.agents.tell_transfer(&pod, &id),
             path => match (

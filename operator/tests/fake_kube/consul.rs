@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use agent_state::entries::chain::EntryLookup;
+use agent_state::entries::consistency::{self, ProposedChange};
 use agent_state::entries::{self, ConfigEntry};
 use agent_types::duration;
 use http::{Method, StatusCode};
@@ -40,6 +42,19 @@ fn id_field(kind: &str) -> &'static str {
         "token" => "AccessorID",
         "auth-method" => "Name",
         _ => "ID",
+    }
+}
+
+impl EntryLookup for ConsulObjects {
+    fn find(&self, kind: &str, name: &str) -> Option<Value> {
+        self.entries
+            .get(&format!("{kind}/{name}"))
+            .map(entries::body)
+    }
+
+    fn of_kind(&self, kind: &str) -> Vec<Value> {
+        let found = self.entries.values().filter(|entry| entry.kind == kind);
+        found.map(entries::body).collect()
     }
 }
 
@@ -134,6 +149,9 @@ impl ConsulObjects {
                 if cas.is_some_and(|cas| cas != modified(old)) {
                     return say(StatusCode::OK, "false");
                 }
+                if let Err(why) = self.check_consistency(&key, &entry) {
+                    return say(StatusCode::INTERNAL_SERVER_ERROR, &why);
+                }
                 if old.is_none_or(|old| old.json != entry.json) {
                     self.index += 1;
                     let modify_index = self.index;
@@ -161,6 +179,22 @@ impl ConsulObjects {
                 _ => say(StatusCode::NOT_FOUND, "Config entry not found"),
             },
         }
+    }
+
+    /// Refuses an entry that does not fit the others, such as a router for a service without an HTTP protocol.
+    fn check_consistency(&self, key: &str, entry: &ConfigEntry) -> Result<(), String> {
+        let old = self.entries.get(key).map(entries::body);
+        let new = entries::body(entry);
+        let change = ProposedChange {
+            kind: &entry.kind,
+            name: &entry.name,
+            old: old.as_ref(),
+            new: Some(&new),
+        };
+
+        let mut after = self.clone();
+        after.entries.insert(key.to_owned(), entry.clone());
+        consistency::check(change, &after)
     }
 
     fn id_named(&self, kind: &str, name: &str) -> Option<String> {

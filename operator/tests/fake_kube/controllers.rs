@@ -223,8 +223,11 @@ impl World {
         }
     }
 
-    /// Drains the node of a pod; false if the budget does not allow it.
+    /// Drains the node of a pod; false if the budget does not allow it, or is missing.
     pub(crate) fn drain(&mut self, pod: &str) -> bool {
+        if self.get("poddisruptionbudgets", "demo-server").is_none() {
+            return false;
+        }
         let uid = self.edit("pods", pod)["metadata"]["uid"].clone();
         let body = json!({"deleteOptions": {"preconditions": {"uid": uid}}});
         self.evict(pod, &body).0.is_success()

@@ -4,7 +4,7 @@ use http::request::Parts;
 use http::{Method, StatusCode};
 
 use super::api::{Answer, decode, refuse};
-use super::{Looked, Objects, World};
+use super::{Looked, Objects, Outage, World};
 
 /// What happens to a write request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -80,6 +80,12 @@ fn written(parts: &Parts) -> Option<String> {
 impl World {
     /// Handles a request with a possible fault.
     pub(super) fn serve(&mut self, parts: &Parts, body: &[u8]) -> Fate {
+        if self.has_outage(&Outage::ApiServer) {
+            return Fate::Answer(refuse(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "ServiceUnavailable",
+            ));
+        }
         let Some(written) = written(parts) else {
             return Fate::Answer(self.carry_out(parts, body));
         };

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::config::items;
 use super::jobs::has_job;
 use super::security::contains;
-use super::{MISSING, World};
+use super::{MISSING, Outage, World};
 
 /// A label value in an affinity or a node selector that only the spare node has.
 pub(crate) const SPARE_POOL: &str = "spare-pool";
@@ -74,7 +74,9 @@ impl World {
     pub(super) fn scheduling_refusal(&self, pod: &Value) -> Option<&'static str> {
         let spec = &pod["spec"];
         let is_large = |container: &Value| container["resources"]["requests"]["cpu"] == MANY_CPUS;
-        if self.has_spare_node {
+        if self.lacks_node(pod) {
+            Some("0/3 nodes are available: 1 node(s) were unschedulable, 2 Insufficient cpu.")
+        } else if self.has_spare_node {
             None
         } else if contains(&spec["nodeSelector"], SPARE_POOL)
             || contains(&spec["affinity"], SPARE_POOL)
@@ -97,6 +99,8 @@ impl World {
             .any(|variable| variable["valueFrom"]["secretKeyRef"]["name"] == MISSING);
         if container["image"] == self.bad_image {
             Some(("ErrImagePull", "not found"))
+        } else if self.has_outage(&Outage::Registry) {
+            Some(("ErrImagePull", "unexpected status: 503 Service Unavailable"))
         } else if needs_secret && self.get("secrets", MISSING).is_none() {
             Some(("CreateContainerConfigError", "secret missing not found"))
         } else {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::config::items;
 use super::controllers::name;
-use super::{Flaw, World};
+use super::{Flaw, Outage, World};
 
 /// What the agent of an ordinary image reports: it understands what release 0.1.0 uses.
 const REPORT: &str = r#"{"Version": "1.19.0", "Formats": {"command": "1", "ft_acl": "1", "ft_intermediate": "1",
@@ -29,6 +29,11 @@ fn is_copy(object: &Value) -> bool {
 /// Whether a pod belongs to a Job of these kinds.
 pub(super) fn has_job(pod: &Value) -> bool {
     is_check(pod) || is_copy(pod)
+}
+
+/// Whether the first container of a pod has exited and is not restarted.
+pub(super) fn has_ended(pod: &Value) -> bool {
+    pod["status"]["containerStatuses"][0]["state"]["terminated"].is_object()
 }
 
 impl World {
@@ -109,6 +114,9 @@ impl World {
 
     /// The agent of a check ends at once. Sidecars run on, unless they crash.
     fn run_check(&mut self, pod: &Value) {
+        if has_ended(pod) && self.has_outage(&Outage::Registry) {
+            return;
+        }
         let Some(validation) = self.validate(pod) else {
             return;
         };

@@ -12,6 +12,7 @@ mod faults;
 mod flaws;
 mod jobs;
 mod kubelet;
+mod outages;
 mod resize;
 mod revisions;
 mod security;
@@ -38,11 +39,13 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use crate::fake::{self, Fake};
+pub(crate) use api::merge;
 pub(crate) use config::{BAD_LEVEL, NEW_KEY, OLD_IMAGE, READ_ONLY, SERVER_KEY, TYPO};
 pub(crate) use daemon_set::Node;
 use faults::Fate;
 pub(crate) use faults::{CUTS, Cut, STALE_TURNS_MAX};
 pub(crate) use flaws::{Flaw, LAST_WORDS, MANY_CPUS, SPARE_POOL};
+pub(crate) use outages::Outage;
 pub(crate) use resize::Resizing;
 pub(crate) use revisions::{Admission, BANNED, MISSING};
 
@@ -70,6 +73,10 @@ pub(crate) struct World {
     lost_nodes: BTreeMap<String, Timestamp>,
     /// `FailedCreate` Events, by the UID of the workload and their message.
     failed_creates: BTreeMap<(String, String), Value>,
+    /// When each outage ends.
+    outages: BTreeMap<Outage, Timestamp>,
+    /// Whether the next leader transfer fails.
+    pub(crate) fails_next_transfer: bool,
     /// Time that an agent needs to load its state.
     pub(crate) load_seconds: i64,
     /// Whether there is a node that fits every pod.
@@ -192,6 +199,8 @@ impl FakeKube {
             sandboxes: BTreeMap::new(),
             lost_nodes: BTreeMap::new(),
             failed_creates: BTreeMap::new(),
+            outages: BTreeMap::new(),
+            fails_next_transfer: false,
             load_seconds: 0,
             has_spare_node: false,
             nodes_are_full: false,

@@ -96,16 +96,26 @@ impl World {
         files.entry(uid).or_insert(mounted).clone()
     }
 
+    /// Whether each agent with TLS has loaded the certificates that its pod has now.
+    pub(crate) fn uses_current_certificates(&self) -> bool {
+        self.list("pods").all(|pod| {
+            let loaded = self
+                .protection
+                .files
+                .get(&pod["metadata"]["uid"].to_string());
+            let has_tls = self.has_argument(&name(pod), "/tls-");
+            !has_tls || loaded.is_none_or(|digest| *digest == self.mounted(&name(pod)))
+        })
+    }
+
     /// A value in a configuration file of a mounted Secret.
     fn configured(&self, secret: &str, file: &str, pointer: &str) -> Option<String> {
         let file: Value = serde_json::from_str(&self.secret(secret, file)?).ok()?;
         Some(file.pointer(pointer)?.as_str()?.to_owned())
     }
 
-    fn may(&mut self, pod: &str, call: &Call<'_>) -> bool {
-        if !self.has_argument(pod, "/acl-full") {
-            return true;
-        }
+    /// The management and the recovery token that the pod would start with now.
+    fn configured_tokens(&self, pod: &str) -> [Option<String>; 2] {
         let server = pod.contains("-server-");
         let mounted = if server {
             "demo-server-secure"
@@ -116,9 +126,19 @@ impl World {
         let recovery = self.configured(mounted, "acl-full.json", &token("agent_recovery"));
         let management = token("initial_management");
         let management = self.configured("demo-server-secure", "acl-full.json", &management);
+        [management, recovery]
+    }
+
+    fn may(&mut self, pod: &str, call: &Call<'_>) -> bool {
+        if !self.has_argument(pod, "/acl-full") {
+            return true;
+        }
         let uid = self.get("pods", pod).unwrap()["metadata"]["uid"].to_string();
-        let started = &mut self.protection.started;
-        let [management, recovery] = started.entry(uid).or_insert([management, recovery]);
+        if !self.protection.started.contains_key(&uid) {
+            let tokens = self.configured_tokens(pod);
+            self.protection.started.insert(uid.clone(), tokens);
+        }
+        let [management, recovery] = &self.protection.started[&uid];
         let own = call.path.starts_with("/v1/agent/") && !call.path.contains("force-leave");
         let told = Some(call.token.to_owned());
         if call.path == "/v1/acl/token/self" {
