@@ -23,6 +23,7 @@ mod foreign_volumes;
 mod hibernation;
 mod image_check;
 mod node_agents;
+mod ordinary_days;
 mod perturbation;
 mod problems;
 mod ready;
