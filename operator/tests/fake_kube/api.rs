@@ -1,5 +1,7 @@
 //! An API server with the subset that the operator uses, and with the same checks.
 
+use std::collections::BTreeMap;
+
 use http::request::Parts;
 use http::{Method, StatusCode};
 use operator::observe::Answers;
@@ -64,6 +66,22 @@ pub(crate) fn merge(live: &mut Value, patch: &Value) {
 /// An entry of the managed fields of the operator.
 fn managed(operation: &str) -> Value {
     json!({"manager": "consul-operator", "operation": operation, "apiVersion": "v1", "fieldsType": "FieldsV1", "fieldsV1": {}})
+}
+
+/// Removes what an earlier write has set for `spec.commonMetadata`, as an apply does with the fields of its manager.
+fn drop_common_metadata(metadata: &mut Value) {
+    const RECORD: &str = "consulcluster.dev/common-metadata";
+
+    let Some(record) = metadata["annotations"][RECORD].as_str() else {
+        return;
+    };
+    let record: BTreeMap<String, Vec<String>> = serde_json::from_str(record).unwrap();
+    for (field, keys) in record {
+        for key in keys {
+            merge(metadata, &json!({&field: {key: null}}));
+        }
+    }
+    merge(metadata, &json!({"annotations": {RECORD: null}}));
 }
 
 /// Whether an apply would give an object a second controller.
@@ -339,6 +357,11 @@ impl World {
                 {
                     return refuse(StatusCode::UNPROCESSABLE_ENTITY, reason);
                 }
+                if matches!(plural, "statefulsets" | "daemonsets") {
+                    // The operator declares the fields of the creation as applied.
+                    let template = body["spec"]["template"]["metadata"].clone();
+                    self.applied.insert(name.clone(), template);
+                }
                 self.store(plural, &name, object);
                 (
                     StatusCode::CREATED,
@@ -443,6 +466,9 @@ impl World {
             return refuse(StatusCode::UNPROCESSABLE_ENTITY, reason);
         }
         let before = object.clone();
+        if apply {
+            drop_common_metadata(&mut object["metadata"]);
+        }
         if apply && (plural == "configmaps" || plural == "secrets") {
             // Keys that the only field manager no longer applies are removed.
             object["data"] = body["data"].clone();

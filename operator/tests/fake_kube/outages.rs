@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::World;
 use super::api::{Answer, refuse};
 use super::controllers::name;
-use super::jobs::has_ended;
+use super::jobs::{has_ended, has_job};
 
 const WEBHOOK_IS_DOWN: &str = "Internal error occurred: failed calling webhook \"policy.example.com\": no endpoints available for service \"policy\"";
 
@@ -20,6 +20,8 @@ pub(crate) enum Outage {
     NodeOf(String),
     /// A webhook for pods does not respond.
     PodWebhook,
+    /// A sidecar injector does not respond. It is not called for the pods of Jobs.
+    Injector,
     /// A webhook for the other built-in kinds does not respond.
     ObjectWebhook,
     /// A webhook denies writes of the other built-in kinds.
@@ -87,9 +89,10 @@ impl World {
         self.has_outage(&Outage::Nodes) || self.has_outage(&Outage::NodeOf(name(pod)))
     }
 
-    /// Why admission refuses every pod at the moment.
-    pub(super) fn pod_outage(&self) -> Option<&'static str> {
-        if self.has_outage(&Outage::PodWebhook) {
+    /// Why admission refuses this pod at the moment.
+    pub(super) fn pod_outage(&self, pod: &Value) -> Option<&'static str> {
+        let awaits_injector = self.has_outage(&Outage::Injector) && !has_job(pod);
+        if awaits_injector || self.has_outage(&Outage::PodWebhook) {
             Some(WEBHOOK_IS_DOWN)
         } else if self.has_outage(&Outage::PodQuota) {
             Some("exceeded quota: team, requested: pods=1, used: pods=20, limited: pods=20")

@@ -135,7 +135,7 @@ impl World {
         } else if self.admission == Admission::FullQuota && super::jobs::has_job(pod) {
             Some("exceeded quota")
         } else {
-            self.pod_outage()
+            self.pod_outage(pod)
         }
     }
 }

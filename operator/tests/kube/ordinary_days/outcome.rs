@@ -36,11 +36,12 @@ const UNIQUE: &[&str] = &[
 const HISTORIC: &[&str] = &[
     // Kubernetes refuses changes. The claims themselves are compared.
     "volumeClaimTemplates",
-    // The operator's records of earlier revisions and restarts.
+    // The operator's records of earlier revisions, restarts and security features.
     "consulcluster.dev/checked",
     "consulcluster.dev/relabeled-revision",
     "consulcluster.dev/reload",
     "consulcluster.dev/resizable-revisions",
+    "consulcluster.dev/stages",
     "consulcluster.dev/stop-lock",
     // The number of token rotations, and the hash of a template that includes it.
     "consulcluster.dev/revision",
@@ -49,6 +50,8 @@ const HISTORIC: &[&str] = &[
 
 /// The ConfigMap of a revision has this name, followed by a hash that depends on the cluster's past.
 const REVISION_PREFIX: &str = "demo-config-";
+
+const ROLE: &str = "consulcluster.dev/role";
 
 /// Limit for the report of a failed seed.
 const DIFFERENCES_MAX: usize = 20;
@@ -61,13 +64,13 @@ impl Outcome {
         let mut outcome = Outcome(BTreeMap::new());
         let mut revisions = BTreeMap::new();
         for ((plural, name), object) in &world.objects {
-            if is_left_over(world, plural, name) {
+            if is_left_over(world, plural, object) {
                 continue;
             }
             let mut path = format!("{plural}/{}", without_hash(name));
             if name.starts_with(REVISION_PREFIX) {
                 // Numbered within its role, so that the ConfigMap of an old revision shows.
-                let role = object["metadata"]["labels"]["consulcluster.dev/role"].to_string();
+                let role = object["metadata"]["labels"][ROLE].to_string();
                 let count = revisions.entry(role.clone()).or_insert(0);
                 *count += 1;
                 path += &format!("/{role}/{count}");
@@ -100,8 +103,10 @@ impl Outcome {
                     self.add(format!("{path} {index}"), item);
                 }
             }
-            _ if has_unique_value(&path) => {
-                self.0.insert(path, json!("any value"));
+            // The cloud chooses the addresses of load balancers, and those of removed servers stay.
+            _ if path.starts_with("configmaps/demo-addresses data ") => {}
+            _ if path.starts_with("secrets/") && path.contains(" data ") => {
+                self.0.insert(path, json!("a random secret"));
             }
             Value::String(text) => {
                 self.0.insert(path, json!(without_hash(text)));
@@ -133,30 +138,29 @@ fn without_hash(name: &str) -> &str {
     }
 }
 
-/// Secrets are random, and the cloud chooses the addresses of load balancers.
-fn has_unique_value(path: &str) -> bool {
-    let is_unique = path.starts_with("secrets/") || path.starts_with("configmaps/demo-addresses ");
-    is_unique && path.contains(" data ")
-}
+/// Whether the operator keeps this object although the spec no longer needs it.
+fn is_left_over(world: &World, plural: &str, object: &Value) -> bool {
+    let spec = &world.cluster()["spec"];
+    let name = object["metadata"]["name"].as_str().unwrap_or_default();
+    let is_mounted = |secret: &str| {
+        let mut users = world.list("pods").chain(world.list("daemonsets"));
+        users.any(|user| user["spec"].to_string().contains(secret))
+    };
 
-/// Whether the object is meant to outlast its use.
-fn is_left_over(world: &World, plural: &str, name: &str) -> bool {
     match plural {
-        // The volume of a removed agent is retained.
+        // The volume of a removed agent.
         "persistentvolumeclaims" => world
             .get("pods", name.trim_start_matches("data-"))
             .is_none(),
-        // The operator keeps its own ServiceAccount when the spec names another one.
-        "serviceaccounts" => {
-            name == PLACE.1 && world.cluster()["spec"]["serviceAccountName"].is_string()
+        // The operator's own, when the spec names another one.
+        "serviceaccounts" => name == PLACE.1 && spec["serviceAccountName"].is_string(),
+        // Credentials, after the last client is gone or all security features are off.
+        "secrets" if name == "demo-security" => !is_mounted("demo-server-secure"),
+        "secrets" => name.ends_with("-secure") && !is_mounted(name),
+        // The clients' StatefulSet without replicas, and its configuration.
+        "statefulsets" | "configmaps" => {
+            object["metadata"]["labels"][ROLE] == "client" && spec["clients"] == 0
         }
-        // The operator deletes no Secret when the last client goes, or a security feature is turned off.
-        "secrets" => name.ends_with("-secure") && !is_mounted(world, name),
         _ => false,
     }
-}
-
-fn is_mounted(world: &World, secret: &str) -> bool {
-    let mut workloads = world.list("statefulsets").chain(world.list("daemonsets"));
-    workloads.any(|workload| workload["spec"]["template"].to_string().contains(secret))
 }

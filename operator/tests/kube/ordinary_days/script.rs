@@ -332,7 +332,7 @@ impl Author {
     }
 
     fn draw_disturbance(&mut self, feature: Feature) -> Option<Action> {
-        use Outage::{ObjectPolicy, ObjectQuota, ObjectWebhook, PodQuota, PodWebhook};
+        use Outage::{Injector, ObjectPolicy, ObjectQuota, ObjectWebhook, PodQuota, PodWebhook};
 
         let seconds = self.random.pick(&DELAYS);
         let mut one_of = |outages: &[Outage]| Action::Outage {
@@ -341,7 +341,7 @@ impl Author {
         };
         let action = match feature {
             Feature::LateNodes => one_of(&[Outage::Nodes]),
-            Feature::RefusedPods => one_of(&[PodQuota, PodWebhook]),
+            Feature::RefusedPods => one_of(&[Injector, PodQuota, PodWebhook]),
             Feature::RefusedWrites => one_of(&[ObjectPolicy, ObjectQuota, ObjectWebhook]),
             Feature::RegistryOutages => one_of(&[Outage::Registry]),
             Feature::ApiServerRestarts => Action::Outage {
