@@ -1,4 +1,26 @@
-//! Carries out the steps of the planner with requests to the API server and the agents.
+//! The last stage of a reconcile: carries out the steps of the planner with requests to the API server and the agents.
+
+pub(super) mod api_writes;
+pub(super) mod attempts;
+mod ca_bundle;
+mod check_jobs;
+pub mod converge;
+mod daemon_set;
+mod data_copy;
+mod deletion_protection;
+pub(super) mod federation;
+mod foreign_volumes;
+mod hibernation;
+mod initial_restore;
+mod managed_fields;
+mod recovery;
+mod reload;
+mod safety_snapshot;
+mod services;
+mod storage_class;
+mod templates;
+mod upkeep;
+pub(super) mod writer;
 
 use agent_client::escape_path;
 use http::Method;

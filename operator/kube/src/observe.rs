@@ -3,6 +3,7 @@
 pub(super) mod check;
 pub(super) mod data_copy;
 pub(super) mod desired;
+pub(super) mod external_access;
 mod federation;
 pub(super) mod foreign_volumes;
 mod job_result;
@@ -17,13 +18,13 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
 use super::agents::Silence;
-use super::external_access::{self, Balancers};
 use super::objects::{Workload as _, replica_count};
 use super::revisions::Wanted;
 use super::rollout::changed_containers;
 use super::snapshot::{KubeObjects, Snapshot};
 use super::{Error, names, pod_status, resize, trial};
 use check::Checks;
+use external_access::Balancers;
 use operator_api::crd::{ConsulCluster, ConsulClusterSpec, Copied};
 use operator_plan::observe::{
     Addresses, Agent, BootstrapState, Crash, Observed, Process, RaftData, RolloutInput, Running,

@@ -17,12 +17,11 @@ use kube::{Api, Client, ResourceExt as _};
 
 use super::agents::Agents;
 use super::objects::{Kind, replica_count};
-use super::observe::{self, foreign_volumes};
+use super::observe::{self, data_copy, foreign_volumes};
 use super::rollout::stored_record;
 use super::snapshot::{FederationAnswers, KubeObjects, SafetySnapshotLookup, Snapshot};
-use super::{Error, Kube, Shared, data_copy, defaults, names, ownership, pod_status, targets};
+use super::{Error, Shared, defaults, names, ownership, targets};
 use operator_api::crd::{ConsulCluster, ExternalAccess};
-use operator_plan::problem::{Blocks, Problem};
 
 /// Reads the resource with this name and everything that belongs to it, from the API server and never from a cache.
 /// An agent that does not respond is part of the snapshot, not an error.
@@ -177,9 +176,6 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Number of pods of the DaemonSet that are read to find out why they are pending. There may be thousands.
-const PENDING_PODS_MAX: u32 = 10;
-
 /// Events with these fields. They only explain what is seen elsewhere, so the operator can do
 /// without the permission to list them.
 async fn events(api: Api<Event>, fields: &str) -> Result<Vec<Event>, Error> {
@@ -218,36 +214,9 @@ pub async fn pod_refusal(api: Api<Event>, workload: &ObjectMeta) -> Result<Optio
     Ok(latest.and_then(|event| event.message))
 }
 
-impl Kube {
-    /// Reads the DaemonSet, after it was applied. Returns the problem of one that cannot create all of its pods.
-    pub(super) async fn daemon_refusal(&mut self) -> Result<Option<Problem>, Error> {
-        self.objects.daemon_set = self.reader().daemon_set().await?;
-        let Some(set) = &self.objects.daemon_set else {
-            return Ok(None);
-        };
-        let status = set.status.clone().unwrap_or_default();
-        if status.number_ready < status.desired_number_scheduled {
-            let pending = targets::pods_of_role(&self.name, "client-agent")
-                .fields("status.phase=Pending")
-                .limit(PENDING_PODS_MAX);
-            let pods = self.api::<Pod>().list(&pending).await?;
-            self.daemon_problem = pods.iter().find_map(|pod| {
-                let problem = pod_status::start_problem(pod, self.now())?;
-                Some(format!("{} does not start: {problem}", pod.name_any()))
-            });
-        }
-        if status.current_number_scheduled >= status.desired_number_scheduled {
-            return Ok(None);
-        }
-        let refusal = pod_refusal(self.api(), &set.metadata).await?;
-        let object = format!("Pod of DaemonSet {}", set.name_any());
-        Ok(refusal.map(|refusal| Problem::refused(object, &refusal, Blocks::Nothing)))
-    }
-}
-
 impl Reader<'_> {
     /// The DaemonSet of client agents, if the spec asks for one.
-    async fn daemon_set(&self) -> Result<Option<DaemonSet>, Error> {
+    pub(super) async fn daemon_set(&self) -> Result<Option<DaemonSet>, Error> {
         if !self.cluster.spec.client_daemon_set {
             return Ok(None);
         }

@@ -12,7 +12,7 @@ use kube::ResourceExt as _;
 use kube::api::Patch;
 use serde_json::{Value, json};
 
-use super::attempts::Attempts;
+use super::apply::attempts::Attempts;
 use super::diff::holds;
 use super::objects::{Kind, Workload as _};
 use super::trial::CONTROLLER_REVISION;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, PodSpec};
 use kube::ResourceExt as _;
 
-use super::attempts::Attempts;
+use super::apply::attempts::Attempts;
 use super::objects::{self, Kind, Object, PodRole, Workload, mounted_files};
 use super::trial::{Fallback, former_template};
 use super::{Error, Kube, names, ownership, pod_status};

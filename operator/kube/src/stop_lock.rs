@@ -13,7 +13,7 @@ use kube::{Api, ResourceExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::api_writes::patch_despite_status;
+use super::apply::api_writes::patch_despite_status;
 use super::{Error, names};
 
 /// Time in which a holder has to delete its pod, or give up.

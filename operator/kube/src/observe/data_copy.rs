@@ -1,16 +1,22 @@
 //! How far the copy of another cluster's data is, for `spec.bootstrap.from`.
 
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::ResourceExt as _;
 
 use super::bootstrap_state;
 use crate::objects::{self, Object as _};
-use crate::pod_status;
 use crate::snapshot::Snapshot;
+use crate::{names, pod_status};
 use operator_api::crd::{BootstrapSource, ConsulCluster, Copied};
 use operator_backup::data_copy;
 use operator_plan::observe::{BootstrapState, CopyState};
 use operator_plan::status::completed_copy;
+
+/// Whether the pod copies data.
+pub(crate) fn is_copy(pod: &Pod) -> bool {
+    let role = pod.labels().get(names::ROLE);
+    role.is_some_and(|role| role == names::DATA_COPY)
+}
 
 /// The source of the data, while a formed cluster waits for its copy.
 pub(crate) fn awaited_source(cluster: &ConsulCluster) -> Option<&BootstrapSource> {

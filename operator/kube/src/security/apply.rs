@@ -5,10 +5,10 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use super::super::attempts::Attempts;
+use super::super::apply::attempts::Attempts;
 use super::super::objects::{Kind, Object};
 use super::super::{Error, Kube, objects};
-use crate::federation::no_leader;
+use crate::apply::federation::no_leader;
 use operator_api::crd::Stage;
 use operator_plan::observe::Observed;
 use operator_plan::security::token_rotation::{TokenOp, after_rotation, description};

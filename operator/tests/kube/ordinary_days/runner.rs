@@ -114,7 +114,7 @@ impl fmt::Display for Totals {
 impl Operator {
     fn start(platform: &FakeKube, runs_from: Timestamp) -> Self {
         let clusters = platform.operator();
-        let mut resources = clusters.consul_objects();
+        let mut resources = operator::controller::consul_objects::Worker::new(clusters.context());
         let clock = platform.clone();
         resources.now = Box::new(move || clock.world().now);
         Operator {

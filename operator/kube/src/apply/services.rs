@@ -4,9 +4,9 @@
 use k8s_openapi::api::core::v1::Service;
 use kube::api::PostParams;
 
-use super::diff::{has_leftovers, holds, own_fields};
-use super::objects::Object;
-use super::{Error, Kube, post_params};
+use crate::diff::{has_leftovers, holds, own_fields};
+use crate::objects::Object;
+use crate::{Error, Kube, post_params};
 
 /// How an existing Service becomes the wanted one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,7 +79,7 @@ impl Kube {
     ///
     /// # Errors
     /// The API server's, or the Service belongs to somebody else.
-    pub(super) async fn apply_service(
+    pub(crate) async fn apply_service(
         &self,
         live: &Service,
         service: &Service,

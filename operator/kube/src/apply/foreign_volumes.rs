@@ -8,25 +8,25 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::objects::{self, Kind};
-use super::{Error, Kube, names, ownership};
+use crate::objects::{self, Kind};
+use crate::{Error, Kube, names, ownership};
 use operator_plan::plan::Mode;
 
 impl Kube {
     /// `NAMESPACE/NAME` of this resource.
-    pub(super) fn owner(&self) -> String {
+    pub(crate) fn owner(&self) -> String {
         ownership::volume_owner(&self.namespace, &self.name)
     }
 
     /// Stops all agents of workloads that were restored with the volumes. No volume is deleted.
-    pub(super) async fn stop_copies(&self) -> Result<(), Error> {
+    pub(crate) async fn stop_copies(&self) -> Result<(), Error> {
         self.hibernate(self.desired.servers).await?;
         self.stop_former_clients().await?;
         self.delete_pods().await
     }
 
     /// Orders the servers to become a new cluster at their next start, with the data of `voter`.
-    pub(super) async fn clone_volumes(&mut self, voter: &str) -> Result<(), Error> {
+    pub(crate) async fn clone_volumes(&mut self, voter: &str) -> Result<(), Error> {
         let id = uuid::Builder::from_random_bytes(rand::random()).into_uuid();
         let order = json!({"raft_clone": {
             "owner": self.owner(),
@@ -38,7 +38,7 @@ impl Kube {
     }
 
     /// Lets the servers accept the data of `from` as it is.
-    pub(super) async fn move_volumes(&mut self, from: &str) -> Result<(), Error> {
+    pub(crate) async fn move_volumes(&mut self, from: &str) -> Result<(), Error> {
         let order = format!("{from} {}", self.owner());
         self.take_over(None, names::MOVED, order).await
     }
@@ -95,7 +95,7 @@ impl Kube {
 
     /// Stops the clients of another cluster, which would stay with it. They are started again when
     /// the servers are ready.
-    pub(super) async fn stop_former_clients(&self) -> Result<(), Error> {
+    pub(crate) async fn stop_former_clients(&self) -> Result<(), Error> {
         let clients = self.objects.clients.as_ref();
         if let Some(set) = clients.filter(|set| objects::replica_count(set) > 0) {
             self.patch_set(set, json!({"spec": {"replicas": 0}}))

@@ -7,10 +7,10 @@
 use k8s_openapi::DeepMerge as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 
-use super::names;
+use crate::names;
 
 /// The managed fields with the operator's own ones as applied. None if they are already.
-pub(super) fn as_applied(fields: &[ManagedFieldsEntry]) -> Option<Vec<ManagedFieldsEntry>> {
+pub(crate) fn as_applied(fields: &[ManagedFieldsEntry]) -> Option<Vec<ManagedFieldsEntry>> {
     let is = |entry: &ManagedFieldsEntry, operation: &str| {
         entry.manager.as_deref() == Some(names::MANAGER)
             && entry.operation.as_deref() == Some(operation)

@@ -6,11 +6,11 @@ use kube::api::Patch;
 use serde_json::{Value, json};
 
 use super::api_writes::patch_despite_status;
-use super::diff::holds;
-use super::objects::{self, Kind, Object, Workload as _, replica_count};
-use super::rollout::stored_record;
-use super::trial::{self, Fallback, Gate, former_template};
-use super::{Error, Kube, names, patch_params, pod_status};
+use crate::diff::holds;
+use crate::objects::{self, Kind, Object, Workload as _, replica_count};
+use crate::rollout::stored_record;
+use crate::trial::{self, Fallback, Gate, former_template};
+use crate::{Error, Kube, names, patch_params, pod_status};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use operator_api::k8s::annotate;
 use operator_plan::plan::Mode;
@@ -22,7 +22,7 @@ const WAKE_INTERVAL_SECONDS: i64 = 30;
 
 impl Kube {
     /// The StatefulSet that the spec asks for.
-    pub(super) fn wanted_set(
+    pub(crate) fn wanted_set(
         &self,
         mode: Mode,
         replicas: usize,
@@ -43,12 +43,12 @@ impl Kube {
     }
 
     /// The label that pods should have. That of the template while a change waits for its check.
-    pub(super) fn wanted_revision(&self, mode: Mode) -> &str {
+    pub(crate) fn wanted_revision(&self, mode: Mode) -> &str {
         self.desired.revision_of(mode)
     }
 
     /// Reverts manual changes of a StatefulSet, and gives it the template of the spec.
-    pub(super) async fn apply_template(&mut self, mode: Mode) -> Result<(), Error> {
+    pub(crate) async fn apply_template(&mut self, mode: Mode) -> Result<(), Error> {
         let target = self.rollouts.workload_target(mode.into());
         if target != Target::Change || !self.close_gate(mode).await? {
             return Ok(());
@@ -138,7 +138,7 @@ impl Kube {
     }
 
     /// Stores the state of the rollout, before anything follows from it.
-    pub(super) async fn store_rollout(&mut self, mode: Mode) -> Result<(), Error> {
+    pub(crate) async fn store_rollout(&mut self, mode: Mode) -> Result<(), Error> {
         let record = self.rollouts.record(mode.into());
         let set = self.objects.set(mode);
         let Some(set) = set.filter(|set| stored_record(*set).as_ref() != record) else {
@@ -166,7 +166,7 @@ impl Kube {
     }
 
     /// Closes the gate after a turn, rolls a failed template back, and removes the gate when the trial is over.
-    pub(super) async fn apply_gate(&mut self, mode: Mode) -> Result<(), Error> {
+    pub(crate) async fn apply_gate(&mut self, mode: Mode) -> Result<(), Error> {
         let set = self.objects.set(mode);
         let Some((set, mut fallback)) = set.zip(set.and_then(Fallback::of)) else {
             return Ok(());
@@ -212,7 +212,7 @@ impl Kube {
 
     /// Makes the controller try again to create a pod that was refused. Its own delay grows to a quarter of an hour, but
     /// it reacts to every change of the StatefulSet.
-    pub(super) async fn wake_controller(&mut self, mode: Mode) -> Result<(), Error> {
+    pub(crate) async fn wake_controller(&mut self, mode: Mode) -> Result<(), Error> {
         let Some(set) = self.objects.set(mode) else {
             return Ok(());
         };
@@ -230,7 +230,7 @@ impl Kube {
 
     /// Lets the next pod of this agent have the template, if that is its target. The controller may then delete the
     /// present pod.
-    pub(super) async fn give_turn(
+    pub(crate) async fn give_turn(
         &mut self,
         mode: Mode,
         agent: &str,
@@ -275,7 +275,7 @@ impl Kube {
     }
 
     /// Sets the number of pods. They only get the template of the spec if there is none yet, or it has `-bootstrap`.
-    pub(super) async fn scale(&self, mode: Mode, replicas: usize) -> Result<(), Error> {
+    pub(crate) async fn scale(&self, mode: Mode, replicas: usize) -> Result<(), Error> {
         let live = self.objects.set(mode);
         let Some(set) = live.filter(|set| !pod_status::has_bootstrap_template(set)) else {
             let set = self.wanted_set(mode, replicas)?;

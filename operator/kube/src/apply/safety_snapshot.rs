@@ -5,7 +5,7 @@
 
 use futures::future::{BoxFuture, FutureExt as _};
 
-use super::{Error, Kube, names, post_params};
+use crate::{Error, Kube, names, post_params};
 use operator_api::crd::{ConsulSnapshot, ConsulSnapshotSchedule, ConsulSnapshotSpec};
 use operator_api::k8s::set_label;
 use operator_plan::common_metadata;
@@ -15,7 +15,7 @@ const BEFORE_CHANGE: &str = "consulcluster.dev/before-change";
 
 impl Kube {
     /// Creates the snapshot, with the destination and the limits of the schedule. Safe to repeat.
-    pub(super) fn take_safety_snapshot<'a>(
+    pub(crate) fn take_safety_snapshot<'a>(
         &'a self,
         name: &'a str,
     ) -> BoxFuture<'a, Result<(), Error>> {

@@ -6,14 +6,14 @@
 
 use serde_json::json;
 
-use super::objects::{self, Object as _};
-use super::{Error, Kube, names};
+use crate::objects::{self, Object as _};
+use crate::{Error, Kube, names};
 use operator_plan::plan::QuorumRecovery;
 
 impl Kube {
     /// Orders the survivor to become the only voter at its next start. The order identifies its log
     /// by the last entry.
-    pub(super) async fn recover(&mut self, alone: &QuorumRecovery) -> Result<(), Error> {
+    pub(crate) async fn recover(&mut self, alone: &QuorumRecovery) -> Result<(), Error> {
         let QuorumRecovery {
             server,
             address: _,
@@ -35,7 +35,7 @@ impl Kube {
     }
 
     /// Orders the server to move its data aside at its next start.
-    pub(super) async fn move_aside(&mut self, server: &str, token: &str) -> Result<(), Error> {
+    pub(crate) async fn move_aside(&mut self, server: &str, token: &str) -> Result<(), Error> {
         let number = self.number(server)?;
         if self.objects.claim(&self.name, number).is_none() {
             return Err(Error::Incomplete(format!(
@@ -53,7 +53,7 @@ impl Kube {
     }
 
     /// Adds an order for agents to the shared ConfigMap.
-    pub(super) async fn write_order(&self, key: &str, order: impl ToString) -> Result<(), Error> {
+    pub(crate) async fn write_order(&self, key: &str, order: impl ToString) -> Result<(), Error> {
         let mut config = objects::config(&self.cluster);
         let live = self.api().get_opt(config.name()).await?;
         self.complete_shared_config(&mut config, live.as_ref());

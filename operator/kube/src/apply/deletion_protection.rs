@@ -5,7 +5,7 @@
 
 use kube::api::PostParams;
 
-use super::{Kube, post_params};
+use crate::{Kube, post_params};
 use operator_api::crd::{ConsulCluster, ConsulClusterStatus, condition};
 use operator_plan::plan::{Step, Waiting};
 use operator_plan::status::deletion_protected;

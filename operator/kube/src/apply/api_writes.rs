@@ -11,9 +11,10 @@ use kube::api::{
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::diff::holds;
-use super::objects::{Kind, Object};
-use super::{Error, Kube, managed_fields, names, ownership};
+use super::managed_fields;
+use crate::diff::holds;
+use crate::objects::{Kind, Object};
+use crate::{Error, Kube, names, ownership};
 use operator_api::crd::{ConsulCluster, ConsulClusterStatus};
 use operator_plan::common_metadata;
 
@@ -60,7 +61,7 @@ pub fn ignore_not_found<T>(deleted: Result<T, kube::Error>) -> Result<(), kube::
 const PATCH_ATTEMPTS: usize = 5;
 
 /// Merge patch of a StatefulSet, unless its spec or annotations have changed since it was read.
-pub(super) fn patch_despite_status<'a>(
+pub(crate) fn patch_despite_status<'a>(
     api: &'a Api<StatefulSet>,
     seen: &'a StatefulSet,
     manager: &'a str,
@@ -90,11 +91,11 @@ pub(super) fn patch_despite_status<'a>(
 
 impl Kube {
     /// Fails if another operator may be the leader.
-    pub(super) fn check_leadership(&self) -> Result<(), Error> {
+    pub(crate) fn check_leadership(&self) -> Result<(), Error> {
         self.shared.check_leadership()
     }
 
-    pub(super) fn dynamic(&self, kind: Kind) -> Api<DynamicObject> {
+    pub(crate) fn dynamic(&self, kind: Kind) -> Api<DynamicObject> {
         Api::namespaced_with(
             self.shared.client.clone(),
             &self.namespace,
@@ -115,7 +116,7 @@ impl Kube {
     ///
     /// # Errors
     /// It belongs to somebody else.
-    pub(super) async fn find_own(
+    pub(crate) async fn find_own(
         &self,
         kind: Kind,
         name: &str,
@@ -128,14 +129,14 @@ impl Kube {
     }
 
     /// Creates or updates an object, whatever its state is.
-    pub(super) async fn put(&self, object: &dyn Object) -> Result<(), Error> {
+    pub(crate) async fn put(&self, object: &dyn Object) -> Result<(), Error> {
         let live = self.find_own(object.kind(), object.name()).await?;
         self.write(object, live.as_ref()).await
     }
 
     /// Creates an object, or updates the existing one with that metadata. One that belongs to
     /// somebody else is not changed, even if it appeared after the operator looked.
-    pub(super) async fn write(
+    pub(crate) async fn write(
         &self,
         object: &dyn Object,
         live: Option<&ObjectMeta>,
@@ -155,7 +156,7 @@ impl Kube {
     }
 
     /// Applies an object over the existing one. Refused if that has changed since it was read.
-    pub(super) fn update<'a>(
+    pub(crate) fn update<'a>(
         &'a self,
         object: &'a dyn Object,
         live: &'a ObjectMeta,
@@ -176,7 +177,7 @@ impl Kube {
     /// Server-side apply with force: takes over fields that others have set. Refused if the object has
     /// changed since `live` was read: it may belong to somebody else by now, and the number of
     /// replicas of a StatefulSet depends on what was read.
-    pub(super) fn apply_object<'a>(
+    pub(crate) fn apply_object<'a>(
         &'a self,
         object: &'a dyn Object,
         live: &'a ObjectMeta,
@@ -195,7 +196,7 @@ impl Kube {
     }
 
     /// JSON merge patch of an object.
-    pub(super) fn merge<'a>(
+    pub(crate) fn merge<'a>(
         &'a self,
         kind: Kind,
         name: &'a str,
@@ -211,7 +212,7 @@ impl Kube {
     }
 
     /// Creates a StatefulSet, or updates the existing one with that metadata.
-    pub(super) async fn apply_workload(
+    pub(crate) async fn apply_workload(
         &self,
         object: &dyn Object,
         live: Option<&ObjectMeta>,
@@ -231,7 +232,7 @@ impl Kube {
     /// Updates the StatefulSet with that metadata and replaces its lists. An apply only removes
     /// elements that an earlier apply set, so elements from manual edits would remain. Returns what
     /// the API server stored.
-    pub(super) async fn update_workload(
+    pub(crate) async fn update_workload(
         &self,
         object: &dyn Object,
         live: &ObjectMeta,
@@ -265,7 +266,7 @@ impl Kube {
     }
 
     /// Creates an object. Returns false if one with that name exists, which is not changed.
-    pub(super) fn create<'a>(
+    pub(crate) fn create<'a>(
         &'a self,
         object: &'a dyn Object,
     ) -> BoxFuture<'a, Result<bool, Error>> {
@@ -283,7 +284,7 @@ impl Kube {
     }
 
     /// Deletes the object with that UID. Succeeds if it does not exist.
-    pub(super) async fn delete(
+    pub(crate) async fn delete(
         &self,
         kind: Kind,
         name: &str,
@@ -300,14 +301,14 @@ impl Kube {
     }
 
     /// Deletes an object that was read, and its dependents in the background.
-    pub(super) async fn delete_found(&self, kind: Kind, found: &ObjectMeta) -> Result<(), Error> {
+    pub(crate) async fn delete_found(&self, kind: Kind, found: &ObjectMeta) -> Result<(), Error> {
         let name = found.name.as_deref().unwrap_or_default();
         let policy = PropagationPolicy::Background;
         self.delete(kind, name, found.uid.as_ref(), policy).await
     }
 
     /// Deletes an object that has the cluster as its controller. Succeeds if there is none.
-    pub(super) async fn delete_own(&self, kind: Kind, name: &str) -> Result<(), Error> {
+    pub(crate) async fn delete_own(&self, kind: Kind, name: &str) -> Result<(), Error> {
         let found = self.dynamic(kind).get_metadata_opt(name).await?;
         let own = found.filter(|found| ownership::is_controlled(&found.metadata, &self.cluster));
         let Some(own) = own else {
@@ -318,7 +319,7 @@ impl Kube {
 
     /// Evicts a pod, which counts against the same disruption budget as a node drain. If its
     /// container is down, the pod is deleted, because a budget does not allow its eviction.
-    pub(super) async fn remove_pod(&self, pod: &Pod, down: bool) -> Result<(), Error> {
+    pub(crate) async fn remove_pod(&self, pod: &Pod, down: bool) -> Result<(), Error> {
         self.check_leadership()?;
         let name = pod.metadata.name.as_deref().unwrap_or_default();
         let done = if down {
@@ -367,14 +368,14 @@ impl Kube {
 
     /// Changes fields of a StatefulSet, unless it changed since it was read, and leaves its pod
     /// template alone.
-    pub(super) async fn patch_set(&self, set: &StatefulSet, mut patch: Value) -> Result<(), Error> {
+    pub(crate) async fn patch_set(&self, set: &StatefulSet, mut patch: Value) -> Result<(), Error> {
         let name = set.metadata.name.as_deref().unwrap_or_default();
         patch = if_unchanged(patch, &set.metadata);
         self.merge(Kind::StatefulSet, name, &patch).await.map(drop)
     }
 
     /// Changes the annotations or the size of a volume claim, unless it changed since it was read.
-    pub(super) async fn patch_claim(&mut self, name: &str, mut patch: Value) -> Result<(), Error> {
+    pub(crate) async fn patch_claim(&mut self, name: &str, mut patch: Value) -> Result<(), Error> {
         self.check_leadership()?;
         let api = self.api::<PersistentVolumeClaim>();
         let mut claims = self.objects.claims.iter_mut();

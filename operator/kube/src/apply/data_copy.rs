@@ -4,25 +4,17 @@
 //! Job that succeeded is kept until then, and after it for its log.
 
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::Pod;
-use kube::ResourceExt as _;
 use kube::api::PropagationPolicy;
 
-use super::objects::{self, Kind, Object};
-use super::{Error, Kube, names, pod_status};
+use crate::objects::{self, Kind, Object};
+use crate::{Error, Kube, names, pod_status};
 use operator_backup::job_status;
 use operator_plan::status::completed_copy;
-
-/// Whether the pod copies data.
-pub(super) fn is_copy(pod: &Pod) -> bool {
-    let role = pod.labels().get(names::ROLE);
-    role.is_some_and(|role| role == names::DATA_COPY)
-}
 
 impl Kube {
     /// Creates the Job. One that failed, or that belongs to a former spec, is deleted first, together
     /// with its pods, so that two never write at the same time.
-    pub(super) async fn start_copy(&self) -> Result<(), Error> {
+    pub(crate) async fn start_copy(&self) -> Result<(), Error> {
         let Some(from) = self.cluster.spec.copies_from() else {
             return Err(Error::Changed("spec.bootstrap.from was removed".to_owned()));
         };
@@ -49,7 +41,7 @@ impl Kube {
     ///
     /// # Errors
     /// The API server's, if it may pass.
-    pub(super) async fn end_unwanted_copy(&self) -> Result<(), Error> {
+    pub(crate) async fn end_unwanted_copy(&self) -> Result<(), Error> {
         let is_done = completed_copy(self.cluster.status.as_ref()).is_some();
         if self.objects.copies.is_empty() || is_done || self.cluster.spec.copies_from().is_some() {
             return Ok(());

@@ -7,13 +7,13 @@
 use k8s_openapi::api::apps::v1::StatefulSet;
 use serde_json::{Value, json};
 
-use super::objects::Kind;
-use super::{Error, Kube, names};
+use crate::objects::Kind;
+use crate::{Error, Kube, names};
 use operator_plan::observe::Hibernation;
 
 impl Kube {
     /// Removes all client pods. Clients leave when they are stopped.
-    pub(super) async fn stop_clients(&self) -> Result<(), Error> {
+    pub(crate) async fn stop_clients(&self) -> Result<(), Error> {
         if self.cluster.spec.client_daemon_set {
             let name = names::client_agent(&self.name);
             self.delete_own(Kind::DaemonSet, &name).await?;
@@ -31,7 +31,7 @@ impl Kube {
     /// removed by the number of replicas. So the same write that sets it to 0 also sets the policy
     /// to `Retain`, and it stays so until the servers are back: no version of the StatefulSet has
     /// one without the other, wherever the operator ends.
-    pub(super) async fn hibernate(&self, servers: usize) -> Result<(), Error> {
+    pub(crate) async fn hibernate(&self, servers: usize) -> Result<(), Error> {
         let Some(set) = &self.objects.servers else {
             return Ok(());
         };
@@ -47,7 +47,7 @@ impl Kube {
     }
 
     /// Starts servers with the template that they were stopped with.
-    pub(super) async fn wake(
+    pub(crate) async fn wake(
         &self,
         set: &StatefulSet,
         hibernation: Hibernation,
@@ -63,7 +63,7 @@ impl Kube {
     }
 
     /// Removes the record. The next reconciliation applies the template and the policy of the spec.
-    pub(super) async fn end_hibernation(&self) -> Result<(), Error> {
+    pub(crate) async fn end_hibernation(&self) -> Result<(), Error> {
         let Some(set) = &self.objects.servers else {
             return Ok(());
         };

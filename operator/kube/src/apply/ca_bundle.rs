@@ -10,8 +10,8 @@ use kube::api::{ListParams, Patch};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::objects::set_file;
-use super::{
+use crate::objects::set_file;
+use crate::{
     Error, Kube, delete_params, if_unchanged, ignore_not_found, names, patch_params, post_params,
 };
 use operator_api::crd::PodMetadata;
@@ -54,7 +54,7 @@ fn to_problem(name: &str, error: Error, remedy: &str) -> Result<Problem, Error> 
 
 impl Kube {
     /// Creates, updates and deletes the ConfigMaps. Returns what is impossible.
-    pub(super) async fn publish_authorities(&self) -> Result<Vec<Problem>, Error> {
+    pub(crate) async fn publish_authorities(&self) -> Result<Vec<Problem>, Error> {
         let name = names::ca_bundle(&self.name);
         let text = self
             .cluster
@@ -120,7 +120,7 @@ impl Kube {
     }
 
     /// The ConfigMaps that a rotation waits for. Anybody can create one in a namespace that has not asked for it.
-    pub(super) async fn published_authorities(&self) -> Result<Vec<Published>, Error> {
+    pub(crate) async fn published_authorities(&self) -> Result<Vec<Published>, Error> {
         let published = |(namespace, map): (String, ConfigMap)| {
             let changed = map
                 .annotations()

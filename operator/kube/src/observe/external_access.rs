@@ -10,10 +10,10 @@ use k8s_openapi::api::core::v1::{ConfigMap, LoadBalancerIngress, Pod, PodSpec, S
 use kube::ResourceExt as _;
 use serde_json::Value;
 
-use super::objects::{self, Kind, Pools, replica_count};
-use super::snapshot::{KubeObjects, Snapshot};
-use super::trial::Fallback;
-use super::{names, pod_status};
+use crate::objects::{self, Kind, Pools, replica_count};
+use crate::snapshot::{KubeObjects, Snapshot};
+use crate::trial::Fallback;
+use crate::{names, pod_status};
 use operator_api::crd::{ConsulCluster, ExternalAccess};
 use operator_plan::observe::Addresses;
 use operator_plan::plan::{Desired, MAX_SERVERS};
@@ -23,7 +23,7 @@ type Data = BTreeMap<String, String>;
 
 /// The load balancers of the servers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Balancers {
+pub(crate) struct Balancers {
     /// Ordinals of the servers that need their Service.
     needed: Vec<usize>,
     /// Whether a server advertises one in its own datacenter, or is going to.
@@ -71,7 +71,7 @@ fn template(objects: &KubeObjects) -> Option<&PodSpec> {
 
 impl Balancers {
     /// Decides from the cluster's Services and the present data of the ConfigMap.
-    pub(super) fn new(
+    pub(crate) fn new(
         cluster: &ConsulCluster,
         objects: &KubeObjects,
         services: &[Service],
@@ -165,13 +165,13 @@ impl Balancers {
     }
 
     /// Whether the pod of this server advertises an address that its load balancer no longer has.
-    pub(super) fn has_lost(&self, ordinal: usize, pod: &Pod) -> bool {
+    pub(crate) fn has_lost(&self, ordinal: usize, pod: &Pod) -> bool {
         let former = self.data.get(&former_pod_key(ordinal));
         former.is_some() && former == pod.metadata.uid.as_ref()
     }
 
     /// The Services to apply.
-    pub(super) fn services(&self, cluster: &ConsulCluster) -> Vec<Service> {
+    pub(crate) fn services(&self, cluster: &ConsulCluster) -> Vec<Service> {
         let access = cluster.spec.external_access.as_ref();
         let Some(options) = access.and_then(ExternalAccess::service) else {
             return Vec::new();
@@ -185,13 +185,13 @@ impl Balancers {
     }
 
     /// The ConfigMap with their addresses, if the spec asks for load balancers.
-    pub(super) fn config_map(&self, cluster: &ConsulCluster) -> Option<ConfigMap> {
+    pub(crate) fn config_map(&self, cluster: &ConsulCluster) -> Option<ConfigMap> {
         cluster.spec.external_access.as_ref()?.service()?;
         Some(objects::addresses(cluster, &self.data))
     }
 
     /// The objects that nobody needs.
-    pub(super) fn unwanted(&self, cluster: &str) -> Vec<(Kind, String)> {
+    pub(crate) fn unwanted(&self, cluster: &str) -> Vec<(Kind, String)> {
         let unused = (0..MAX_SERVERS).filter(|ordinal| !self.needed.contains(ordinal));
         let mut all: Vec<(Kind, String)> = unused
             .map(|ordinal| (Kind::Service, names::server_pod(cluster, ordinal)))
@@ -203,13 +203,13 @@ impl Balancers {
     }
 
     /// The Services without an address.
-    pub(super) fn problems(&self) -> &[Problem] {
+    pub(crate) fn problems(&self) -> &[Problem] {
         &self.problems
     }
 }
 
 /// What is wrong with the addresses that the servers advertise.
-pub(super) fn addresses(
+pub(crate) fn addresses(
     snapshot: &Snapshot,
     desired: &Desired,
     balancers: &Balancers,

@@ -1,11 +1,11 @@
 //! Writes that do not depend on each other: each is tried, whatever became of the others.
 
-use super::Error;
+use crate::Error;
 use operator_plan::problem::Problem;
 
 /// What came of several writes.
 #[derive(Debug, Default)]
-pub(super) struct Attempts {
+pub(crate) struct Attempts {
     problems: Vec<Problem>,
     error: Option<Error>,
 }
@@ -15,7 +15,7 @@ impl Attempts {
     ///
     /// # Errors
     /// The same one if it concerns all writes, such as a connection that failed.
-    pub(super) fn note(&mut self, result: Result<(), Error>) -> Result<(), Error> {
+    pub(crate) fn note(&mut self, result: Result<(), Error>) -> Result<(), Error> {
         match result {
             Ok(()) => Ok(()),
             Err(Error::Impossible(problem)) => {
@@ -31,7 +31,7 @@ impl Attempts {
     }
 
     /// What was impossible so far.
-    pub(super) fn problems(&self) -> &[Problem] {
+    pub(crate) fn problems(&self) -> &[Problem] {
         &self.problems
     }
 
@@ -39,7 +39,7 @@ impl Attempts {
     ///
     /// # Errors
     /// The first error that may pass, so that everything is tried again soon.
-    pub(super) fn finish(self) -> Result<Vec<Problem>, Error> {
+    pub(crate) fn finish(self) -> Result<Vec<Problem>, Error> {
         match self.error {
             Some(error) => Err(error),
             None => Ok(self.problems),

@@ -7,9 +7,9 @@ use http::Method;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-use super::agents::{AgentError, Target};
-use super::objects::Kind;
-use super::{Error, Kube, names};
+use crate::agents::{AgentError, Target};
+use crate::objects::Kind;
+use crate::{Error, Kube, names};
 use operator_plan::observe::{Observed, live_settings};
 
 /// Maximum number of agents of the DaemonSet that are told at once.
@@ -20,7 +20,7 @@ impl Kube {
     ///
     /// # Errors
     /// An agent refuses its new configuration, and goes on with the former one.
-    pub(super) async fn reload(&self, agents: &[String]) -> Result<(), Error> {
+    pub(crate) async fn reload(&self, agents: &[String]) -> Result<(), Error> {
         self.check_leadership()?;
         let mut targets = self.targets();
         targets.retain(|target| agents.contains(&target.node));
@@ -57,7 +57,7 @@ impl Kube {
 
     /// Tells agents of the DaemonSet to reload if they use former settings, and returns what is
     /// awaited. There may be thousands of them, so the catalog is asked instead of each agent.
-    pub(super) async fn reload_daemons(
+    pub(crate) async fn reload_daemons(
         &self,
         observed: &Observed,
     ) -> Result<Option<String>, Error> {

@@ -4,16 +4,16 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use super::objects::{Kind, Object as _};
-use super::observe::check::skip_note;
-use super::{Error, Kube, names};
+use crate::objects::{Kind, Object as _};
+use crate::observe::check::skip_note;
+use crate::{Error, Kube, names};
 use operator_backup::job_status;
 use operator_plan::plan::rollout::Role;
 use operator_plan::pods::Manifest;
 
 impl Kube {
     /// Creates the Job that the spec's check needs next. If the API server refuses it, records that the check is over.
-    pub(super) async fn start_check(&mut self) -> Result<(), Error> {
+    pub(crate) async fn start_check(&mut self) -> Result<(), Error> {
         let checks = &self.facts.checks;
         let Some(wanted) = checks.revision.clone() else {
             return Ok(());
@@ -34,7 +34,7 @@ impl Kube {
     }
 
     /// Creates the Job that the check before this role's rollback needs next.
-    pub(super) async fn start_rollback_check(&mut self, role: Role) -> Result<(), Error> {
+    pub(crate) async fn start_rollback_check(&mut self, role: Role) -> Result<(), Error> {
         let Some(jobs) = self.facts.checks.of_rollbacks.get(&role) else {
             return Ok(());
         };
@@ -75,7 +75,7 @@ impl Kube {
     ///
     /// # Errors
     /// Transient API errors.
-    pub(super) async fn delete_unneeded_check_jobs(&self) -> Result<(), Error> {
+    pub(crate) async fn delete_unneeded_check_jobs(&self) -> Result<(), Error> {
         let checks = &self.facts.checks;
         let mut needed: Vec<_> = checks
             .of_rollbacks

@@ -7,21 +7,21 @@ use http::Method;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::agents::Target;
-use super::read::federation::{REMOTE_TIME_MAX, silence};
-use super::{Error, Kube, targets};
+use crate::agents::Target;
+use crate::read::federation::{REMOTE_TIME_MAX, silence};
+use crate::{Error, Kube, targets};
 use operator_plan::observe::Observed;
 use operator_plan::problem::one_line;
 use operator_plan::security::federation::{DATACENTERS_MAX, Record, Records};
 
 impl Kube {
     /// The leader, if its pod can be queried.
-    pub(super) fn leader_target(&self, observed: &Observed) -> Option<Target> {
+    pub(crate) fn leader_target(&self, observed: &Observed) -> Option<Target> {
         targets::leader(self.targets(), &self.desired, observed)
     }
 
     /// Lets the leader join the WAN pool through any address of the primary.
-    pub(super) async fn join_primary(&self, observed: &Observed) -> Result<(), Error> {
+    pub(crate) async fn join_primary(&self, observed: &Observed) -> Result<(), Error> {
         self.check_leadership()?;
         let server = &self.leader_target(observed).ok_or_else(no_leader)?;
         let addresses = &observed.federation.primary_addresses;
@@ -44,7 +44,7 @@ impl Kube {
 
     /// Runs an attempt to reach the primary. Returns its error until the federation is verified: from then
     /// on, the cluster serves without the primary.
-    pub(super) async fn reconnect(
+    pub(crate) async fn reconnect(
         &self,
         observed: &Observed,
         attempt: impl Future<Output = Result<(), Error>>,
@@ -62,7 +62,7 @@ impl Kube {
     }
 
     /// The records of all datacenters. None without a federation, or if one cannot be read.
-    pub(super) async fn records(&self, observed: &Observed) -> Option<Records> {
+    pub(crate) async fn records(&self, observed: &Observed) -> Option<Records> {
         let datacenters = observed.federation.datacenters.as_ref()?;
         let leader = self.leader_target(observed)?;
         let policies = self
@@ -97,7 +97,7 @@ impl Kube {
     }
 
     /// Writes the record of this datacenter. A secondary one forwards that to the primary.
-    pub(super) async fn publish_record(
+    pub(crate) async fn publish_record(
         &self,
         observed: &Observed,
         record: &Record,
@@ -113,7 +113,7 @@ impl Kube {
     }
 }
 
-pub(super) fn no_leader() -> Error {
+pub(crate) fn no_leader() -> Error {
     Error::Changed("there is no leader any more".to_owned())
 }
 

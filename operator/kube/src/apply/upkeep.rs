@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 
-use super::security::{LATER, SOON};
-use super::{Error, Kube, SecurityOutcome};
+use crate::security::{LATER, SOON};
+use crate::{Error, Kube, SecurityOutcome};
 use operator_plan::observe::Observed;
 use operator_plan::plan::{ClusterState, Step, Task, Upkeep};
 use operator_plan::security::Stages;

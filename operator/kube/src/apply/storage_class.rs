@@ -5,9 +5,9 @@
 use kube::ResourceExt as _;
 use kube::api::PropagationPolicy;
 
-use super::objects::{self, Kind, Workload as _, replica_count};
-use super::rollout::skips_trial;
-use super::{Error, Kube, pod_status};
+use crate::objects::{self, Kind, Workload as _, replica_count};
+use crate::rollout::skips_trial;
+use crate::{Error, Kube, pod_status};
 use operator_plan::observe::Observed;
 use operator_plan::plan::{ClusterState, Mode};
 
@@ -16,7 +16,7 @@ impl Kube {
     ///
     /// # Errors
     /// [`Error::Changed`] after each, because the observation is outdated then.
-    pub(super) async fn follow_storage_class(&self, observed: &Observed) -> Result<(), Error> {
+    pub(crate) async fn follow_storage_class(&self, observed: &Observed) -> Result<(), Error> {
         let state = ClusterState::new(&self.desired, observed);
         if !state.bootstrapped() {
             return Ok(());
