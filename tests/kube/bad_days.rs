@@ -156,7 +156,10 @@ fn a_rollout_restart_replaces_the_servers_and_refused_pods_are_reported() {
     );
     let spec = json!({"cluster": "c", "destination": claim_destination()});
     env.make(Resource::SNAPSHOTS, "ConsulSnapshot", "now", &spec);
-    env.apply("c", json!({"servers": 1, "clientDaemonSet": true}));
+    env.apply(
+        "c",
+        json!({"servers": 1, "clientDaemonSet": true, "updatePolicy": short_deadline()}),
+    );
     for (kind, name, reason) in [
         (Resource::SNAPSHOTS, "now", "PodProblem"),
         (Resource::CLUSTERS, "c", "Refused"),

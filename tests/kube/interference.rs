@@ -101,12 +101,15 @@ fn a_limit_range_and_an_out_of_memory_kill_stop_a_rolling_change_at_one_server()
     });
     let path = Resource::new("api/v1", "limitranges").list(&env.namespace);
     env.kube.create(&path, &limits).expect("a LimitRange");
-    for (limit, said) in [
-        ("2Gi", "maximum memory usage"),
-        ("12Mi", "raise the memory limit"),
+    // A refused pod is rolled back at the deadline, and a crash at once.
+    for (limit, deadline_seconds, said) in [
+        ("2Gi", 30, "maximum memory usage"),
+        ("12Mi", 3600, "raise the memory limit"),
     ] {
         let before = env.server_uids("c");
-        env.apply("c", spec(limit));
+        let mut mistake = spec(limit);
+        mistake["updatePolicy"] = json!({"progressDeadlineSeconds": deadline_seconds});
+        env.apply("c", mistake);
         wait_reason(&env, Resource::CLUSTERS, "c", "RolledBack");
         wait_status_with(&env, said);
         env.wait_pods_ready("c", 3);

@@ -166,19 +166,22 @@ fn a_cluster_scales_from_three_to_five_servers_and_back_and_hibernates() {
     rules.finish();
 }
 
+/// The UID and the restart count of each agent's pod that also matches `selector`, which is empty or starts with a comma.
+fn agent_starts(env: &TestEnv, selector: &str) -> BTreeSet<String> {
+    let selector =
+        format!("consulcluster.dev/cluster%3Dc,consulcluster.dev/role!%3Dimage-check{selector}");
+    let pods = env.kube.list(Resource::PODS, &env.namespace, &selector);
+    let started = pods.iter().map(|pod| {
+        let agent = &pod["status"]["containerStatuses"][0];
+        format!("{} {}", pod["metadata"]["uid"], agent["restartCount"])
+    });
+    started.collect()
+}
+
 /// Changes settings that need no restart, and waits until all agents use them. That takes a minute or two, until the
 /// kubelet has updated the files of the pods.
 fn reload_all(env: &TestEnv, config: &Value, agents: usize) {
-    let pods = || -> BTreeSet<String> {
-        let cluster = "consulcluster.dev/cluster%3Dc,consulcluster.dev/role!%3Dimage-check";
-        let pods = env.kube.list(Resource::PODS, &env.namespace, cluster);
-        let started = pods.iter().map(|pod| {
-            let agent = &pod["status"]["containerStatuses"][0];
-            format!("{} {}", pod["metadata"]["uid"], agent["restartCount"])
-        });
-        started.collect()
-    };
-    let before = pods();
+    let before = agent_starts(env, "");
     assert_eq!(before.len(), agents, "{before:?}");
     env.apply(
         "c",
@@ -196,10 +199,54 @@ fn reload_all(env: &TestEnv, config: &Value, agents: usize) {
         (count == agents).then_some(()).ok_or_else(why)
     });
     env.wait_ready("c");
-    assert_eq!(pods(), before, "an agent was restarted");
+    assert_eq!(agent_starts(env, ""), before, "an agent was restarted");
 }
 
-/// Clients of the StatefulSet and of the DaemonSet join, reload, and leave when the spec removes them.
+/// Adds a common label and `maxUnavailable` to the spec. No agent restarts, and Kubernetes counts all pods as updated,
+/// so that its usual rollout alerts do not fire.
+fn label_all(env: &TestEnv, spec: &mut Value, nodes: usize) {
+    let before = agent_starts(env, "");
+    spec["commonMetadata"] = json!({"labels": {"team": "a"}});
+    spec["clientPods"] = json!({"maxUnavailable": "25%"});
+    env.apply("c", spec.clone());
+
+    for (kind, name, field, pods) in [
+        (Resource::STATEFUL_SETS, "c-server", "updatedReplicas", 1),
+        (Resource::STATEFUL_SETS, "c-client", "updatedReplicas", 2),
+        (
+            Resource::DAEMON_SETS,
+            "c-client-agent",
+            "updatedNumberScheduled",
+            nodes,
+        ),
+    ] {
+        wait_for(&format!("{name} counts its pods as updated"), || {
+            let set = env.kube.get(&kind.one(&env.namespace, name)).expect(name);
+            let is_updated = set["spec"]["template"]["metadata"]["labels"]["team"] == "a"
+                && set["status"]["observedGeneration"] == set["metadata"]["generation"]
+                && set["status"][field] == pods;
+            is_updated.then_some(()).ok_or(set)
+        });
+    }
+
+    wait_for("the DaemonSet has its rolling update again", || {
+        let path = Resource::DAEMON_SETS.one(&env.namespace, "c-client-agent");
+        let set = env.kube.get(&path).expect("the DaemonSet");
+        let strategy = &set["spec"]["updateStrategy"];
+        let is_resumed = strategy["type"] == "RollingUpdate"
+            && strategy["rollingUpdate"]["maxUnavailable"] == "25%"
+            && set["status"]["observedGeneration"] == set["metadata"]["generation"];
+        is_resumed.then_some(()).ok_or(strategy.to_string())
+    });
+    env.wait_ready("c");
+    assert_eq!(
+        agent_starts(env, ",team"),
+        before,
+        "an agent was restarted or lacks the label"
+    );
+}
+
+/// Clients of the StatefulSet and of the DaemonSet join, reload, get a label, and leave when the spec removes them.
 #[test]
 fn clients_join_and_leave_with_the_spec() {
     let env = TestEnv::new("clients");
@@ -259,10 +306,11 @@ fn clients_join_and_leave_with_the_spec() {
     let config = json!({"log_level": "DEBUG", "node_meta": {"rack": "r1"}});
     reload_all(&env, &config, 3 + nodes);
     // With the same configuration, or the agents would have to wait for their files again.
-    env.apply(
-        "c",
-        json!({"servers": 1, "clients": 1, "clientDaemonSet": false, "config": config}),
-    );
+    let mut spec = json!({"servers": 1, "clients": 2, "clientDaemonSet": true, "config": config});
+    label_all(&env, &mut spec, nodes);
+    spec["clients"] = json!(1);
+    spec["clientDaemonSet"] = json!(false);
+    env.apply("c", spec);
     env.wait_ready("c");
     wait_for_clients(1);
     wait_for("the Service of the DaemonSet's clients is deleted", || {

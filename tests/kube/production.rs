@@ -14,7 +14,7 @@ const DELETION_POLICY: &str =
     "--selector=app.kubernetes.io/component=consulcluster-deletion-protection";
 
 /// Commands that remove what a test has left outside of its namespace.
-struct CleanUp(String);
+pub(crate) struct CleanUp(pub(crate) String);
 
 impl Drop for CleanUp {
     fn drop(&mut self) {

@@ -10,6 +10,8 @@ use tests::{
     outages, unexpected_failures,
 };
 
+use crate::limits::short_deadline;
+
 /// Creates a cluster of three servers, with invariant checks and a watch of its pods.
 fn start_three_servers(name: &str) -> (TestEnv, Invariants, Watch) {
     let env = TestEnv::new(name);
@@ -39,6 +41,7 @@ fn writes_fail_only_at_the_server_that_is_replaced() {
     let updated = env.server_uids("c");
     let mut refused = spec.clone();
     refused["image"] = json!("localhost/agent:no-such-tag");
+    refused["updatePolicy"] = short_deadline();
     env.apply("c", refused);
     env.wait_condition("c", "Stalled", "True");
     let stalled = env.condition("c", "Stalled", "True").unwrap_or_default();

@@ -9,6 +9,7 @@ use tests::{
 
 use crate::backup::{has, put};
 use crate::bad_days::{Disconnected, run, wait_reason};
+use crate::limits::short_deadline;
 use crate::plugin::stdout_or_stderr;
 
 fn with_operator(name: &str, tag: Option<String>) -> TestEnv {
@@ -45,7 +46,7 @@ fn wait_stalled(env: &TestEnv, cause: &str) {
 }
 
 /// Waits until the cluster is stalled because of this cause, or waits for its end.
-fn wait_reported(env: &TestEnv, cause: &str) {
+pub(crate) fn wait_reported(env: &TestEnv, cause: &str) {
     wait_for(&format!("a report of {cause}"), || {
         let text = env
             .condition("c", "Stalled", "True")
@@ -148,19 +149,23 @@ fn a_refused_template_stops_no_server_and_a_sidecar_that_exits_is_rolled_back() 
     let term = json!({"matchExpressions": [{"key": "no-such-label", "operator": "Exists"}]});
     let nodes =
         json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}});
-    for (field, mistake, cause) in [
-        ("priorityClassName", json!("no-such-class"), "no-such-class"),
-        (
-            "serviceAccountName",
-            json!("no-such-account"),
-            "no-such-account",
-        ),
-        ("affinity", json!({"nodeAffinity": nodes}), "node affinity"),
+
+    // What is missing may still be created, so the cluster is only stalled at the deadline.
+    for (field, missing) in [
+        ("priorityClassName", "no-such-class"),
+        ("serviceAccountName", "no-such-account"),
     ] {
-        env.apply("c", json!({"servers": 3, field: mistake}));
-        wait_stalled(&env, cause);
-        assert_eq!(env.server_uids("c"), before, "{cause}");
+        env.apply("c", json!({"servers": 3, field: missing}));
+        wait_reported(&env, missing);
+        assert_eq!(env.condition("c", "Stalled", "True"), None);
+        assert_eq!(env.server_uids("c"), before, "{missing}");
     }
+    env.apply(
+        "c",
+        json!({"servers": 3, "affinity": {"nodeAffinity": nodes}, "updatePolicy": short_deadline()}),
+    );
+    wait_stalled(&env, "node affinity");
+    assert_eq!(env.server_uids("c"), before);
 
     // A longer trial leaves a slow kubelet time for the probe.
     let policy = json!({"minReadySeconds": 30});
@@ -234,8 +239,19 @@ fn a_server_that_waits_for_a_node_is_rolled_back_when_another_node_dies() {
     });
     assert!(has(&env, waiting, "before"));
 
+    // Nothing proves that the change is bad, so the operator will try it again by itself.
     drop(disconnected);
-    wait_rolled_back(&env, "Insufficient cpu");
+    wait_reported(&env, "Insufficient cpu");
+    assert_eq!(env.condition("c", "Stalled", "True"), None);
+    let events = env.events("c");
+    let is_postponed = events.iter().any(|(reason, message)| {
+        reason == "TrialFailed" && message.contains("it had not started when")
+    });
+    assert!(is_postponed, "{events:#?}");
+
+    env.apply("c", json!({"servers": 3}));
+    env.wait_ready("c");
+    env.wait_pods_ready("c", 3);
 }
 
 #[test]
@@ -347,7 +363,7 @@ fn the_check_runs_under_a_limit_range_and_finds_mistakes_of_the_template() {
         "volumes": [{"name": "a", "configMap": {"name": "no-such-map"}}],
         "volumeMounts": [{"name": "a", "mountPath": "/a"}],
     });
-    for (mistake, cause) in [
+    for (mut mistake, cause) in [
         (json!({"config": {"log_levle": "DEBUG"}}), "log_levle"),
         (
             json!({"env": [{"name": "A", "valueFrom": from}]}),
@@ -355,6 +371,7 @@ fn the_check_runs_under_a_limit_range_and_finds_mistakes_of_the_template() {
         ),
         (volume, "no-such-map"),
     ] {
+        mistake["updatePolicy"] = short_deadline();
         env.apply("c", mistake);
         wait_stalled(&env, cause);
         assert_eq!(env.server_uids("c"), before, "{cause}");
