@@ -255,6 +255,7 @@ fn servers_that_cannot_wake_get_a_corrected_setting() {
             is_stale: false,
             ready_seconds: None,
             sidecar_problem: None,
+            blocked_sidecar: None,
             start_problem: "CrashLoopBackOff".into(),
             revision: "old".into(),
             ..Running::default()

@@ -250,6 +250,7 @@ pub fn running(pod: &Pod, now: Timestamp) -> Running {
         },
         ready_seconds: ready.map(|at| age_seconds(at, now)),
         sidecar_problem: run.and_then(|_| sidecar_problem(pod)),
+        blocked_sidecar: run.and_then(|_| blocked_sidecar(pod)),
     }
 }
 
@@ -273,6 +274,17 @@ fn sidecar_problem(pod: &Pod) -> Option<String> {
         containers(pod).find(|status| status.name != names::CONTAINER && !status.ready)?;
     let why = wait_reason(sidecar).unwrap_or_else(|| "it is not ready".to_owned());
     Some(format!("container {}: {why}", sidecar.name))
+}
+
+fn blocked_sidecar(pod: &Pod) -> Option<String> {
+    let mut sidecars = containers(pod).filter(|status| status.name != names::CONTAINER);
+    let sidecar =
+        sidecars.find(|status| waiting(status).is_some() && last_exit(status).is_none())?;
+    Some(format!(
+        "container {}: {}",
+        sidecar.name,
+        wait_reason(sidecar)?
+    ))
 }
 
 /// Why a container waits.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{ConfigMap, PodSpec};
 use kube::ResourceExt as _;
 
 use super::apply::attempts::Attempts;
@@ -39,23 +39,6 @@ impl Kube {
             .wanted
             .iter()
             .any(|one| one.revision == *revision || one.resizable.contains(revision))
-    }
-
-    /// Ordinals of the servers whose copies in this ConfigMap get the settings of the spec: the `reloadable` ones, and
-    /// those that only mount it in their turn.
-    fn copies_to_update(&self, files: &str, reloadable: &[&str]) -> BTreeSet<usize> {
-        let good_files = self
-            .objects
-            .servers
-            .as_ref()
-            .and_then(|set| Fallback::next(set).files);
-        let mounts_other = |pod: &Pod| {
-            good_files.as_deref() != Some(files) && mounted_files(pod.spec.as_ref()) != Some(files)
-        };
-        let pods = self.objects.server_pods(&self.name);
-        let waiting = pods.filter_map(|(ordinal, pod)| mounts_other(pod).then_some(ordinal));
-        let reloadable = reloadable.iter().filter_map(|name| self.slot_number(name));
-        waiting.chain(reloadable).collect()
     }
 
     /// Whether pods of the DaemonSet may have an earlier template.
@@ -148,7 +131,10 @@ impl Kube {
             match (data.filter(|_| is_in_use), &reloadable) {
                 (Some(_), _) if observed.hibernation.is_some() => continue,
                 (Some(data), Some(reloadable)) if wanted.role == PodRole::Servers => {
-                    let ordinals = self.copies_to_update(name, reloadable);
+                    let ordinals = reloadable
+                        .iter()
+                        .filter_map(|agent| self.slot_number(agent))
+                        .collect();
                     objects::limit_to_servers(&mut object, data, &ordinals)
                 }
                 (Some(_), Some(_)) => continue,

@@ -181,7 +181,7 @@ fn change(healthy: &Healthy<'_>) -> Option<Step> {
 fn report(state: &ClusterState<'_>) -> Option<Step> {
     // A check is about a newer spec than a failed trial.
     check::result(state)
-        .or_else(|| rollout::report::failure(state))
+        .or_else(|| rollout::report::unfinished(state))
         .or_else(|| rollout::report::await_verdict(state, Role::NodeAgents))
         .or_else(|| reconfigure::report_unknown_voter(state))
         .or_else(|| recovery::report_unmoved(state))

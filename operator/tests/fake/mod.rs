@@ -361,6 +361,7 @@ impl Fake {
                 is_stale: false,
                 ready_seconds: None,
                 sidecar_problem: None,
+                blocked_sidecar: None,
                 lost: String::new(),
                 bootstrap: run.flag,
                 revision: run.revision.clone(),

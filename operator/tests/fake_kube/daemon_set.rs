@@ -136,7 +136,9 @@ impl World {
         let status = self.daemon_status(&set);
         let generation = self.daemon_set.generation.to_string();
         let set = self.edit("daemonsets", SET);
-        set["metadata"]["annotations"][TEMPLATE_GENERATION] = json!(generation);
+        if set["spec"]["template"].is_object() {
+            set["metadata"]["annotations"][TEMPLATE_GENERATION] = json!(generation);
+        }
         set["status"] = status;
     }
 

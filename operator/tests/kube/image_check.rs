@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use operator::plan::{Stall, Step};
+use operator::plan::Step;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
 use super::{ended, three};
-use crate::fake_kube::FakeKube;
+use crate::fake_kube::{FakeKube, World};
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
+use crate::timeline::Timeline;
 
 /// Images of all servers and clients.
 fn images(platform: &FakeKube) -> Vec<String> {
@@ -103,11 +104,10 @@ async fn no_server_changes_to_a_refused_image_and_everything_else_goes_on() {
     // This alone would restart the servers.
     let config = json!({"enable_debug": true});
     platform.world().change("config", config);
-    let last = rounds(&platform, 20).await;
-    assert!(
-        matches!(last, Some(Step::Stalled(Stall::ImageRefused { .. }))),
-        "{last:?}"
-    );
+    let is_stalled = |world: &World| world.condition("Stalled").starts_with("True");
+    let mut timeline = Timeline::new(&platform);
+    timeline.until("the deadline", 700, is_stalled).await;
+    assert!(timeline.seconds() >= 600, "{}", timeline.story());
     let said = platform.world().condition("Stalled");
     let expected = "True ImageRefused: the servers keep agent:1 and are not updated to bad: ErrImagePull: not found";
     assert!(said.starts_with(expected), "{said}");

@@ -42,6 +42,7 @@ mod shutdown;
 mod simulation;
 mod spec;
 mod timeline;
+mod upgrade;
 mod watches;
 
 use std::cell::Cell;

@@ -13,7 +13,7 @@ use crate::timeline::Timeline;
 
 pub(crate) const RETRY: &str = "consulcluster.dev/retry";
 
-/// Part of the message of `Stalled` while the operator watches for the end of the cause.
+/// Part of the message of `Stalled` if the operator will retry by itself.
 pub(crate) const AUTOMATIC: &str = "is tried again automatically";
 
 /// Resources that differ only in their amounts, so that pods are resized in place.
@@ -96,6 +96,10 @@ pub(crate) fn is_rolled_out(world: &World) -> bool {
         && is_whole(world)
 }
 
+fn is_stalled(world: &World) -> bool {
+    world.condition("Stalled").starts_with("True")
+}
+
 fn says(world: &World, part: &str) -> bool {
     world.condition("Stalled").contains(part) || world.condition("Reconciling").contains(part)
 }
@@ -114,7 +118,7 @@ fn assert_stalled_with(platform: &FakeKube, parts: &[&str]) {
 }
 
 /// Three servers that have run for long, just after an edit of these fields.
-async fn edited(fields: Value) -> (FakeKube, Timeline) {
+pub(crate) async fn edited(fields: Value) -> (FakeKube, Timeline) {
     static START: OnceCell<FakeKube> = OnceCell::const_new();
     let form = async || {
         let mut spec = unprotected(3);
@@ -142,9 +146,12 @@ async fn a_check_that_is_refused_as_a_server_would_be_stops_none_and_goes_on_by_
     ] {
         let (platform, mut timeline) = edited(fields).await;
         let before = server_uids(&platform.world());
-        timeline
-            .during("no server stops", 90, |world| server_uids(world) == before)
-            .await;
+        let waits = |world: &World| server_uids(world) == before && !is_stalled(world);
+        timeline.during("no server stops", 550, waits).await;
+        assert!(says(&platform.world(), cause), "{}", timeline.story());
+
+        timeline.until("the deadline", 150, is_stalled).await;
+        assert_eq!(server_uids(&platform.world()), before);
         assert_stalled_with(&platform, &["True Refused", cause]);
         assert!(!has_event(&platform, "CheckSkipped"), "{cause}");
 
@@ -233,7 +240,7 @@ async fn a_sidecar_may_exit_until_its_agent_serves_but_no_longer() {
 }
 
 /// A rollout of `agent:2` in which `demo-server-2` has passed its trial, and a second server has the image.
-async fn in_the_second_turn() -> (FakeKube, Timeline) {
+pub(crate) async fn in_the_second_turn() -> (FakeKube, Timeline) {
     let (platform, mut timeline) = edited(json!({"image": "agent:2"})).await;
     timeline
         .until("the second turn", 120, |world| updated(world) == 2)
@@ -241,7 +248,7 @@ async fn in_the_second_turn() -> (FakeKube, Timeline) {
     (platform, timeline)
 }
 
-fn updated(world: &World) -> usize {
+pub(crate) fn updated(world: &World) -> usize {
     servers(world)
         .filter(|pod| pod["spec"]["containers"][0]["image"] == "agent:2")
         .count()
@@ -320,7 +327,9 @@ async fn a_pod_waits_ten_minutes_for_a_node_and_is_tried_again_when_one_appears(
     let (platform, mut timeline) = waiting_for_a_node().await;
     let others = server_uids(&platform.world())[..2].to_vec();
     timeline
-        .during("the pod waits", 480, |world| !is_whole(world))
+        .during("the pod waits", 480, |world| {
+            !is_whole(world) && !is_stalled(world)
+        })
         .await;
     let autoscaled = platform.fork();
     autoscaled.world().has_spare_node = true;
@@ -352,7 +361,7 @@ async fn a_rollout_that_lacked_a_secret_for_its_sidecar_goes_on_when_that_appear
         })
         .await;
     platform.world().supply("secrets");
-    timeline.until("the retry", 180, is_rolled_out).await;
+    timeline.until("the retry", 300, is_rolled_out).await;
 }
 
 #[tokio::test]
@@ -360,6 +369,14 @@ async fn a_waiting_server_is_rolled_back_at_once_when_another_node_is_lost() {
     let (platform, mut timeline) = waiting_for_a_node().await;
     platform.world().lose_node("demo-server-0");
     timeline.until("the quorum", 90, has_quorum).await;
+
+    platform.world().restore_nodes();
+    platform.world().has_spare_node = true;
+    let arrives_unaided = |world: &World| {
+        assert!(!is_stalled(world), "{}", world.condition("Stalled"));
+        is_rolled_out(world)
+    };
+    timeline.until("the retry", 400, arrives_unaided).await;
 }
 
 #[tokio::test]
@@ -388,7 +405,7 @@ async fn a_server_that_loads_its_state_beyond_the_deadline_has_not_failed() {
 }
 
 #[tokio::test]
-async fn restarts_resizes_and_reloads_keep_their_distance() {
+async fn each_turn_waits_for_min_ready_seconds() {
     for (mut fields, seconds, restarts) in [
         (json!({"image": "agent:2"}), 0, true),
         (json!({"resources": resources("500m", 512)}), 90, false),
@@ -424,7 +441,7 @@ async fn the_bootstrap_has_no_trial() {
 #[tokio::test]
 async fn the_second_of_two_bad_edits_is_reported_with_its_own_cause() {
     let (platform, mut timeline) =
-        edited(json!({"priorityClassName": MISSING, "updatePolicy": {"checkImage": false}})).await;
+        edited(json!({"priorityClassName": MISSING, "updatePolicy": {"checkImage": false, "progressDeadlineSeconds": 30}})).await;
     timeline
         .until("the first rollback", 120, is_rolled_back)
         .await;
@@ -558,17 +575,48 @@ async fn a_trial_of_release_0_5_0_goes_on_without_a_further_restart_and_can_be_r
 }
 
 #[tokio::test]
-async fn a_change_is_tried_again_if_the_last_good_revision_no_longer_starts() {
+async fn a_server_keeps_a_failed_change_while_the_last_good_revision_cannot_start() {
     let (platform, mut timeline) = edited(json!({"image": "agent:2"})).await;
     timeline
         .until("the first turn", 60, |world| {
             updated(world) == 1 && is_whole(world)
         })
         .await;
+    let before = server_uids(&platform.world());
     platform.world().bad_image = "agent:1".to_owned();
     platform.world().crash("demo-server-2");
-    timeline.until("the rollout", 300, is_rolled_out).await;
-    assert!(has_event(&platform, "TrialFailed"));
+    timeline
+        .during("no server stops", 90, |world| server_uids(world) == before)
+        .await;
+    assert_stalled_with(&platform, &["True Stuck", "cannot start", "ErrImagePull"]);
+
+    let retried = platform.fork();
+    annotate(&retried, RETRY, "1");
+    Timeline::new(&retried)
+        .until("the retry", 180, is_rolled_out)
+        .await;
+
+    platform.world().bad_image = "bad".to_owned();
+    timeline.until("the rollback", 120, is_rolled_back).await;
+    assert_eq!(updated(&platform.world()), 0);
+}
+
+#[tokio::test]
+async fn a_rollback_also_waits_for_the_secret_of_a_former_sidecar() {
+    let sidecar = json!({"name": "shipper", "image": "shipper:1", "env": missing_secret()});
+    let (platform, mut timeline) = edited(json!({"sidecars": [sidecar]})).await;
+    platform.world().supply("secrets");
+    timeline.until("the rollout", 180, is_rolled_out).await;
+
+    platform
+        .world()
+        .change("sidecars", Flaw::Exits(5).sidecars());
+    platform.world().remove("secrets", MISSING);
+    timeline.until("the verdict", 120, is_stalled).await;
+    assert_stalled_with(
+        &platform,
+        &["True Stuck", "container shipper", "secret missing"],
+    );
 }
 
 #[tokio::test]

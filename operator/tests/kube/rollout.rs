@@ -455,7 +455,7 @@ async fn the_daemon_set_has_its_former_template_while_a_pod_fails_with_the_new_o
     platform
         .world()
         .store("pods", "demo-client-worker", failing);
-    rounds(&platform, 3).await;
+    rounds(&platform, 8).await;
     let former = next_pod();
     assert!(platform.world().would_start(&former));
     let said = platform.world().condition("Stalled");

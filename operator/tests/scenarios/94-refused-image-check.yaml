@@ -69,6 +69,7 @@ observed:
 refusals:
 - {error: "exceeded quota"}
 expect:
-  stalled:
-    imageRefused: {image: "agent:2", current: "agent:1", error: "exceeded quota"}
+  wait:
+    blocked:
+      imageRefused: {image: "agent:2", current: "agent:1", error: "exceeded quota"}
 says: "exceeded quota"

@@ -249,8 +249,8 @@ pub struct UpdatePolicy {
     /// Default: 2. The first updated server must stay ready for at least 15 seconds.
     #[schemars(range(min = 0, max = 3600))]
     pub min_ready_seconds: i32,
-    /// Seconds that an updated pod may take to become ready before the change is rolled back: 10 to 86400.
-    /// Default: 600.
+    /// Seconds that the operator waits for a pod or for Kubernetes before it rolls a change back or reports `Stalled`:
+    /// 10 to 86400. Default: 600.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 10, max = 86_400))]
     pub progress_deadline_seconds: Option<i32>,

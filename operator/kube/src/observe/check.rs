@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
+use kube::ResourceExt as _;
 
 use super::bootstrap_state;
 use super::job_result::{self, mismatch};
@@ -11,7 +12,7 @@ use crate::objects::{self, Object as _, PodRole};
 use crate::revisions::Wanted;
 use crate::snapshot::Snapshot;
 use crate::trial::good_template;
-use crate::{pod_status, relabel};
+use crate::{names, pod_status, relabel};
 use operator_plan::live_settings::Settings;
 use operator_plan::observe::{BootstrapState, CheckSubject, ImageCheck, ImageCheckState};
 use operator_plan::plan::Mode;
@@ -143,7 +144,7 @@ impl Checks {
             }
 
             self.revision = Some(wanted.clone());
-            let result = self.check_revision(snapshot, wanted.role, &good, image, subject);
+            let result = self.check_revision(snapshot, wanted.role, &good, image);
             self.state(result, wanted.role, "change")
         })?;
         Some(ImageCheck {
@@ -160,7 +161,6 @@ impl Checks {
         role: PodRole,
         good: &PodTemplateSpec,
         image: &str,
-        subject: CheckSubject,
     ) -> CheckResult {
         let cluster = &snapshot.cluster;
         let job = |size| objects::check_job(cluster, image, role, size);
@@ -171,9 +171,7 @@ impl Checks {
         let CheckResult::Understands(formats) = &result else {
             return result;
         };
-        if subject == CheckSubject::Image
-            && let Some(why) = mismatch(formats, &snapshot.answers)
-        {
+        if let Some(why) = mismatch(formats, &snapshot.answers) {
             return CheckResult::Refused(why);
         }
         if role != PodRole::Servers {
@@ -263,11 +261,22 @@ fn needs_check(snapshot: &Snapshot, wanted: &Wanted, good: &PodTemplateSpec) -> 
         return true;
     }
 
+    // A revert gets a check too, because an object that the former revision needs may be gone.
+    let is_good = pod_status::template_revision(good) == wanted.revision;
+    let has_other_revision = |pod: &Pod| {
+        pod.labels()
+            .get(names::ROLE)
+            .is_some_and(|role| role == wanted.role.role())
+            && pod_status::revision(&pod.metadata) != wanted.revision
+    };
+    if is_good && objects.pods.iter().any(has_other_revision) {
+        return true;
+    }
+
     let runs = |pod: &Pod| {
         pod_status::is_ready(pod) && pod_status::revision(&pod.metadata) == wanted.revision
     };
-    let is_template_in_use =
-        pod_status::template_revision(good) == wanted.revision || objects.pods.iter().any(runs);
+    let is_template_in_use = is_good || objects.pods.iter().any(runs);
     let settings = Settings::of(&snapshot.cluster).live_hash();
     let mut answers = snapshot.answers.values();
     let are_settings_in_use = answers.any(|answers| answers.live_settings == settings);

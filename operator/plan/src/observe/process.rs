@@ -58,6 +58,9 @@ pub struct Running {
     /// Which other container of its pod is not ready, and why.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sidecar_problem: Option<String>,
+    /// Which other container of its pod has never been created, and why.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked_sidecar: Option<String>,
 }
 
 /// Progress of an agent's start.

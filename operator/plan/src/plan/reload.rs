@@ -1,7 +1,7 @@
 //! Changed settings that running agents take over without a restart.
 
 use super::cluster_state::ClusterState;
-use super::rollout::Role;
+use super::rollout::{Role, Target};
 use super::{Slot, Step};
 
 /// Maximum number of clients that are told at once.
@@ -30,12 +30,16 @@ pub(super) fn instead_of_waiting(state: &ClusterState<'_>, step: Step) -> Step {
     }
 }
 
-/// Takes the settings of a failed trial back. They may be why the cluster is not healthy.
+/// Takes back the settings of a failed or interrupted change. They may be why the cluster is not healthy, and no other
+/// server should get a change while this one has unproven settings.
 pub(super) fn roll_back(state: &ClusterState<'_>) -> Option<Step> {
-    if !state.rollouts.is_rolled_back(Role::Servers) {
-        return None;
-    }
-    reload_server(state)
+    let mut servers = state.slots().iter().rev();
+    let server = servers.find(|slot| {
+        state.rollouts.target(Role::Servers, &slot.name) == Target::Good
+            && is_behind(state, Role::Servers, slot)
+    })?;
+    let agents = vec![server.name.clone()];
+    Some(Step::Reload { agents })
 }
 
 /// As [`reload`], for the servers alone.

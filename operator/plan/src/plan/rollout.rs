@@ -156,10 +156,14 @@ impl Rollouts {
     /// The template that the role's workload should have, so that its agents can reach their targets.
     pub fn workload_target(&self, role: Role) -> Target {
         let Some(RoleRollout { record, facts }) = self.roles.get(&role) else {
-            return if self.holds_spec() {
-                Target::Current
-            } else {
+            let may_change = match role {
+                Role::Servers => !self.holds_spec(),
+                Role::Clients | Role::NodeAgents => self.are_servers_updated(),
+            };
+            return if may_change {
                 Target::Change
+            } else {
+                Target::Current
             };
         };
 
@@ -170,7 +174,7 @@ impl Rollouts {
             State::Idle | State::Updating(_) if !self.holds_spec() => Target::Change,
             State::Idle if !facts.changes_template() => Target::Good,
             State::RollingBack(_) | State::Failed(_) => Target::Good,
-            State::Checking if is_any_returning => Target::Good,
+            State::Checking { .. } if is_any_returning => Target::Good,
             _ => Target::Current,
         }
     }

@@ -44,6 +44,7 @@ ConsulCluster:
     clientPods.affinity: [*affinity]
     clientPods.config: [{log_level: WARN}, {enable_debug: true}]
     clientPods.hostPath: [/var/lib/consul]
+    clientPods.maxUnavailable: [2, "25%"]
     clientPods.hostPorts: [true]
     clientPods.nodeSelector: [{pool: apps}]
     clientPods.priorityClassName: [missing]
@@ -142,6 +143,7 @@ ConsulCluster:
     volumes: [&volumes [{name: scratch, emptyDir: {}}]]
   needs:
     clientPods.hostPath: {clientDaemonSet: true}
+    clientPods.maxUnavailable: {clientDaemonSet: true}
     clientPods.hostPorts: {clientDaemonSet: true}
     dnsPolicy:
       dnsConfig: {nameservers: [10.96.0.10], searches: [prod.svc.cluster.local, svc.cluster.local, cluster.local]}

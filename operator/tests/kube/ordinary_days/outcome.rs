@@ -36,9 +36,10 @@ const UNIQUE: &[&str] = &[
 const HISTORIC: &[&str] = &[
     // Kubernetes refuses changes. The claims themselves are compared.
     "volumeClaimTemplates",
+    // Kubernetes counts the changes of a DaemonSet's template.
+    "deprecated.daemonset.template.generation",
     // The operator's records of earlier revisions, restarts and security features.
     "consulcluster.dev/checked",
-    "consulcluster.dev/relabeled-revision",
     "consulcluster.dev/reload",
     "consulcluster.dev/resizable-revisions",
     "consulcluster.dev/stages",

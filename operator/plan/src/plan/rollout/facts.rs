@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use k8s_openapi::jiff::Timestamp;
+use operator_api::names;
+
 use super::health::{Context, Health, Member, Presence};
 use super::machine::{Change, Check, Facts, Quorum};
 use super::record::Baseline;
 use super::{Role, Workload};
-use crate::observe::{Agent, ImageCheckState, Process, Resize, Start};
+use crate::observe::{Agent, Crash, ImageCheckState, Process, Resize, SILENCE_MAX, Start};
 use crate::plan::{ClusterState, Slot};
 
 /// Minimum time for which the first agent must work with a change. Most bad changes crash within seconds.
@@ -24,7 +27,11 @@ pub(super) fn collect(
     let has_quorum = has_quorum(state);
     let min_ready = desired.update_policy.min_ready();
 
-    let members = agents(state, role, workload).into_iter().map(|listed| {
+    let agents = agents(state, role, workload);
+    let is_any_absent = agents
+        .iter()
+        .any(|listed| listed.agent.process == Process::Absent);
+    let members = agents.iter().filter_map(|listed| {
         let context = Context {
             responds: listed.responds,
             serves: listed.serves,
@@ -33,7 +40,7 @@ pub(super) fn collect(
             needs_ready_pod: !baseline.were_pods_unready,
             unreachable: listed.unreachable,
         };
-        member(state, workload, &listed, context)
+        member(state, workload, listed, context)
     });
 
     Facts {
@@ -42,7 +49,7 @@ pub(super) fn collect(
         change: Change {
             template: workload.wanted.clone(),
             settings: desired.live_settings.clone(),
-            request: desired.retry.clone(),
+            retry_token: desired.retry.clone(),
         },
         is_checked,
         rollback_check: match &workload.rollback_check {
@@ -54,7 +61,7 @@ pub(super) fn collect(
         },
         can_restore_template: !workload.is_irreversible && !baseline.has_newer_data,
         members: members.collect(),
-        has_unlisted_outdated: workload.is_updating,
+        awaits_other_agents: workload.is_updating || is_any_absent,
         quorum: match role {
             Role::Servers if has_quorum => Quorum::Present,
             Role::Servers => Quorum::Missing,
@@ -156,12 +163,13 @@ fn has_quorum(state: &ClusterState<'_>) -> bool {
     state.majority_responds() && 2 * lost < state.voters()
 }
 
+/// None for an agent that has never been started.
 fn member(
     state: &ClusterState<'_>,
     workload: &Workload,
     listed: &Listed<'_>,
     context: Context<'_>,
-) -> Member {
+) -> Option<Member> {
     let agent = listed.agent;
     let template = match &agent.process {
         Process::Running(running) if matches!(running.resize, Some(Resize::Pending(_))) => {
@@ -170,7 +178,7 @@ fn member(
         Process::Running(running) if running.is_stale => None,
         Process::Running(running) => Some(&running.revision),
         Process::Exited(exited) => Some(&exited.revision),
-        Process::Absent => Some(&workload.good.template),
+        Process::Absent => return None,
     };
     let settings = match (&workload.good.settings, &agent.answers) {
         (Some(_), Some(answers)) => Some(answers.live_settings.clone()),
@@ -178,13 +186,25 @@ fn member(
     };
 
     let reload_errors = &state.observed.rollout.reload_errors;
-    Member {
+    Some(Member {
         name: listed.name.to_owned(),
         template: template.cloned(),
         settings,
         health: Health::of(agent, context),
         presence: Presence::of(agent, context),
-        crash: agent.crash.clone(),
+        crash: agent
+            .crash
+            .clone()
+            .filter(|crash| !is_early_sidecar_exit(crash, agent, state.observed.now)),
         reload_error: reload_errors.get(listed.name).cloned(),
-    }
+    })
+}
+
+/// Whether a sidecar has exited at once while its agent was new. Many do so until the agent serves, and the kubelet may
+/// report the exit only afterwards.
+fn is_early_sidecar_exit(crash: &Crash, agent: &Agent, now: Timestamp) -> bool {
+    let age_seconds = now.duration_since(crash.at).as_secs_f64();
+    let was_agent_new =
+        agent.is(|running| running.uptime_seconds - age_seconds < SILENCE_MAX.as_secs_f64());
+    crash.container != names::CONTAINER && crash.is_immediate && was_agent_new
 }

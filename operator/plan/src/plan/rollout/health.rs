@@ -31,13 +31,15 @@ pub struct Member {
 pub enum Health {
     /// It has served, with all containers of its pod ready, for this long.
     Working(Duration),
-    /// It has just started, loads its state, catches up, waits for a quorum, is being resized, or is stopping.
+    /// It has just started, loads its state, catches up, waits for a quorum, or is being resized.
     Starting,
+    /// It was evicted, deleted or told to stop.
+    Stopping,
     /// Its node does not report.
     Lost,
     /// Its pod or container is being created, and Kubernetes reports no problem.
     Pending(String),
-    /// Its pod is refused, or lacks a node, an image, a volume or a Secret.
+    /// Its pod is refused, or lacks a node, an image, a volume or a Secret, possibly only for a sidecar.
     Blocked(String),
     /// It has had the time to start, but does not serve, or another container of its pod is not ready.
     Unready(String),
@@ -89,7 +91,7 @@ impl Member {
 }
 
 impl Health {
-    /// Whether the agent is down for a known cause.
+    /// Whether its pod does not start, for a known cause.
     pub fn cannot_start(&self) -> bool {
         matches!(self, Health::Blocked(_) | Health::Broken(_))
     }
@@ -97,7 +99,7 @@ impl Health {
     /// Why the agent does not work, unless that needs no explanation.
     pub fn cause(&self) -> Option<&str> {
         match self {
-            Health::Working(_) | Health::Starting | Health::Lost => None,
+            Health::Working(_) | Health::Starting | Health::Stopping | Health::Lost => None,
             Health::Pending(cause)
             | Health::Blocked(cause)
             | Health::Unready(cause)
@@ -120,7 +122,10 @@ impl Health {
         if !running.lost.is_empty() {
             return Health::Lost;
         }
-        if running.stopping || matches!(running.resize, Some(Resize::Pending(_))) {
+        if running.stopping {
+            return Health::Stopping;
+        }
+        if matches!(running.resize, Some(Resize::Pending(_))) {
             return Health::Starting;
         }
         if let Some(cause) = context.unreachable {
@@ -145,6 +150,10 @@ impl Health {
         let awaits_quorum = context.responds && !context.has_quorum;
         if is_loading || awaits_quorum || running.uptime() < SILENCE_MAX {
             return Health::Starting;
+        }
+
+        if let Some(cause) = &running.blocked_sidecar {
+            return Health::Blocked(cause.clone());
         }
 
         let cause = match (running.problem(), not_ready) {

@@ -15,8 +15,12 @@
 //! | `CheckingRollback`, `Stuck` | the last good revision has passed its check, or needs none | `RollingBack` |
 //! | `RollingBack` | every agent is back | `Failed` |
 //!
-//! A change that its check refuses stays in `Checking`, and goes on by itself if the cause goes away.
-//! [`progress`] describes the turns within `Updating`.
+//! - A change that its check refuses stays in `Checking`, and goes on by itself if the cause goes away.
+//! - After a complete rollout, the driver makes the change the last good revision.
+//! - A revert needs no turns. The planner still waits for its check before it stops a working agent.
+//! - A retry does not wait for the end of a rollback, because the change may be the only revision that can start.
+//!
+//! `progress.rs` describes the turns within `Updating`.
 
 #[cfg(test)]
 mod exploration;
@@ -56,13 +60,14 @@ pub struct Rollout {
 
 /// What the user asks for. Any difference makes it another change, which starts from the beginning.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Change {
     /// Hash of everything that needs a restart or a resize.
     pub template: String,
     /// Hash of the settings that a running agent can reload.
     pub settings: String,
-    /// The user's latest request for a retry.
-    pub request: String,
+    /// A value that the user changes to ask for a retry.
+    pub retry_token: String,
 }
 
 /// The states of a rollout.
@@ -73,7 +78,10 @@ pub enum State {
     #[default]
     Idle,
     /// No agent gets the change before it has passed its check.
-    Checking,
+    Checking {
+        /// The agent that had its turn, or had failed, when this change or retry came.
+        interrupted: Option<String>,
+    },
     /// One agent after the other gets the change.
     Updating(Progress),
     /// The change has failed. The agents keep it until the last good revision has passed its check.
@@ -88,6 +96,7 @@ pub enum State {
 
 /// Why a turn has failed.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Failure {
     /// Node name of the agent.
     pub agent: String,
@@ -130,7 +139,7 @@ pub enum Obstacle {
 pub enum Target {
     /// The last good revision.
     Good,
-    /// The revision of the spec.
+    /// The revision of the spec. Without a change, that is also the last good one.
     Change,
     /// Whatever it has now.
     Current,
@@ -157,6 +166,7 @@ pub struct Facts {
     /// What the spec asks for.
     pub change: Change,
     /// Whether the change has passed its check. For clients and node agents, the servers must have it, too.
+    /// It is always about the present spec, but does not yet know of an automatic retry that begins now.
     pub is_checked: bool,
     /// The check of the last good revision.
     pub rollback_check: Check,
@@ -164,15 +174,17 @@ pub struct Facts {
     pub can_restore_template: bool,
     /// The agents, from the lowest ordinal to the highest.
     pub members: Vec<Member>,
-    /// Whether Kubernetes has yet to update agents that are not among the members. Only node agents have such.
-    pub has_unlisted_outdated: bool,
+    /// Whether agents that are not among the members lack the change: node agents that Kubernetes has yet to replace, or
+    /// agents that have not been started.
+    pub awaits_other_agents: bool,
     /// Whether the members are servers, and whether they have a quorum.
     pub quorum: Quorum,
     /// How long the first agent must work with the change.
     pub first_trial_time: Duration,
     /// How long each further agent must work with it.
     pub later_trial_time: Duration,
-    /// How long an agent may take to begin working: `updatePolicy.progressDeadlineSeconds`.
+    /// How long an agent may take to begin working: `updatePolicy.progressDeadlineSeconds`. The time in which it is
+    /// starting, stopping or lost, or awaits its reload, does not count.
     pub deadline: Duration,
 }
 
@@ -199,7 +211,7 @@ impl Rollout {
             self = Rollout {
                 change: facts.change.clone(),
                 retries: 0,
-                state: State::Checking,
+                state: self.state.begin_again(),
             };
         }
 
@@ -208,11 +220,12 @@ impl Rollout {
             // Stop here, because `facts.is_checked` is still the result for the failed attempt.
             return Rollout {
                 retries: self.retries + 1,
-                state: State::Checking,
+                state: self.state.begin_again(),
                 ..self
             };
         }
 
+        // This ends, because no transition leads back to an earlier state, and each agent can pass only once.
         loop {
             let next = self.transition(facts);
             if next == self.state {
@@ -225,7 +238,9 @@ impl Rollout {
     /// The state after one transition. It is the present state if none applies.
     fn transition(&self, facts: &Facts) -> State {
         match &self.state {
-            State::Checking if facts.is_checked => State::Updating(Progress::begin(facts)),
+            State::Checking { interrupted } if facts.is_checked => {
+                State::Updating(Progress::begin(interrupted.as_deref(), facts))
+            }
             State::Updating(progress) => self.update(progress, facts),
             State::CheckingRollback(failure) | State::Stuck(failure, _) => {
                 self.decide_rollback(failure, facts)
@@ -233,7 +248,7 @@ impl Rollout {
             State::RollingBack(failure) if is_rolled_back(failure, facts) => {
                 State::Failed(failure.clone())
             }
-            State::Idle | State::Checking | State::RollingBack(_) | State::Failed(_) => {
+            State::Idle | State::Checking { .. } | State::RollingBack(_) | State::Failed(_) => {
                 self.state.clone()
             }
         }
@@ -268,8 +283,8 @@ impl Rollout {
             return State::Stuck(failure, Obstacle::Irreversible);
         }
 
-        // The quorum cannot wait for a check. The failed server is down and has nothing to lose, and the planner stops
-        // no working server before that one is back.
+        // With two servers down, the quorum cannot wait for a check. The server on which the change has failed has
+        // nothing to lose, and the planner stops no working server before that one is back.
         let failed = facts.member(&failure.agent);
         let is_urgent = failed
             .is_some_and(|member| !member.responds() && facts.other_server_down(member).is_some());
@@ -277,6 +292,7 @@ impl Rollout {
         match &facts.rollback_check {
             Check::Passed => State::RollingBack(failure),
             Check::Pending if is_urgent => State::RollingBack(failure),
+            // A rollout that is `Stuck` stays so while an expired check is repeated.
             Check::Pending => self.state.clone(),
             Check::Failed(cause) => State::Stuck(failure, Obstacle::CannotStart(cause.clone())),
         }
@@ -291,11 +307,13 @@ impl Rollout {
 
             // In all remaining cases, an agent with the last good template keeps it, with the last good settings.
             _ if facts.has_good_template(member) => Target::Good,
-            // An earlier edit keeps this agent from starting, and the check of the new edit may take long.
-            State::Checking if member.health.cannot_start() && facts.can_restore_template => {
+            // An earlier edit keeps this agent from starting, so it has nothing to lose. The check may take long.
+            State::Checking { .. }
+                if member.health.cannot_start() && facts.can_restore_template =>
+            {
                 Target::Good
             }
-            State::Checking
+            State::Checking { .. }
             | State::Updating(_)
             | State::CheckingRollback(_)
             | State::Stuck(..) => Target::Current,
@@ -310,10 +328,23 @@ fn is_rolled_back(failure: &Failure, facts: &Facts) -> bool {
 }
 
 impl State {
+    /// The first state of a new change or a retry.
+    fn begin_again(&self) -> State {
+        let interrupted = match self {
+            State::Idle | State::Failed(_) => None,
+            State::Checking { interrupted } => interrupted.clone(),
+            State::Updating(progress) => progress.agent().map(str::to_owned),
+            State::CheckingRollback(failure)
+            | State::RollingBack(failure)
+            | State::Stuck(failure, _) => Some(failure.agent.clone()),
+        };
+        State::Checking { interrupted }
+    }
+
     /// The failure, in the states that follow one.
     pub fn failure(&self) -> Option<&Failure> {
         match self {
-            State::Idle | State::Checking | State::Updating(_) => None,
+            State::Idle | State::Checking { .. } | State::Updating(_) => None,
             State::CheckingRollback(failure)
             | State::RollingBack(failure)
             | State::Failed(failure)
@@ -328,7 +359,7 @@ impl Facts {
         self.change.template != self.good.template
     }
 
-    /// Whether the change has other reloadable settings, and the agents can get them one at a time.
+    /// Whether the change has other reloadable settings. False for agents that share one file, and so have no turns for them.
     pub fn changes_settings(&self) -> bool {
         let good = self.good.settings.as_ref();
         good.is_some_and(|good| *good != self.change.settings)
@@ -339,7 +370,7 @@ impl Facts {
     }
 
     /// Whether the agent has the template of the spec. If only the settings change, so has an unchanged agent.
-    fn has_new_template(&self, member: &Member) -> bool {
+    fn has_spec_template(&self, member: &Member) -> bool {
         member.template.as_ref() == Some(&self.change.template)
     }
 
@@ -354,7 +385,7 @@ impl Facts {
     }
 
     /// Whether the agent reports other settings than those of the spec.
-    fn lacks_new_settings(&self, member: &Member) -> bool {
+    fn reports_other_settings(&self, member: &Member) -> bool {
         let reported = member.settings.as_ref();
         reported.is_some_and(|settings| *settings != self.change.settings)
     }

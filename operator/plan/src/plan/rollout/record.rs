@@ -142,7 +142,7 @@ impl From<Stored> for Record {
                     change: Change {
                         template: trial.target.template,
                         settings: trial.target.settings.unwrap_or_default(),
-                        request: trial.request,
+                        retry_token: trial.request,
                     },
                 },
                 baseline: Baseline {
@@ -176,7 +176,7 @@ impl Trial {
 
         // Clients had a trial while they waited for the servers.
         if self.turns.is_empty() {
-            return State::Checking;
+            return State::Checking { interrupted: None };
         }
 
         let passed = self.turns.iter().filter(|(_, turn)| *turn == "passed");

@@ -50,7 +50,7 @@ pub(crate) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Option<Step
             Some(Step::Wait(Waiting::RollbackCheck(failure.clone())))
         }
         State::Idle
-        | State::Checking
+        | State::Checking { .. }
         | State::RollingBack(_)
         | State::Failed(_)
         | State::Stuck(..) => None,
@@ -72,7 +72,9 @@ pub(crate) fn explain_stuck_server(state: &ClusterState<'_>, server: &str) -> Op
     let agent = match state.rollouts.state(Role::Servers) {
         State::Updating(progress) => progress.agent()?,
         State::CheckingRollback(failure) | State::Stuck(failure, _) => &failure.agent,
-        State::Idle | State::Checking | State::RollingBack(_) | State::Failed(_) => return None,
+        State::Idle | State::Checking { .. } | State::RollingBack(_) | State::Failed(_) => {
+            return None;
+        }
     };
     if agent != server {
         return None;
@@ -81,10 +83,13 @@ pub(crate) fn explain_stuck_server(state: &ClusterState<'_>, server: &str) -> Op
     await_verdict(state, Role::Servers).or_else(|| failure_of(state, Role::Servers))
 }
 
-/// Reports a change that has been rolled back, or cannot be.
-pub(crate) fn failure(state: &ClusterState<'_>) -> Option<Step> {
+/// Reports a change that has been rolled back, or cannot be, or is about to be checked for its retry.
+pub(crate) fn unfinished(state: &ClusterState<'_>) -> Option<Step> {
     let mut roles = state.rollouts.roles.keys();
-    roles.find_map(|role| failure_of(state, *role))
+    roles.find_map(|role| match state.rollouts.state(*role) {
+        State::Checking { .. } => Some(Step::Wait(Waiting::ConfigCheck)),
+        _ => failure_of(state, *role),
+    })
 }
 
 fn failure_of(state: &ClusterState<'_>, role: Role) -> Option<Step> {

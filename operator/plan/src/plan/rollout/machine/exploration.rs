@@ -230,7 +230,7 @@ impl World {
             change: Change {
                 template: self.spec.template(),
                 settings: self.spec.settings(),
-                request: String::new(),
+                retry_token: String::new(),
             },
             is_checked: self.is_checked,
             rollback_check: match self.can_former_start {
@@ -242,7 +242,7 @@ impl World {
             members: servers
                 .map(|(ordinal, server)| server.member(ordinal))
                 .collect(),
-            has_unlisted_outdated: false,
+            awaits_other_agents: false,
             quorum: if self.count(Pod::Working) > 1 {
                 Quorum::Present
             } else {
@@ -293,7 +293,7 @@ impl World {
                         || self.can_former_start == Some(true)
                         || self.count(Pod::Working) == 1
                 }
-                State::Checking | State::CheckingRollback(_) | State::Stuck(..) => false,
+                State::Checking { .. } | State::CheckingRollback(_) | State::Stuck(..) => false,
             };
             assert!(
                 is_allowed,

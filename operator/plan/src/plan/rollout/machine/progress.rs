@@ -9,14 +9,14 @@ use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::turn::{Judgement, Purpose, Turn};
-use super::{Facts, Failure, Verdict};
+use super::{Facts, Failure};
 use crate::plan::rollout::health::{Health, Member, Presence};
 
 /// How far a change has come.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Progress {
-    /// The agents that have worked with the change for long enough.
+    /// The agents whose turn has ended without a failure.
     passed: BTreeSet<String>,
     /// The present turn.
     turn: Option<Turn>,
@@ -32,11 +32,19 @@ pub(super) enum Outcome {
 }
 
 impl Progress {
-    /// No agent has had a turn, and all crashes so far are excused.
-    pub(super) fn begin(facts: &Facts) -> Progress {
+    /// No agent has passed, and all crashes so far are excused.
+    pub(super) fn begin(interrupted: Option<&str>, facts: &Facts) -> Progress {
         let mut progress = Progress::default();
         for member in &facts.members {
             progress.excuse_crash(member);
+        }
+
+        // A reload skips silent agents, but not one that the interrupted change may have silenced.
+        if !facts.changes_template()
+            && let Some(member) = interrupted.and_then(|agent| facts.member(agent))
+            && !member.responds()
+        {
+            progress.turn = Some(Turn::offer(member, facts));
         }
         progress
     }
@@ -63,7 +71,7 @@ impl Progress {
         self.agent() == Some(agent) || self.passed.contains(agent)
     }
 
-    /// Whether a crash at this time is already known to say nothing about the change.
+    /// Whether the crash of any agent at this time is excused. A driver need not read the log of such a crash.
     pub fn is_excused(&self, crashed_at: Timestamp) -> bool {
         self.excused_crashes.values().any(|at| *at == crashed_at)
     }
@@ -79,7 +87,8 @@ impl Progress {
 
     /// Looks for a crash, judges the present turn, and begins the next turn if there is none.
     pub(super) fn advance(mut self, facts: &Facts) -> Outcome {
-        self.follow_members(facts);
+        self.forget_former_members(facts);
+        self.excuse_unrelated_crashes(facts);
 
         let mut members = facts.members.iter();
         if let Some(failure) = members.find_map(|member| self.judge_crash(member, facts)) {
@@ -115,15 +124,17 @@ impl Progress {
         }
     }
 
-    /// Forgets agents that are gone or have lost the new template, and excuses crashes that the change did not cause.
-    fn follow_members(&mut self, facts: &Facts) {
+    /// Forgets the agents that are gone. An agent that has lost the template of the spec no longer counts as passed.
+    fn forget_former_members(&mut self, facts: &Facts) {
         self.passed.retain(|name| {
             let member = facts.member(name);
-            member.is_some_and(|member| facts.has_new_template(member))
+            member.is_some_and(|member| facts.has_spec_template(member))
         });
         self.excused_crashes
             .retain(|name, _| facts.member(name).is_some());
+    }
 
+    fn excuse_unrelated_crashes(&mut self, facts: &Facts) {
         for member in &facts.members {
             if !self.is_exposed(member, facts) || member.sidecar_waits_for_agent() {
                 self.excuse_crash(member);
@@ -134,16 +145,19 @@ impl Progress {
     /// Whether the change can be the cause of this agent's crash.
     fn is_exposed(&self, member: &Member, facts: &Facts) -> bool {
         if facts.changes_template() {
-            return facts.has_new_template(member);
+            return facts.has_spec_template(member);
         }
 
         // An agent that was crashing before its turn goes on crashing until the kubelet has updated its files.
-        self.has_reached(&member.name) && !self.is_remedy_for(member)
+        self.has_reached(&member.name) && self.purpose_for(member) == Purpose::Trial
     }
 
-    fn is_remedy_for(&self, member: &Member) -> bool {
-        let turn = self.turn.as_ref();
-        turn.is_some_and(|turn| turn.agent == member.name && turn.purpose == Purpose::Remedy)
+    /// The purpose of this agent's turn. An agent that has passed is judged as in a trial.
+    fn purpose_for(&self, member: &Member) -> Purpose {
+        match &self.turn {
+            Some(turn) if turn.agent == member.name => turn.purpose,
+            _ => Purpose::Trial,
+        }
     }
 
     fn excuse_crash(&mut self, member: &Member) {
@@ -160,16 +174,11 @@ impl Progress {
             return None;
         }
 
-        let verdict = if self.is_remedy_for(member) {
-            Verdict::Postponed
-        } else {
-            Verdict::Broken
-        };
         Some(Failure {
             agent: member.name.clone(),
             cause: crash.cause.clone(),
             crash: Some(crash.clone()),
-            verdict,
+            verdict: self.purpose_for(member).verdict_of_crash(),
             at: facts.now,
             retry_at: None,
         })
@@ -177,18 +186,20 @@ impl Progress {
 
     /// The agent that gets the next turn: the most urgent one, and among equals the one with the highest ordinal.
     fn next_member<'a>(&self, facts: &'a Facts) -> Option<&'a Member> {
-        let due = facts.members.iter();
-        let due = due.filter(|member| self.needs_turn(member, facts));
-        due.max_by_key(|member| Urgency::of(member, facts))
+        let members = facts.members.iter().enumerate();
+        let due = members.filter(|(_, member)| self.needs_turn(member, facts));
+        let (_, next) =
+            due.max_by_key(|(ordinal, member)| (Urgency::of(member, facts), *ordinal))?;
+        Some(next)
     }
 
     fn needs_turn(&self, member: &Member, facts: &Facts) -> bool {
         if self.passed.contains(&member.name) {
-            // The change may have a late effect.
+            // The change may have a late effect. A pod that has started once and is now blocked says nothing about it.
             return matches!(member.health, Health::Unready(_));
         }
 
-        let needs_only_reload = !facts.changes_template() && facts.has_new_template(member);
+        let needs_only_reload = !facts.changes_template() && facts.has_spec_template(member);
         if !needs_only_reload {
             return true;
         }
@@ -202,18 +213,18 @@ impl Progress {
     fn is_complete(&self, facts: &Facts) -> bool {
         // An agent that has missed its reload reads the new settings when it starts, but they must have been tried.
         let was_tried = !self.passed.is_empty() || facts.members.is_empty();
-        was_tried && !facts.has_unlisted_outdated
+        was_tried && !facts.awaits_other_agents
     }
 }
 
-/// The order of turns, from the last to the first. It keeps the number of agents that are down or unproven at one.
+/// How urgent an agent's turn is, in ascending order. This order keeps the number of agents that are down or unproven at one.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
     /// Its pod cannot be replaced now.
     Lost,
-    /// It has the last good revision.
-    Unchanged,
-    /// It has the revision of an earlier edit.
+    /// No other case applies, so the ordinal decides. A StatefulSet can only give a template to its highest ordinals.
+    Ordinary,
+    /// It has the revision of an earlier edit, and the change only has new settings.
     EarlierEdit,
     /// It cannot start, or serves in an unready pod. No other agent can be stopped now, and the change may be the remedy.
     Impaired,
@@ -228,14 +239,14 @@ impl Urgency {
 
         if member.health == Health::Lost {
             Urgency::Lost
-        } else if facts.changes_template() && facts.has_new_template(member) {
+        } else if facts.changes_template() && facts.has_spec_template(member) {
             Urgency::Unproven
         } else if member.health.cannot_start() || serves_unready {
             Urgency::Impaired
-        } else if facts.has_good_revision(member) {
-            Urgency::Unchanged
-        } else {
+        } else if !facts.changes_template() && !facts.has_good_revision(member) {
             Urgency::EarlierEdit
+        } else {
+            Urgency::Ordinary
         }
     }
 }

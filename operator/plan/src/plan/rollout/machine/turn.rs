@@ -38,7 +38,46 @@ pub(super) enum Purpose {
     /// The agent was working with the last good revision, or had the change already. A failure is due to the change.
     Trial,
     /// The agent was not working, or had the revision of an earlier edit. A failure may have that older cause.
-    Remedy,
+    Correction,
+    /// As `Correction`, in an outage that no rollback would end: the agent was down with the last good template, and
+    /// another server was down, too.
+    LastResort,
+}
+
+impl Purpose {
+    fn of(member: &Member, facts: &Facts) -> Purpose {
+        let has_change = facts.has_spec_template(member)
+            && !facts.reports_other_settings(member)
+            && (facts.changes_template() || member.responds());
+        let has_earlier_edit = member.template.is_some() && !facts.has_good_revision(member);
+        let was_sound = matches!(member.health, Health::Working(_)) && !has_earlier_edit;
+        if has_change || was_sound {
+            return Purpose::Trial;
+        }
+
+        let is_outage = !member.responds() && facts.other_server_down(member).is_some();
+        if is_outage && !has_earlier_edit {
+            Purpose::LastResort
+        } else {
+            Purpose::Correction
+        }
+    }
+
+    /// The verdict if the agent crashes, or refuses its settings.
+    pub(super) fn verdict_of_crash(self) -> Verdict {
+        match self {
+            Purpose::Trial => Verdict::Broken,
+            Purpose::Correction | Purpose::LastResort => Verdict::Postponed,
+        }
+    }
+
+    /// The verdict if the agent has started, but does not work by the deadline.
+    fn verdict_at_deadline(self) -> Verdict {
+        match self {
+            Purpose::Trial => Verdict::Broken,
+            Purpose::Correction | Purpose::LastResort => Verdict::Overdue,
+        }
+    }
 }
 
 /// Result of [`Turn::judge`].
@@ -46,6 +85,7 @@ pub(super) enum Judgement {
     /// The agent has not been touched, so the turn may go to a more urgent agent.
     NotBegun,
     Open(Turn),
+    /// The next agent may get the change.
     Passed,
     Failed(Failure),
 }
@@ -53,19 +93,9 @@ pub(super) enum Judgement {
 impl Turn {
     /// A new turn for this agent.
     pub(super) fn offer(member: &Member, facts: &Facts) -> Turn {
-        let is_working = matches!(member.health, Health::Working(_));
-        let has_change = facts.has_new_template(member)
-            && !facts.lacks_new_settings(member)
-            && (facts.changes_template() || member.responds());
-        let purpose = if has_change || (is_working && facts.has_good_revision(member)) {
-            Purpose::Trial
-        } else {
-            Purpose::Remedy
-        };
-
         Turn {
             agent: member.name.clone(),
-            purpose,
+            purpose: Purpose::of(member, facts),
             clock: Stopwatch::default(),
             working_since: None,
             refusal: None,
@@ -79,21 +109,26 @@ impl Turn {
         trial_time: Duration,
         facts: &Facts,
     ) -> Judgement {
-        if !facts.has_new_template(member) {
+        if !facts.has_spec_template(member) {
             // An agent that is stopping or being created may be about to get the change.
             return match member.health {
-                Health::Starting | Health::Pending(_) => Judgement::Open(self),
+                Health::Stopping | Health::Pending(_) => Judgement::Open(self),
                 _ => Judgement::NotBegun,
             };
         }
 
-        let awaits_reload = facts.lacks_new_settings(member);
+        let awaits_reload = facts.reports_other_settings(member);
         self.observe(member, awaits_reload, facts.now);
+
+        // An agent that runs with the new settings has left its earlier settings behind.
+        if !facts.changes_template() && member.responds() && !awaits_reload {
+            self.purpose = Purpose::Trial;
+        }
 
         if let Some((since, error)) = &self.refusal
             && age(*since, facts.now) >= REFUSAL_TIME
         {
-            return self.fail(error.clone(), self.verdict_on_evidence(), facts);
+            return self.fail(error.clone(), self.purpose.verdict_of_crash(), facts);
         }
 
         let elapsed = self.clock.elapsed(facts.now);
@@ -106,7 +141,8 @@ impl Turn {
                 }
             }
             Health::Starting => {
-                // This server has started, and can only work once a server that cannot start has got the change, too.
+                // In a total outage, a server passes as soon as it responds. It can only work once a server that cannot
+                // start has got the change, too.
                 let lacks_only_quorum =
                     facts.quorum == Quorum::Missing && member.responds() && !awaits_reload;
                 let mut members = facts.members.iter();
@@ -114,15 +150,15 @@ impl Turn {
                     return Judgement::Passed;
                 }
             }
-            Health::Lost => {}
+            Health::Stopping | Health::Lost => {}
             Health::Pending(cause) | Health::Blocked(cause) => {
                 if elapsed >= facts.deadline {
                     return self.fail(missed_deadline(cause, facts), Verdict::Overdue, facts);
                 }
 
-                // With the last good revision, this server could take the place of the failed one in the quorum.
+                // Rolling this server back could restore the quorum.
                 if let Some(other) = facts.other_server_down(member)
-                    && self.purpose == Purpose::Trial
+                    && self.purpose != Purpose::LastResort
                     && elapsed >= CREATION_TIME
                     && !member.responds()
                 {
@@ -133,10 +169,7 @@ impl Turn {
             Health::Unready(cause) | Health::Broken(cause) => {
                 // The agent may have spent up to `trial_time` working.
                 if elapsed >= facts.deadline + trial_time {
-                    let verdict = match self.purpose {
-                        Purpose::Trial => Verdict::Broken,
-                        Purpose::Remedy => Verdict::Overdue,
-                    };
+                    let verdict = self.purpose.verdict_at_deadline();
                     return self.fail(missed_deadline(cause, facts), verdict, facts);
                 }
             }
@@ -152,7 +185,7 @@ impl Turn {
                 self.working_since.get_or_insert(now);
             }
             // None of these says anything about the change.
-            Health::Working(_) | Health::Starting | Health::Lost => {
+            Health::Working(_) | Health::Starting | Health::Stopping | Health::Lost => {
                 self.clock.stop(now);
                 self.working_since = None;
             }
@@ -167,13 +200,6 @@ impl Turn {
         } else if let Some(error) = &member.reload_error {
             let since = self.refusal.as_ref().map_or(now, |(since, _)| *since);
             self.refusal = Some((since, error.clone()));
-        }
-    }
-
-    fn verdict_on_evidence(&self) -> Verdict {
-        match self.purpose {
-            Purpose::Trial => Verdict::Broken,
-            Purpose::Remedy => Verdict::Postponed,
         }
     }
 
@@ -199,7 +225,7 @@ fn age(since: Timestamp, now: Timestamp) -> Duration {
     Duration::try_from(now.duration_since(since)).unwrap_or_default()
 }
 
-/// Adds up periods of time. Its value only changes when it is started or stopped, so it is rarely stored.
+/// Adds up periods of time. Its value only changes when it is started or stopped, so it causes few writes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Stopwatch {
