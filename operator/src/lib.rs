@@ -28,7 +28,6 @@ pub mod controller {
 
 /// Drivers observe a cluster and carry out the steps of the planner.
 pub mod driver {
-    pub use operator_driver::Driver;
     pub use operator_kube as kube;
     pub use operator_local as local;
 }

@@ -11,7 +11,6 @@ use super::process::{self, Found, Identity};
 use super::{Error, Local, changed, log_evidence};
 use operator_api::crd::ConsulCluster;
 use operator_api::names;
-use operator_driver::Driver;
 use operator_plan::observe::Agent;
 use operator_plan::plan::{Launch, Mode};
 

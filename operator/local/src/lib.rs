@@ -32,7 +32,7 @@ use process_tracker::TrackedProcess;
 pub use tokens::{Error as TokensError, Tokens};
 
 use operator_api::crd::{ConsulCluster, ConsulClusterStatus};
-use operator_driver::{Driver, agent_query};
+use operator_driver::agent_query;
 use operator_plan::agent_config::role_revision;
 use operator_plan::live_settings::Settings;
 use operator_plan::observe::{Agent, BootstrapState, Hibernation, Observed, RolloutInput};
@@ -315,10 +315,12 @@ pub fn desired_state(cluster: &ConsulCluster, base: Ipv4Addr) -> Desired {
     }
 }
 
-impl Driver for Local {
-    type Error = Error;
-
-    async fn observe(&mut self) -> Result<Observed, Error> {
+impl Local {
+    /// Observes the whole cluster. An agent that does not respond is part of the observation, not an error.
+    ///
+    /// # Errors
+    /// A process that has not stopped in time cannot be killed.
+    pub async fn observe(&mut self) -> Result<Observed, Error> {
         self.track_exits();
         self.kill_after_timeout()?;
         let mut asked: Vec<(String, String)> = Vec::new();
@@ -382,7 +384,11 @@ impl Driver for Local {
         })
     }
 
-    async fn apply(&mut self, step: &Step) -> Result<(), Error> {
+    /// Carries out one step. Safe to repeat; the next observation shows the result.
+    ///
+    /// # Errors
+    /// The step, or a part of it, was not carried out.
+    pub async fn apply(&mut self, step: &Step) -> Result<(), Error> {
         match step {
             // Local agents have neither an image nor resources of their own, and `operator local up`
             // refuses spec.bootstrap.from.

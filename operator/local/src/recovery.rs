@@ -4,7 +4,6 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
 use super::{Error, Local, changed};
-use operator_driver::Driver as _;
 use operator_plan::observe::{Agent, RaftRole};
 use operator_plan::plan::QuorumRecovery;
 

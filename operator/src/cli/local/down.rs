@@ -5,7 +5,6 @@ use anyhow::Result;
 
 use super::progress::Progress;
 use super::{ClusterSelector, locate};
-use operator_driver::Driver;
 use operator_local::Local;
 use operator_local::cluster_dir::ClusterDir;
 use operator_plan::plan::ClusterState;

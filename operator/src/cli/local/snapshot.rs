@@ -11,7 +11,6 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 
 use super::{ClusterSelector, locate};
 use operator_api::crd::{ConsulCluster, JobPhase, Restored};
-use operator_driver::Driver;
 use operator_local::Local;
 use operator_local::cluster_dir::ClusterDir;
 use operator_plan::observe::Observed;

@@ -17,7 +17,6 @@ use agent_types::table;
 use operator_api::crd::{
     ConsulCluster, ConsulClusterStatus, MemberRole, MemberStatus, Phase, condition,
 };
-use operator_driver::Driver;
 use operator_local::Local;
 use operator_local::cluster_dir::{ClusterDir, LOCK};
 use operator_plan::findings::{Access, Findings};

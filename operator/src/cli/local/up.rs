@@ -13,7 +13,6 @@ use super::progress::Progress;
 use super::{copy, down, locate, snapshot};
 use operator_api::crd::{ConsulCluster, ConsulClusterStatus, warnings, warnings_local};
 use operator_api::names::GRPC_PORT;
-use operator_driver::Driver;
 use operator_local::cluster_dir::ClusterDir;
 use operator_local::{Local, Tokens, address, process, program};
 use operator_plan::agent_config::{splits_gossip, web_interface};
