@@ -24,7 +24,9 @@ pub(super) use config_files::{
 };
 pub(super) use data_copy::data_copy;
 pub(super) use external_access::{Pools, addresses, advertising, server_service};
-pub(super) use image_check::{check_hash, check_job, control_job, dns_jobs, rollback_job};
+pub(super) use image_check::{
+    check_hash, check_job, control_job, dns_jobs, retry_job, rollback_job,
+};
 pub(super) use pod_template::PodRole;
 pub(super) use secrets::{agent_secrets, cluster_secrets};
 pub(super) use services::services;

@@ -25,6 +25,8 @@ pub(super) struct Wanted {
     pub files: Option<String>,
     /// Hash of what its check examines.
     pub check: String,
+    /// Whether the check is for an automatic retry.
+    pub is_retry: bool,
 }
 
 impl Kube {

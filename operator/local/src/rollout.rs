@@ -90,7 +90,7 @@ impl Local {
         };
 
         // The spec of an earlier edit is not kept, so an agent that has it returns to the last good one.
-        let has_change = self.rollouts.target(role, agent) == Target::Change;
+        let has_change = self.rollouts.target_at_start(role, agent) == Target::Change;
         if has_change && !self.rollouts.holds_spec() {
             &self.cluster
         } else {

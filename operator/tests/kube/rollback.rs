@@ -345,6 +345,10 @@ async fn a_pod_waits_ten_minutes_for_a_node_and_is_tried_again_when_one_appears(
         .await;
     assert_stalled_with(&platform, &["Insufficient cpu"]);
     assert_eq!(server_uids(&platform.world())[..2], others);
+
+    let before = server_uids(&platform.world());
+    let stays = |world: &World| server_uids(world) == before;
+    timeline.during("the retry only checks", 400, stays).await;
     platform.world().has_spare_node = true;
     timeline.until("the retry", 300, is_rolled_out).await;
 }
@@ -362,6 +366,42 @@ async fn a_rollout_that_lacked_a_secret_for_its_sidecar_goes_on_when_that_appear
         .await;
     platform.world().supply("secrets");
     timeline.until("the retry", 300, is_rolled_out).await;
+}
+
+#[tokio::test]
+async fn the_only_server_is_not_stopped_again_without_a_request() {
+    let mut spec = unprotected(1);
+    spec["updatePolicy"] = json!({"checkImage": false, "progressDeadlineSeconds": 30});
+    let platform = settled(spec).await;
+    platform.world().change("image", json!("bad"));
+    let mut timeline = Timeline::new(&platform);
+    timeline.until("the rollback", 180, is_rolled_back).await;
+    timeline.during("no retry", 400, is_rolled_back).await;
+    assert!(!says(&platform.world(), AUTOMATIC));
+}
+
+#[tokio::test]
+async fn a_drain_late_in_a_long_trial_is_no_verdict() {
+    let policy = json!({"minReadySeconds": 120, "progressDeadlineSeconds": 30});
+    let (platform, mut timeline) =
+        edited(json!({"image": "agent:2", "updatePolicy": policy})).await;
+    timeline
+        .during("the trial", 60, |world| updated(world) < 2)
+        .await;
+    platform.world().terminate("demo-server-2", false);
+    timeline.until("the rollout", 900, is_rolled_out).await;
+    assert!(!has_event(&platform, "TrialFailed"), "{}", timeline.story());
+}
+
+#[tokio::test]
+async fn an_unproven_change_is_taken_back_if_the_next_one_fails_its_check() {
+    let (platform, mut timeline) = edited(json!({"image": "agent:2"})).await;
+    let is_on_trial = |world: &World| updated(world) == 1 && is_whole(world);
+    timeline.until("the first turn", 60, is_on_trial).await;
+    platform.world().change("config", json!({TYPO: 1}));
+    let is_back = |world: &World| updated(world) == 0 && is_whole(world) && is_stalled(world);
+    timeline.until("the rollback", 120, is_back).await;
+    assert_stalled_with(&platform, &[TYPO]);
 }
 
 #[tokio::test]

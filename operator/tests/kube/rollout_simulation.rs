@@ -353,7 +353,7 @@ impl Simulation {
         if !edit.can_be_supplied || self.random.below(3) == 0 {
             return self.revert(edit);
         }
-        if self.setting.runs_jobs() {
+        if self.setting.runs_jobs() && self.setting.shape.servers > 1 {
             self.demand("the status promises a retry", 120, 0, |_, world| {
                 let stalled = world.condition("Stalled");
                 !stalled.starts_with("True RolledBack") || stalled.contains(AUTOMATIC)

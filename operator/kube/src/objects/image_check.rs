@@ -22,6 +22,9 @@ const TIME_LIMIT_SECONDS: i64 = 3600;
 /// Time until Kubernetes deletes a Job that has ended. After that, a refused image is checked again.
 const KEPT_SECONDS: i32 = 3600;
 
+/// The command of a sidecar in a Job. The container is created, but cannot run.
+const MISSING_COMMAND: &str = "/consulcluster-check";
+
 /// Hash of what a check examines. `podMetadata`, sidecars and resources are left to the trial.
 pub(crate) fn check_hash(cluster: &ConsulCluster, image: &str, role: PodRole) -> String {
     let agent = agent_template(cluster, image, role);
@@ -128,12 +131,24 @@ pub(crate) fn rollback_job(
         set_size(container, size);
     }
     for sidecar in containers.iter_mut().skip(1) {
-        sidecar.command = Some(vec!["/consulcluster-check".to_owned()]);
+        sidecar.command = Some(vec![MISSING_COMMAND.to_owned()]);
         sidecar.ports = None;
         sidecar.lifecycle = None;
         sidecar.restart_policy = None;
     }
     idle_job(cluster, template)
+}
+
+/// The Job that shows whether a pod of the spec can start with the agents' resources. Its sidecars are created, but do not run.
+pub(crate) fn retry_job(cluster: &ConsulCluster, image: &str, role: PodRole) -> Manifest<Job> {
+    let mut cluster = cluster.clone();
+    for sidecar in &mut cluster.spec.sidecars {
+        sidecar
+            .retain(|field, _| !["ports", "lifecycle", "restartPolicy"].contains(&field.as_str()));
+        sidecar.insert("command".to_owned(), [MISSING_COMMAND].into());
+    }
+    let template = agent_template(&cluster, image, role);
+    command_job(&cluster, template, vec!["version".to_owned()])
 }
 
 /// A Job with the template of a workload, whose agent exits at once.

@@ -82,12 +82,22 @@ impl Jobs {
         if !result.needs_control(size) {
             return (result, size);
         }
+        (self.compare(snapshot, result, other, size), size)
+    }
 
+    /// Compares the result of a blocked pod with that of a control Job with the template `other`.
+    fn compare(
+        &mut self,
+        snapshot: &Snapshot,
+        blocked: CheckResult,
+        other: &PodTemplateSpec,
+        size: CheckSize,
+    ) -> CheckResult {
         let control = objects::control_job(&snapshot.cluster, other, size);
         let read = |pod: &Pod| job_result::of_command(pod, snapshot.now);
         let of_control = self.result(snapshot, &control, &read);
         self.due = vec![control];
-        (result.compared_with(of_control), size)
+        blocked.compared_with(of_control)
     }
 
     /// The result for changed DNS settings. None if they have not changed.
@@ -144,7 +154,7 @@ impl Checks {
             }
 
             self.revision = Some(wanted.clone());
-            let result = self.check_revision(snapshot, wanted.role, &good, image);
+            let result = self.check_revision(snapshot, wanted, &good, image);
             self.state(result, wanted.role, "change")
         })?;
         Some(ImageCheck {
@@ -158,14 +168,18 @@ impl Checks {
     fn check_revision(
         &mut self,
         snapshot: &Snapshot,
-        role: PodRole,
+        wanted: &Wanted,
         good: &PodTemplateSpec,
         image: &str,
     ) -> CheckResult {
         let cluster = &snapshot.cluster;
+        let role = wanted.role;
         let job = |size| objects::check_job(cluster, image, role, size);
-        let read =
-            |pod: &Pod| job_result::of_validation(pod, &cluster.spec.init_containers, snapshot.now);
+        let names = cluster.spec.init_containers.iter();
+        let init_containers: Vec<_> = names
+            .filter_map(|init| Some(init.get("name")?.as_str()?.to_owned()))
+            .collect();
+        let read = |pod: &Pod| job_result::of_validation(pod, &init_containers, snapshot.now);
         let (result, size) = self.of_spec.run(snapshot, job, &read, good);
 
         let CheckResult::Understands(formats) = &result else {
@@ -174,6 +188,22 @@ impl Checks {
         if let Some(why) = mismatch(formats, &snapshot.answers) {
             return CheckResult::Refused(why);
         }
+
+        // The small pod has not shown what blocked the last attempt. A pod with the agents' resources and sidecars may.
+        if wanted.is_retry {
+            let job = objects::retry_job(cluster, image, role);
+            let read = |pod: &Pod| job_result::of_start(pod, &init_containers, snapshot.now);
+            let started = self.of_spec.result(snapshot, &job, &read);
+            self.of_spec.due = vec![job];
+            return match started {
+                CheckResult::Blocked(..) => {
+                    self.of_spec
+                        .compare(snapshot, started, good, CheckSize::OfAgents)
+                }
+                other => other,
+            };
+        }
+
         if role != PodRole::Servers {
             return result;
         }
@@ -189,7 +219,16 @@ impl Checks {
         failed: &PodTemplateSpec,
     ) -> Option<ImageCheckState> {
         let job = |size| objects::rollback_job(&snapshot.cluster, good, size);
-        let read = |pod: &Pod| job_result::of_start(pod, snapshot.now);
+        let containers = good
+            .spec
+            .iter()
+            .flat_map(|pod| pod.init_containers.iter().flatten());
+        let init_containers: Vec<_> = containers.map(|init| init.name.clone()).collect();
+        let read = |pod: &Pod| match job_result::of_start(pod, &init_containers, snapshot.now) {
+            // The user may have turned the check of changes off because these containers cannot run in a Job.
+            CheckResult::Refused(why) if !are_checks_on(snapshot) => CheckResult::Impossible(why),
+            result => result,
+        };
         let jobs = self.of_rollbacks.entry(role).or_default();
         let (result, _) = jobs.run(snapshot, job, &read, failed);
         self.state(result, role.into(), "rollback")
@@ -227,14 +266,17 @@ pub(crate) fn skip_note(subject: &str, role: PodRole, why: &str) -> String {
     format!("the {subject} of the {role} pods was not checked, and one pod tries it first: {why}")
 }
 
+fn are_checks_on(snapshot: &Snapshot) -> bool {
+    snapshot.cluster.spec.update_policy.check_image != Some(false)
+}
+
 /// The image that servers are started with, if changes are checked first. A cluster that is being formed has no servers
 /// to protect, and a hibernated one wakes with what it had.
 fn protected_image(snapshot: &Snapshot) -> Option<&str> {
     let set = snapshot.objects.servers.as_ref()?;
-    let is_on = snapshot.cluster.spec.update_policy.check_image != Some(false);
     let is_formed = matches!(bootstrap_state(&snapshot.cluster), BootstrapState::Done(_))
         && !pod_status::has_bootstrap_template(set);
-    if !is_on || !is_formed || snapshot.objects.hibernation().is_some() {
+    if !are_checks_on(snapshot) || !is_formed || snapshot.objects.hibernation().is_some() {
         return None;
     }
     pod_status::template_image(set)

@@ -65,6 +65,7 @@ pub(super) fn wanted_revisions(snapshot: &Snapshot) -> Result<Vec<Wanted>, Error
             .or(mounted(&workload.revision()))
             .map(str::to_owned),
         check: objects::check_hash(cluster, &image, role) + &retry_suffix,
+        is_retry: !retry_suffix.is_empty(),
     };
 
     let servers = objects::servers(cluster, &image, 0, live.servers.as_ref());

@@ -11,11 +11,9 @@ use serde::Deserialize;
 
 use crate::snapshot::Snapshot;
 use crate::{names, pod_status};
-use operator_api::crd::KubernetesObject;
 use operator_backup::job_status;
 use operator_plan::observe::{Answers, Start};
 use operator_plan::plan::rollout::check::{CheckResult, Obstacle};
-use operator_plan::pods::has_name;
 
 /// Time after which a Job without a pod gets none, for example because of a quota.
 const POD_SECONDS_MAX: f64 = 10.0;
@@ -81,13 +79,9 @@ pub(super) fn of(
     }
 }
 
-/// The result of a pod that runs `agent validate`. `init_containers` are those of the spec.
-pub(super) fn of_validation(
-    pod: &Pod,
-    init_containers: &[KubernetesObject],
-    now: Timestamp,
-) -> CheckResult {
-    result_of_init_containers(pod, init_containers).unwrap_or_else(|| result_of_pod(pod, now))
+/// The result of a pod that runs `agent validate`. `own` are the names of the init containers that admission has not added.
+pub(super) fn of_validation(pod: &Pod, own: &[String], now: Timestamp) -> CheckResult {
+    result_of_init_containers(pod, own).unwrap_or_else(|| result_of_pod(pod, now))
 }
 
 /// The result of a pod whose agent runs a command that writes no report.
@@ -101,8 +95,8 @@ pub(super) fn of_command(pod: &Pod, now: Timestamp) -> CheckResult {
 }
 
 /// As [`of_command`], and the sidecars must have their images and Secrets. They have a command that does not exist.
-pub(super) fn of_start(pod: &Pod, now: Timestamp) -> CheckResult {
-    let result = of_command(pod, now);
+pub(super) fn of_start(pod: &Pod, own: &[String], now: Timestamp) -> CheckResult {
+    let result = result_of_init_containers(pod, own).unwrap_or_else(|| of_command(pod, now));
     if result != CheckResult::Succeeded {
         return result;
     }
@@ -170,8 +164,8 @@ fn result_of_pod(pod: &Pod, now: Timestamp) -> CheckResult {
     }
 }
 
-/// The refusal by one of the spec's init containers, which a Job does not restart.
-fn result_of_init_containers(pod: &Pod, of_spec: &[KubernetesObject]) -> Option<CheckResult> {
+/// The refusal by one of these init containers, which a Job does not restart.
+fn result_of_init_containers(pod: &Pod, own: &[String]) -> Option<CheckResult> {
     // After an eviction or the agent's exit, the kubelet has stopped them.
     pod_status::waiting(pod_status::agent_container(pod)?)?;
     let status = pod
@@ -184,7 +178,7 @@ fn result_of_init_containers(pod: &Pod, of_spec: &[KubernetesObject]) -> Option<
         .flatten()
         .find_map(|init| {
             let code = init.state.as_ref()?.terminated.as_ref()?.exit_code;
-            (code != 0 && has_name(of_spec, &init.name)).then(|| {
+            (code != 0 && own.contains(&init.name)).then(|| {
                 CheckResult::Refused(format!(
                     "init container {} exited with code {code}",
                     init.name

@@ -93,14 +93,21 @@ fn rollback_check(
     set: &(impl Resource + objects::Workload),
     checks: &mut Checks,
 ) -> Option<ImageCheckState> {
-    // Without a former template, the workload still has the last good one.
     let good = former_template(set)?;
     let failed = set.template()?;
+    if pod_status::template_revision(&good) == set.revision() {
+        // The workload has the last good template still, or again.
+        return None;
+    }
 
     match stored_record(set).map(|record| record.rollout.state) {
-        Some(State::CheckingRollback(_) | State::Stuck(_, Obstacle::CannotStart(_))) => {
-            checks.observe_rollback(snapshot, role, &good, failed)
-        }
+        Some(
+            State::Refused {
+                interrupted: Some(_),
+            }
+            | State::CheckingRollback(_)
+            | State::Stuck(_, Obstacle::CannotStart(_)),
+        ) => checks.observe_rollback(snapshot, role, &good, failed),
         // The check only starts once a failure is stored.
         _ => Some(ImageCheckState::Running),
     }

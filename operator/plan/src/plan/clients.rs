@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::cluster_state::{ClusterState, startable};
 use super::healthy::Healthy;
 use super::reconfigure::paused;
-use super::rollout::{self, Role, State};
+use super::rollout::{self, Role, State, Target};
 use super::{Slot, Step, Waiting};
 use crate::observe::Answers;
 use operator_api::crd::PauseBefore;
@@ -115,8 +115,9 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
         }
     }
 
-    let next = Step::stop_client(outdated.first()?);
-    if state.rollouts.is_rolled_back(Role::Clients) {
+    let slot = outdated.first()?;
+    let next = Step::stop_client(slot);
+    if state.rollouts.target(Role::Clients, &slot.name) == Target::Good {
         return Some(next);
     }
     if !state.rollouts.are_servers_updated() {

@@ -179,13 +179,6 @@ pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
 ///
 /// While a change is being tried, only the server that has its turn differs. Several do after a rollback or a revert.
 pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
-    let is_rollback = state.rollouts.is_rolled_back(Role::Servers);
-    if state.observed.image_check.is_some() && !state.desired.hibernate && !is_rollback {
-        // Every server would have to restart a second time for the image. Before a hibernation they
-        // restart all the same. Otherwise all would wake with a configuration that none has tried.
-        return None;
-    }
-
     // A server that counts as down uses up the disruption budget, so it comes first, even if it leads. The server on
     // which the change has failed comes next, and the leader last.
     let leader = state.leader();
@@ -196,8 +189,16 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     };
     let all = state.wanted().rev();
     let slot = all.filter(|slot| outdated(state, slot)).min_by_key(order)?;
-    if let Some(wait) = paused(state, PauseBefore::Updating).filter(|_| !is_rollback) {
-        return Some(wait);
+
+    if state.rollouts.target(Role::Servers, &slot.name) == Target::Change {
+        // Every server would have to restart a second time after the check. Before a hibernation they restart all
+        // the same. Otherwise all would wake with a configuration that none has tried.
+        if state.observed.image_check.is_some() && !state.desired.hibernate {
+            return None;
+        }
+        if let Some(wait) = paused(state, PauseBefore::Updating) {
+            return Some(wait);
+        }
     }
 
     let step = match state.replace(slot) {

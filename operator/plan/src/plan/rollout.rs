@@ -16,11 +16,12 @@ mod targets;
 
 use std::collections::BTreeMap;
 
+use operator_api::crd::PauseBefore;
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterState, Mode};
 use crate::observe::{Agent, ImageCheckState};
-use machine::Facts;
+use machine::{Check, Facts};
 pub use machine::{Failure, Obstacle, State, Target, Verdict};
 pub use record::Record;
 
@@ -82,6 +83,7 @@ pub struct Rollouts {
     is_unchecked: bool,
     /// Whether every running server has the template of the spec.
     have_servers_template: bool,
+    is_paused_before_updating: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -96,6 +98,7 @@ impl Rollouts {
         roles: BTreeMap::new(),
         is_unchecked: false,
         have_servers_template: true,
+        is_paused_before_updating: false,
     };
 
     /// Advances the stored rollout of each role.
@@ -106,18 +109,26 @@ impl Rollouts {
             roles: BTreeMap::new(),
             is_unchecked: observed.image_check.is_some(),
             have_servers_template: !servers.any(|server| server.is_outdated(&desired.revision)),
+            is_paused_before_updating: desired.update_policy.pause_before
+                == Some(PauseBefore::Updating),
         };
+
+        let spec_check = observed.image_check.as_ref().map(|check| &check.state);
 
         // The servers come first, because the other roles wait for them.
         for (&role, workload) in &observed.rollout.workloads {
-            let is_checked = match role {
-                Role::Servers => !rollouts.is_unchecked,
-                Role::Clients | Role::NodeAgents => rollouts.are_servers_updated(),
+            let check = match (role, facts::check_result(spec_check)) {
+                (Role::Servers, check) | (_, check @ Check::Failed(_)) => check,
+                _ if rollouts.are_servers_updated() => Check::Passed,
+                _ => match rollouts.state(Role::Servers).failure() {
+                    Some(failure) => Check::Failed(failure.cause.clone()),
+                    None => Check::Pending,
+                },
             };
 
             let mut record = workload.record.clone().unwrap_or_default();
             record.baseline.update(state, role, workload);
-            let facts = facts::collect(state, role, workload, &record.baseline, is_checked);
+            let facts = facts::collect(state, role, workload, &record.baseline, check);
             if !desired.paused {
                 record.advance(&facts);
             }
@@ -145,11 +156,30 @@ impl Rollouts {
             return Target::Change;
         };
 
-        let mut members = facts.members.iter();
-        match members.find(|member| member.name == agent) {
+        match facts.member(agent) {
             Some(member) => record.rollout.target(member, facts),
             None if record.rollout.state == State::Idle => Target::Change,
             None => Target::Good,
+        }
+    }
+
+    /// As [`Self::target`], for an agent that starts now. While `updatePolicy.pauseBefore` holds its restart, an agent
+    /// that happens to stop does not get a new template either.
+    pub fn target_at_start(&self, role: Role, agent: &str) -> Target {
+        let is_held = self.is_paused_before_updating
+            && self
+                .roles
+                .get(&role)
+                .is_some_and(|RoleRollout { facts, .. }| {
+                    facts.changes_template()
+                        && facts.member(agent).is_some_and(|member| {
+                            facts.has_good_template(member) && !member.health.cannot_start()
+                        })
+                });
+        if is_held {
+            Target::Good
+        } else {
+            self.target(role, agent)
         }
     }
 
@@ -174,7 +204,7 @@ impl Rollouts {
             State::Idle | State::Updating(_) if !self.holds_spec() => Target::Change,
             State::Idle if !facts.changes_template() => Target::Good,
             State::RollingBack(_) | State::Failed(_) => Target::Good,
-            State::Checking { .. } if is_any_returning => Target::Good,
+            State::Checking { .. } | State::Refused { .. } if is_any_returning => Target::Good,
             _ => Target::Current,
         }
     }

@@ -77,7 +77,10 @@ impl Upkeep<'_> {
             | Step::Stalled(Stall::CopyFailed { .. }) => self.when_steady(),
             // The cluster may serve like this for months, but no server gets a new template.
             Step::Stalled(
-                Stall::ImageRefused { .. } | Stall::ConfigRefused { .. } | Stall::RolledBack(_),
+                Stall::ImageRefused { .. }
+                | Stall::ConfigRefused { .. }
+                | Stall::RolledBack(_)
+                | Stall::NotRolledBack { .. },
             )
             | Step::Wait(Waiting::Retry(_)) => {
                 vec![

@@ -87,7 +87,7 @@ fn a_sidecar_can_start_if_only_its_command_is_missing() {
         let container = |name: &str, state: Value| json!({"name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state});
         let agent = container("agent", json!({"terminated": {"exitCode": 0}}));
         let status = json!({"containerStatuses": [agent, container("shipper", state)]});
-        of_start(&pod(status, "2026-11-23T11:59:00Z"), now())
+        of_start(&pod(status, "2026-11-23T11:59:00Z"), &[], now())
     };
     let waiting = |reason: &str| with_sidecar(json!({"waiting": {"reason": reason}}));
 
@@ -173,4 +173,18 @@ fn an_image_must_understand_what_the_servers_use() {
     // An image that cannot read the data of servers of release 0.1.0.
     let newer: Formats = parse(json!({"raft_log": "2"}));
     assert!(mismatch(&newer, &answers(json!({}))).is_some());
+}
+
+#[test]
+fn a_former_revision_cannot_start_if_its_own_init_container_fails() {
+    let container = |name: &str, state: Value| json!([{"name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state}]);
+    let status = json!({
+        "initContainerStatuses": container("fetch", json!({"terminated": {"exitCode": 1}})),
+        "containerStatuses": container("agent", json!({"waiting": {"reason": "PodInitializing"}})),
+    });
+    let pod = pod(status, "2026-11-23T11:59:00Z");
+
+    let refused = CheckResult::Refused("init container fetch exited with code 1".to_owned());
+    assert_eq!(of_start(&pod, &["fetch".to_owned()], now()), refused);
+    assert_eq!(of_start(&pod, &[], now()), CheckResult::Open);
 }

@@ -21,7 +21,7 @@ pub(super) fn collect(
     role: Role,
     workload: &Workload,
     baseline: &Baseline,
-    is_checked: bool,
+    check: Check,
 ) -> Facts {
     let desired = state.desired;
     let has_quorum = has_quorum(state);
@@ -51,14 +51,8 @@ pub(super) fn collect(
             settings: desired.live_settings.clone(),
             retry_token: desired.retry.clone(),
         },
-        is_checked,
-        rollback_check: match &workload.rollback_check {
-            None => Check::Passed,
-            Some(ImageCheckState::Due | ImageCheckState::Running) => Check::Pending,
-            Some(ImageCheckState::Blocked(cause) | ImageCheckState::Refused(cause)) => {
-                Check::Failed(cause.clone())
-            }
-        },
+        check,
+        rollback_check: check_result(workload.rollback_check.as_ref()),
         can_restore_template: !workload.is_irreversible && !baseline.has_newer_data,
         members: members.collect(),
         awaits_other_agents: workload.is_updating || is_any_absent,
@@ -73,6 +67,17 @@ pub(super) fn collect(
             Role::Clients | Role::NodeAgents => Duration::ZERO,
         },
         deadline: desired.update_policy.progress_deadline(),
+    }
+}
+
+/// The result of a check. There is none to observe once it has passed.
+pub(super) fn check_result(state: Option<&ImageCheckState>) -> Check {
+    match state {
+        None => Check::Passed,
+        Some(ImageCheckState::Due | ImageCheckState::Running) => Check::Pending,
+        Some(ImageCheckState::Blocked(cause) | ImageCheckState::Refused(cause)) => {
+            Check::Failed(cause.clone())
+        }
     }
 }
 

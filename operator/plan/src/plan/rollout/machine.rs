@@ -8,14 +8,15 @@
 //! | any | the spec asks for the last good revision | `Idle` |
 //! | any | the spec was edited, or the user asks for a retry | `Checking` |
 //! | any with a failure | the failure's time for a retry has come | `Checking` |
-//! | `Checking` | the change has passed its check | `Updating` |
+//! | `Checking` | the change has failed its check | `Refused` |
+//! | `Checking`, `Refused` | the change has passed its check | `Updating` |
 //! | `Updating` | every agent has passed its turn | `Idle` |
 //! | `Updating` | a turn has failed | `CheckingRollback` |
 //! | `CheckingRollback`, `Stuck` | the rollback would lose data, or the last good revision cannot start | `Stuck` |
-//! | `CheckingRollback`, `Stuck` | the last good revision has passed its check, or needs none | `RollingBack` |
+//! | `CheckingRollback`, `Stuck` | the last good revision has passed its check, or the quorum cannot wait | `RollingBack` |
 //! | `RollingBack` | every agent is back | `Failed` |
 //!
-//! - A change that its check refuses stays in `Checking`, and goes on by itself if the cause goes away.
+//! - A change in `Refused` goes on by itself if the cause goes away.
 //! - After a complete rollout, the driver makes the change the last good revision.
 //! - A revert needs no turns. The planner still waits for its check before it stops a working agent.
 //! - A retry does not wait for the end of a rollback, because the change may be the only revision that can start.
@@ -33,7 +34,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::Revision;
-use super::health::{Member, Presence};
+use super::health::{Health, Member, Presence};
 use crate::observe::Crash;
 use progress::Outcome;
 pub use progress::Progress;
@@ -46,6 +47,9 @@ const RETRY_PAUSE_MAX: SignedDuration = SignedDuration::from_hours(4);
 
 /// Factor by which the pause grows. It is large, because each attempt may keep an agent down until the deadline.
 const RETRY_PAUSE_FACTOR: i32 = 4;
+
+/// Number of automatic retries after which a change that is postponed again counts as overdue.
+const POSTPONEMENTS_MAX: u32 = 2;
 
 /// The rollout of one change in one role.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -82,6 +86,11 @@ pub enum State {
         /// The agent that had its turn, or had failed, when this change or retry came.
         interrupted: Option<String>,
     },
+    /// The change has failed its check. The interrupted agent does not keep its unproven revision for that long.
+    Refused {
+        /// As in `Checking`.
+        interrupted: Option<String>,
+    },
     /// One agent after the other gets the change.
     Updating(Progress),
     /// The change has failed. The agents keep it until the last good revision has passed its check.
@@ -108,7 +117,7 @@ pub struct Failure {
     pub verdict: Verdict,
     /// When the turn failed.
     pub at: Timestamp,
-    /// When the change is tried again automatically. None if the verdict is [`Verdict::Broken`].
+    /// When the change is tried again automatically. None if that needs a person.
     pub retry_at: Option<Timestamp>,
 }
 
@@ -118,7 +127,8 @@ pub struct Failure {
 pub enum Verdict {
     /// There is evidence against the change. The cluster is `Stalled` until a person edits the spec or asks for a retry.
     Broken,
-    /// The deadline has passed without such evidence. The cluster is `Stalled` until the automatic retry.
+    /// There is no such evidence, but the deadline has passed, or the change was postponed too often. The cluster is
+    /// `Stalled` until the next try.
     Overdue,
     /// The turn ended early without such evidence. The cluster is `Reconciling` until the automatic retry.
     Postponed,
@@ -145,7 +155,7 @@ pub enum Target {
     Current,
 }
 
-/// Result of the check of the last good revision.
+/// Result of the check of a revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Check {
     /// There is no result yet.
@@ -165,9 +175,9 @@ pub struct Facts {
     pub good: Revision,
     /// What the spec asks for.
     pub change: Change,
-    /// Whether the change has passed its check. For clients and node agents, the servers must have it, too.
+    /// The check of the change. For clients and node agents, it includes the rollout of the servers.
     /// It is always about the present spec, but does not yet know of an automatic retry that begins now.
-    pub is_checked: bool,
+    pub check: Check,
     /// The check of the last good revision.
     pub rollback_check: Check,
     /// False if the last good template is lost, or an agent would lose its data or could not read it with that template.
@@ -217,7 +227,7 @@ impl Rollout {
 
         let retry_at = self.state.failure().and_then(|failure| failure.retry_at);
         if retry_at.is_some_and(|at| at <= facts.now) {
-            // Stop here, because `facts.is_checked` is still the result for the failed attempt.
+            // Stop here, because `facts.check` is still the result for the failed attempt.
             return Rollout {
                 retries: self.retries + 1,
                 state: self.state.begin_again(),
@@ -238,19 +248,22 @@ impl Rollout {
     /// The state after one transition. It is the present state if none applies.
     fn transition(&self, facts: &Facts) -> State {
         match &self.state {
-            State::Checking { interrupted } if facts.is_checked => {
-                State::Updating(Progress::begin(interrupted.as_deref(), facts))
-            }
+            State::Checking { interrupted } | State::Refused { interrupted } => match facts.check {
+                Check::Pending => self.state.clone(),
+                Check::Passed => State::Updating(Progress::begin(interrupted.as_deref(), facts)),
+                Check::Failed(_) => State::Refused {
+                    interrupted: interrupted.clone(),
+                },
+            },
             State::Updating(progress) => self.update(progress, facts),
             State::CheckingRollback(failure) | State::Stuck(failure, _) => {
                 self.decide_rollback(failure, facts)
             }
             State::RollingBack(failure) if is_rolled_back(failure, facts) => {
-                State::Failed(failure.clone())
+                // The pause begins again, so that the cluster rests for all of it.
+                State::Failed(self.schedule_retry(failure.clone(), facts))
             }
-            State::Idle | State::Checking { .. } | State::RollingBack(_) | State::Failed(_) => {
-                self.state.clone()
-            }
+            State::Idle | State::RollingBack(_) | State::Failed(_) => self.state.clone(),
         }
     }
 
@@ -259,11 +272,27 @@ impl Rollout {
             Outcome::Open(progress) => State::Updating(progress),
             Outcome::Complete => State::Idle,
             Outcome::Failed(mut failure) => {
-                if failure.verdict != Verdict::Broken {
-                    failure.retry_at = facts.now.checked_add(self.retry_pause()).ok();
+                if failure.verdict == Verdict::Postponed && self.retries >= POSTPONEMENTS_MAX {
+                    failure.verdict = Verdict::Overdue;
                 }
-                State::CheckingRollback(failure)
+                State::CheckingRollback(self.schedule_retry(failure, facts))
             }
+        }
+    }
+
+    fn schedule_retry(&self, failure: Failure, facts: &Facts) -> Failure {
+        let is_only_server = facts.quorum != Quorum::NotNeeded && facts.members.len() == 1;
+        let is_retried = match failure.verdict {
+            Verdict::Broken => false,
+            // Each attempt could be an outage until the deadline.
+            Verdict::Overdue => !is_only_server,
+            Verdict::Postponed => true,
+        };
+
+        let at = facts.now.checked_add(self.retry_pause()).ok();
+        Failure {
+            retry_at: if is_retried { at } else { None },
+            ..failure
         }
     }
 
@@ -283,15 +312,21 @@ impl Rollout {
             return State::Stuck(failure, Obstacle::Irreversible);
         }
 
-        // With two servers down, the quorum cannot wait for a check. The server on which the change has failed has
-        // nothing to lose, and the planner stops no working server before that one is back.
-        let failed = facts.member(&failure.agent);
-        let is_urgent = failed
-            .is_some_and(|member| !member.responds() && facts.other_server_down(member).is_some());
+        // The quorum may depend on the server on which the change has failed. The planner stops no working server
+        // before that one is back, so its start takes the place of the check.
+        if let Some(member) = facts.member(&failure.agent)
+            && !member.responds()
+        {
+            let is_another_down = facts.other_server_down(member).is_some();
+            let is_crash_loop = matches!(member.health, Health::Broken(_));
+            let has_nothing_to_lose = is_crash_loop && facts.quorum == Quorum::Missing;
+            if has_nothing_to_lose || (is_another_down && facts.rollback_check == Check::Pending) {
+                return State::RollingBack(failure);
+            }
+        }
 
         match &facts.rollback_check {
             Check::Passed => State::RollingBack(failure),
-            Check::Pending if is_urgent => State::RollingBack(failure),
             // A rollout that is `Stuck` stays so while an expired check is repeated.
             Check::Pending => self.state.clone(),
             Check::Failed(cause) => State::Stuck(failure, Obstacle::CannotStart(cause.clone())),
@@ -307,16 +342,15 @@ impl Rollout {
 
             // In all remaining cases, an agent with the last good template keeps it, with the last good settings.
             _ if facts.has_good_template(member) => Target::Good,
+            _ if !facts.can_restore_template => Target::Current,
             // An earlier edit keeps this agent from starting, so it has nothing to lose. The check may take long.
-            State::Checking { .. }
-                if member.health.cannot_start() && facts.can_restore_template =>
-            {
+            State::Checking { .. } | State::Refused { .. } if member.health.cannot_start() => {
                 Target::Good
             }
-            State::Checking { .. }
-            | State::Updating(_)
-            | State::CheckingRollback(_)
-            | State::Stuck(..) => Target::Current,
+            State::Refused {
+                interrupted: Some(agent),
+            } if *agent == member.name && facts.rollback_check == Check::Passed => Target::Good,
+            _ => Target::Current,
         }
     }
 }
@@ -332,7 +366,7 @@ impl State {
     fn begin_again(&self) -> State {
         let interrupted = match self {
             State::Idle | State::Failed(_) => None,
-            State::Checking { interrupted } => interrupted.clone(),
+            State::Checking { interrupted } | State::Refused { interrupted } => interrupted.clone(),
             State::Updating(progress) => progress.agent().map(str::to_owned),
             State::CheckingRollback(failure)
             | State::RollingBack(failure)
@@ -344,7 +378,9 @@ impl State {
     /// The failure, in the states that follow one.
     pub fn failure(&self) -> Option<&Failure> {
         match self {
-            State::Idle | State::Checking { .. } | State::Updating(_) => None,
+            State::Idle | State::Checking { .. } | State::Refused { .. } | State::Updating(_) => {
+                None
+            }
             State::CheckingRollback(failure)
             | State::RollingBack(failure)
             | State::Failed(failure)

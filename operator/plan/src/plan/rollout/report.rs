@@ -1,8 +1,8 @@
 //! The planner's stages that wait for a rollout, or report its failure. They change no agent.
 
-use super::health::Member;
+use super::health::{Health, Member};
 use super::{Role, RoleRollout, State, Verdict};
-use crate::observe::ImageCheckState;
+use crate::observe::{Agent, ImageCheckState};
 use crate::plan::{ClusterState, Stall, Step, Waiting};
 
 impl Step {
@@ -22,7 +22,7 @@ pub(crate) fn start_rollback_check(state: &ClusterState<'_>) -> Option<Step> {
     let (&role, _) = workloads.find(|(role, workload)| {
         let needs_check = matches!(
             state.rollouts.state(**role),
-            State::CheckingRollback(_) | State::Stuck(..)
+            State::Refused { .. } | State::CheckingRollback(_) | State::Stuck(..)
         );
         needs_check && workload.rollback_check == Some(ImageCheckState::Due)
     })?;
@@ -38,6 +38,14 @@ pub(crate) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Option<Step
             if awaits_step(state, role, member) {
                 return None;
             }
+            if let Some(running) = state.observed.agent(&member.name).and_then(Agent::running)
+                && member.health == Health::Lost
+            {
+                return Some(Step::blocked(Stall::NodeLost {
+                    server: member.name.clone(),
+                    remedy: running.lost.clone(),
+                }));
+            }
 
             Some(Step::Wait(Waiting::Trial {
                 agent: member.name.clone(),
@@ -51,6 +59,7 @@ pub(crate) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Option<Step
         }
         State::Idle
         | State::Checking { .. }
+        | State::Refused { .. }
         | State::RollingBack(_)
         | State::Failed(_)
         | State::Stuck(..) => None,
@@ -72,7 +81,11 @@ pub(crate) fn explain_stuck_server(state: &ClusterState<'_>, server: &str) -> Op
     let agent = match state.rollouts.state(Role::Servers) {
         State::Updating(progress) => progress.agent()?,
         State::CheckingRollback(failure) | State::Stuck(failure, _) => &failure.agent,
-        State::Idle | State::Checking { .. } | State::RollingBack(_) | State::Failed(_) => {
+        State::Idle
+        | State::Checking { .. }
+        | State::Refused { .. }
+        | State::RollingBack(_)
+        | State::Failed(_) => {
             return None;
         }
     };

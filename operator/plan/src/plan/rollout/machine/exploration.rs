@@ -76,6 +76,7 @@ enum Event {
     Minute,
     Becomes(usize, Pod),
     CheckPasses,
+    CheckFails,
     FormerRevisionBreaks,
     FormerRevisionStarts,
     Edits(Edit),
@@ -87,7 +88,8 @@ struct World {
     spec: Edit,
     /// The edit that the user may still make.
     next_edit: Option<Edit>,
-    is_checked: bool,
+    /// None while the check of the change has no result.
+    has_passed_check: Option<bool>,
     /// None while the check before a rollback has no result.
     can_former_start: Option<bool>,
     rollout: Rollout,
@@ -103,7 +105,7 @@ impl World {
             servers: [server; 3],
             spec: first,
             next_edit: second,
-            is_checked: false,
+            has_passed_check: None,
             can_former_start: None,
             rollout: Rollout::default(),
         }
@@ -114,6 +116,16 @@ impl World {
             .iter()
             .filter(|server| server.pod == pod)
             .count()
+    }
+
+    fn checks_former_revision(&self) -> bool {
+        matches!(
+            self.rollout.state,
+            State::Refused {
+                interrupted: Some(_)
+            } | State::CheckingRollback(_)
+                | State::Stuck(..)
+        )
     }
 
     fn events(&self) -> Vec<Event> {
@@ -129,10 +141,10 @@ impl World {
             events.extend(pods.iter().map(|pod| Event::Becomes(ordinal, *pod)));
         }
 
-        if !self.is_checked {
-            events.push(Event::CheckPasses);
+        if self.has_passed_check != Some(true) {
+            events.extend([Event::CheckPasses, Event::CheckFails]);
         }
-        if let State::CheckingRollback(_) | State::Stuck(..) = self.rollout.state {
+        if self.checks_former_revision() {
             events.extend([Event::FormerRevisionBreaks, Event::FormerRevisionStarts]);
         }
         events.extend(self.next_edit.map(Event::Edits));
@@ -150,7 +162,7 @@ impl World {
         }
 
         match self.rollout.state {
-            _ if !self.is_checked => Event::CheckPasses,
+            _ if self.has_passed_check != Some(true) => Event::CheckPasses,
             State::CheckingRollback(_) | State::Stuck(..) => Event::FormerRevisionStarts,
             _ => Event::Minute,
         }
@@ -166,13 +178,14 @@ impl World {
                 let crashes = pod == Pod::Working && server.has.is_bad();
                 server.pod = if crashes { Pod::CrashLoop } else { pod };
             }
-            Event::CheckPasses => world.is_checked = true,
+            Event::CheckPasses => world.has_passed_check = Some(true),
+            Event::CheckFails => world.has_passed_check = Some(false),
             Event::FormerRevisionBreaks => world.can_former_start = Some(false),
             Event::FormerRevisionStarts => world.can_former_start = Some(true),
             Event::Edits(edit) => {
                 world.spec = edit;
                 world.next_edit = None;
-                world.is_checked = false;
+                world.has_passed_check = None;
             }
         }
         world.reconcile();
@@ -186,11 +199,11 @@ impl World {
         self.assert_rules(&before, &facts);
 
         if self.rollout.retries > before.retries {
-            self.is_checked = false;
+            self.has_passed_check = None;
         }
         // A longer pause would add states, but no behaviour.
         self.rollout.retries = 0;
-        if self.rollout.state.failure().is_none() {
+        if !self.checks_former_revision() {
             self.can_former_start = None;
         }
         self.apply_one_target(&facts);
@@ -220,6 +233,11 @@ impl World {
     }
 
     fn facts(&self) -> Facts {
+        let check = |has_passed| match has_passed {
+            None => Check::Pending,
+            Some(true) => Check::Passed,
+            Some(false) => Check::Failed(String::new()),
+        };
         let servers = self.servers.iter().enumerate();
         Facts {
             now: NOW,
@@ -232,12 +250,8 @@ impl World {
                 settings: self.spec.settings(),
                 retry_token: String::new(),
             },
-            is_checked: self.is_checked,
-            rollback_check: match self.can_former_start {
-                None => Check::Pending,
-                Some(true) => Check::Passed,
-                Some(false) => Check::Failed(String::new()),
-            },
+            check: check(self.has_passed_check),
+            rollback_check: check(self.can_former_start),
             can_restore_template: true,
             members: servers
                 .map(|(ordinal, server)| server.member(ordinal))
@@ -285,7 +299,8 @@ impl World {
 
             let is_allowed = match state {
                 State::Idle => true,
-                State::Updating(_) => self.is_checked,
+                State::Updating(_) => self.has_passed_check == Some(true),
+                State::Refused { .. } => self.can_former_start == Some(true),
                 // With one working server, the planner stops none until the failed one has proven the former revision.
                 State::RollingBack(_) | State::Failed(_) => {
                     was_rolling_back

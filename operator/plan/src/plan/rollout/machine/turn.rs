@@ -23,8 +23,10 @@ pub(super) struct Turn {
     /// Node name.
     pub agent: String,
     pub purpose: Purpose,
-    /// The time that counts towards the deadline.
-    clock: Stopwatch,
+    /// How long the pod has been pending or blocked since the agent last worked.
+    waiting: Stopwatch,
+    /// How long the agent has had the chance to work since it was last stopped.
+    running: Stopwatch,
     /// Since when each observation has found the agent working with the change.
     working_since: Option<Timestamp>,
     /// Since when the agent refuses to reload, and its answer.
@@ -96,7 +98,8 @@ impl Turn {
         Turn {
             agent: member.name.clone(),
             purpose: Purpose::of(member, facts),
-            clock: Stopwatch::default(),
+            waiting: Stopwatch::default(),
+            running: Stopwatch::default(),
             working_since: None,
             refusal: None,
         }
@@ -131,7 +134,6 @@ impl Turn {
             return self.fail(error.clone(), self.purpose.verdict_of_crash(), facts);
         }
 
-        let elapsed = self.clock.elapsed(facts.now);
         match &member.health {
             Health::Working(unbroken) => {
                 // The platform also knows of breaks between two observations.
@@ -152,14 +154,15 @@ impl Turn {
             }
             Health::Stopping | Health::Lost => {}
             Health::Pending(cause) | Health::Blocked(cause) => {
-                if elapsed >= facts.deadline {
+                let waited = self.waiting.elapsed(facts.now);
+                if waited >= facts.deadline {
                     return self.fail(missed_deadline(cause, facts), Verdict::Overdue, facts);
                 }
 
                 // Rolling this server back could restore the quorum.
                 if let Some(other) = facts.other_server_down(member)
                     && self.purpose != Purpose::LastResort
-                    && elapsed >= CREATION_TIME
+                    && waited >= CREATION_TIME
                     && !member.responds()
                 {
                     let cause = format!("it had not started when {} failed: {cause}", other.name);
@@ -168,7 +171,7 @@ impl Turn {
             }
             Health::Unready(cause) | Health::Broken(cause) => {
                 // The agent may have spent up to `trial_time` working.
-                if elapsed >= facts.deadline + trial_time {
+                if self.running.elapsed(facts.now) >= facts.deadline + trial_time {
                     let verdict = self.purpose.verdict_at_deadline();
                     return self.fail(missed_deadline(cause, facts), verdict, facts);
                 }
@@ -177,23 +180,25 @@ impl Turn {
         Judgement::Open(self)
     }
 
-    /// Updates the clock, the start of the agent's work, and its refusal to reload.
+    /// Updates the stopwatches, the start of the agent's work, and its refusal to reload.
     fn observe(&mut self, member: &Member, awaits_reload: bool, now: Timestamp) {
-        match member.health {
-            Health::Working(_) if !awaits_reload => {
-                self.clock.run(now);
-                self.working_since.get_or_insert(now);
-            }
-            // None of these says anything about the change.
-            Health::Working(_) | Health::Starting | Health::Stopping | Health::Lost => {
-                self.clock.stop(now);
-                self.working_since = None;
-            }
-            Health::Pending(_) | Health::Blocked(_) | Health::Unready(_) | Health::Broken(_) => {
-                self.clock.run(now);
-                self.working_since = None;
-            }
+        let is_working = matches!(member.health, Health::Working(_)) && !awaits_reload;
+        let is_waiting = matches!(member.health, Health::Pending(_) | Health::Blocked(_));
+        let is_failing = matches!(member.health, Health::Unready(_) | Health::Broken(_));
+
+        if is_working {
+            self.working_since.get_or_insert(now);
+            self.waiting = Stopwatch::default();
+        } else {
+            self.working_since = None;
         }
+        if member.health == Health::Stopping {
+            self.running = Stopwatch::default();
+        }
+
+        // The other states say nothing about the change, so their time does not count.
+        self.waiting.set_running(is_waiting, now);
+        self.running.set_running(is_working || is_failing, now);
 
         if !awaits_reload {
             self.refusal = None;
@@ -235,13 +240,13 @@ struct Stopwatch {
 }
 
 impl Stopwatch {
-    fn run(&mut self, now: Timestamp) {
-        self.running_since.get_or_insert(now);
-    }
-
-    fn stop(&mut self, now: Timestamp) {
-        self.earlier = self.elapsed(now);
-        self.running_since = None;
+    fn set_running(&mut self, is_running: bool, now: Timestamp) {
+        if is_running {
+            self.running_since.get_or_insert(now);
+        } else {
+            self.earlier = self.elapsed(now);
+            self.running_since = None;
+        }
     }
 
     fn elapsed(&self, now: Timestamp) -> Duration {
