@@ -458,6 +458,7 @@ fn process() -> impl Strategy<Value = Process> {
                     is_stale: false,
                     ready_seconds: None,
                     sidecar_problem: None,
+                    blocked_sidecar: None,
                     lost: String::new(),
                     bootstrap,
                     revision: ["", "old", "new"][usize::from(revision)].into(),
