@@ -26,12 +26,12 @@ impl Kube {
         if security::next(&self.cluster.spec, stages).is_some() || rotates {
             return Some(Waiting::Security);
         }
-        let awaited = self.awaited.clone().or_else(|| self.daemon_rollout());
-        awaited.map(Waiting::NodeAgents)
+        let awaited = self.awaited.clone().map(Waiting::NodeAgents);
+        awaited.or_else(|| self.daemon_rollout())
     }
 
     /// Why the DaemonSet has not reached the spec.
-    fn daemon_rollout(&self) -> Option<String> {
+    fn daemon_rollout(&self) -> Option<Waiting> {
         let set = self.objects.daemon_set.as_ref()?;
         if !ownership::is_controlled(&set.metadata, &self.cluster)
             || self.objects.node_agents.are_rolled_out(set)
@@ -45,16 +45,20 @@ impl Kube {
             return None;
         }
 
+        let ready = status.number_ready;
+        let updated = status.updated_number_scheduled.unwrap_or(0);
         let mut text = format!(
-            "{} of {} agents of DaemonSet {} are ready, and {} are up to date",
-            status.number_ready,
+            "{ready} of {} agents of DaemonSet {} are ready, and {updated} are up to date",
             status.desired_number_scheduled,
             names::client_agent(&self.name),
-            status.updated_number_scheduled.unwrap_or(0),
         );
         if let Some(cause) = &self.daemon_problem {
             text = format!("{text}; {cause}");
         }
-        Some(text)
+        Some(Waiting::DaemonSet {
+            text,
+            updated,
+            ready,
+        })
     }
 }

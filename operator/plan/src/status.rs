@@ -284,7 +284,8 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
             | Waiting::Retry(_)
             | Waiting::Resize { .. }
             | Waiting::Security
-            | Waiting::NodeAgents(_) => Phase::Updating,
+            | Waiting::NodeAgents(_)
+            | Waiting::DaemonSet { .. } => Phase::Updating,
             Waiting::Leader | Waiting::Answer(_) if forming && !flagged && has_data(state) => {
                 Phase::Adopting
             }

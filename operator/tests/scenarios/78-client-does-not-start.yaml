@@ -1,4 +1,4 @@
-fact: "A client that ends again and again: the status has the reason."
+fact: "A client that ends again and again stalls the cluster, and the status has the reason."
 spec: {servers: 3, clients: 1}
 observed:
   bootstrap:
@@ -64,6 +64,6 @@ observed:
       process:
         running: {trouble: "CrashLoopBackOff: Invalid log level"}
 expect:
-  wait:
-    start: {client: demo-client-0, error: "CrashLoopBackOff: Invalid log level"}
+  stalled:
+    stuck: {agent: demo-client-0, error: "CrashLoopBackOff: Invalid log level"}
 says: "demo-client-0 does not start: CrashLoopBackOff: Invalid log level"

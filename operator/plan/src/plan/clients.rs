@@ -5,8 +5,8 @@ use uuid::Uuid;
 use super::cluster_state::{ClusterState, startable};
 use super::healthy::Healthy;
 use super::reconfigure::paused;
-use super::rollout::{self, Role, State, Target};
-use super::{Slot, Step, Waiting};
+use super::rollout::{self, Role, State, Target, check};
+use super::{Slot, Stall, Step, Waiting};
 use crate::observe::Answers;
 use operator_api::crd::PauseBefore;
 
@@ -90,6 +90,22 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     // The client on which the change has failed may never respond.
     if let State::Stuck(..) = state.rollouts.state(Role::Clients) {
         return None;
+    }
+
+    // A client that only waits must not hide one that is broken.
+    for slot in slots {
+        let agent = state.client(slot);
+        if let Some(error) = agent.stuck()
+            && agent.is_broken()
+            && !state.stopping(agent, slot)
+        {
+            let stall = Stall::Stuck {
+                agent: slot.name.clone(),
+                error: error.to_owned(),
+            };
+            // A change that is being checked may be the remedy.
+            return Some(check::result(state).unwrap_or(Step::Stalled(stall)));
+        }
     }
 
     for slot in slots {

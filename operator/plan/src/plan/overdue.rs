@@ -49,6 +49,14 @@ pub struct Progress {
     /// The activity of the last reconcile, and the time of that reconcile.
     last: Option<(Activity, Timestamp)>,
     failure: Option<Failure>,
+    daemon_pods: Option<DaemonPods>,
+}
+
+/// The pods of the DaemonSet when it last made progress.
+#[derive(Debug, Clone, Copy)]
+struct DaemonPods {
+    updated: i32,
+    ready: i32,
 }
 
 /// Requests have failed in every reconcile since the first one that failed.
@@ -87,6 +95,7 @@ impl Progress {
             spent: HashMap::new(),
             last: None,
             failure: None,
+            daemon_pods: None,
         }
     }
 
@@ -143,6 +152,11 @@ impl Progress {
         if matches!(activity, Activity::Step(_)) && !self.spent.contains_key(&activity) {
             self.restart_clocks();
         }
+        if let Step::Wait(Waiting::DaemonSet { updated, ready, .. }) = *step
+            && self.record_daemon_pods(DaemonPods { updated, ready })
+        {
+            self.spent.remove(&activity);
+        }
         self.last = Some((activity.clone(), now));
 
         let Some(limit) = limit(step, self.progress_deadline) else {
@@ -162,6 +176,18 @@ impl Progress {
             report.deadline = Some(after(now, limit - *spent));
         }
         report
+    }
+
+    /// Returns whether the DaemonSet has made progress. A pod that is ready between its crashes counts only once, and
+    /// the number of updated pods falls with a new template.
+    fn record_daemon_pods(&mut self, pods: DaemonPods) -> bool {
+        let is_progress = self
+            .daemon_pods
+            .is_none_or(|before| pods.updated != before.updated || pods.ready > before.ready);
+        if is_progress {
+            self.daemon_pods = Some(pods);
+        }
+        is_progress
     }
 
     /// Keeps the known steps, so that taking one of them again is no progress.
@@ -258,6 +284,8 @@ fn limit(step: &Step, progress_deadline: Duration) -> Option<Duration> {
         Waiting::Blocked(_) | Waiting::Snapshot { .. } | Waiting::Start { .. } => {
             Some(progress_deadline)
         }
+        // Each pod that is updated or becomes ready restarts the clock.
+        Waiting::DaemonSet { .. } => Some(progress_deadline),
         // The leader responds and refuses, which no delay in Kubernetes explains.
         Waiting::Token { .. } => Some(MINUTE),
         Waiting::Answer(_)
@@ -273,7 +301,7 @@ fn limit(step: &Step, progress_deadline: Duration) -> Option<Duration> {
         | Waiting::NotReady { .. } => at_least(5),
         Waiting::Address(_) | Waiting::Resize { .. } => at_least(10),
         Waiting::Federation(_) | Waiting::Replication { .. } | Waiting::Security => at_least(15),
-        // `updatePolicy` may ask for long pauses, and a DaemonSet replaces one pod at a time.
+        // `updatePolicy` may ask for long pauses, and thousands of node agents may have to reload.
         Waiting::Unsafe(_) | Waiting::NodeAgents(_) => at_least(60),
     }
 }

@@ -353,8 +353,17 @@ pub enum Waiting {
     Retry(Failure),
     /// The servers match the spec, but gossip encryption, TLS or ACLs do not yet.
     Security,
-    /// Agents of the DaemonSet do not match the spec yet, as the text says.
+    /// Agents of the DaemonSet do not have the settings of the spec yet, as the text says.
     NodeAgents(String),
+    /// Pods of the DaemonSet are outdated or not ready.
+    DaemonSet {
+        /// The numbers of pods, and why one does not start.
+        text: String,
+        /// Number of pods with the latest template.
+        updated: i32,
+        /// Number of ready pods.
+        ready: i32,
+    },
     /// A running server does not have its changed resources yet.
     Resize {
         /// Node name.

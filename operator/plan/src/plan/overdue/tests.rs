@@ -201,3 +201,26 @@ fn a_new_operator_keeps_the_stall_of_the_same_spec_and_reason() {
     assert_eq!(restarted("Stuck", 1).reason(0, &step), None);
     assert_eq!(restarted("RolledBack", 2).reason(0, &step), None);
 }
+
+#[test]
+fn progress_of_the_daemon_set_restarts_its_clock() {
+    let mut operator = Operator::new();
+    for (minute, updated, ready, expected) in [
+        (0, 9, 9, None),
+        (9, 1, 7, None),
+        (18, 2, 7, None),
+        (27, 2, 8, None),
+        // A crash loop.
+        (30, 2, 7, None),
+        (36, 2, 8, None),
+        (37, 2, 7, Some("Overdue")),
+        (38, 2, 9, None),
+    ] {
+        let step = Step::Wait(Waiting::DaemonSet {
+            text: String::new(),
+            updated,
+            ready,
+        });
+        assert_eq!(operator.reason(minute, &step), expected, "{minute}");
+    }
+}

@@ -137,7 +137,7 @@ fn wait(waiting: &Waiting) -> &'static str {
         }
         Waiting::Retry(_) => "each attempt may keep an agent down, so the pauses between them grow",
         Waiting::ConfigCheck => "no agent gets a configuration before its check has passed",
-        Waiting::Security | Waiting::NodeAgents(_) => {
+        Waiting::Security | Waiting::NodeAgents(_) | Waiting::DaemonSet { .. } => {
             "the servers match the spec, but it asks for more"
         }
         Waiting::ImageCheck(_) => "the servers keep running their current image meanwhile",

@@ -65,7 +65,9 @@ impl Waiting {
             | Waiting::Retry(_)
             | Waiting::ConfigCheck => "see kubectl consulcluster status",
             Waiting::Security => "see status.security.message",
-            Waiting::NodeAgents(_) => "inspect the pods of the DaemonSet with kubectl describe pod",
+            Waiting::NodeAgents(_) | Waiting::DaemonSet { .. } => {
+                "inspect the pods of the DaemonSet with kubectl describe pod"
+            }
         }
     }
 }
@@ -138,7 +140,7 @@ impl Display for Waiting {
                 "{failure}; the cause may be another one than the change; {}",
                 NextTry(failure)
             ),
-            Waiting::NodeAgents(what) => f.write_str(what),
+            Waiting::NodeAgents(text) | Waiting::DaemonSet { text, .. } => f.write_str(text),
             Waiting::Resize { server, reason } => {
                 write!(f, "{server} is not resized yet: {reason}")
             }
