@@ -18,6 +18,7 @@ use super::observe::running_agent;
 use super::read::Reader;
 use super::revisions::Wanted;
 use super::rollout::{changed_containers, stored_record};
+use super::snapshot::KubeObjects;
 use super::trial::{self, former_template};
 use super::unfinished::has_reached_spec;
 use super::{Error, Kube, names, pod_status, targets};
@@ -30,9 +31,13 @@ const PAGE_SIZE: u32 = 250;
 
 impl Reader<'_> {
     /// Reads the pods of the DaemonSet, unless its status says all that is needed.
-    pub(super) async fn node_agents(&self, set: &DaemonSet) -> Result<NodeAgents, Error> {
+    pub(super) async fn node_agents(
+        &self,
+        set: &DaemonSet,
+        objects: &KubeObjects,
+    ) -> Result<NodeAgents, Error> {
         let mut agents = NodeAgents::new(set);
-        if !self.needs_node_agent_pods(set) {
+        if !self.needs_node_agent_pods(set, objects) {
             return Ok(agents);
         }
 
@@ -61,7 +66,7 @@ impl Reader<'_> {
 
     /// Whether a change may be under way. Otherwise a large Kubernetes cluster, in which some node is always down, would
     /// cost a listing in every reconcile.
-    fn needs_node_agent_pods(&self, set: &DaemonSet) -> bool {
+    fn needs_node_agent_pods(&self, set: &DaemonSet, objects: &KubeObjects) -> bool {
         let status = set.status.clone().unwrap_or_default();
         let is_updating = stored_record(set).is_some()
             || strategy::is_paused(set)
@@ -72,7 +77,18 @@ impl Reader<'_> {
         let has_unavailable_pods =
             status.number_ready < status.desired_number_scheduled || status.number_misscheduled > 0;
         let has_reached_spec = has_reached_spec(self.cluster, self.cluster.status.as_ref());
-        is_updating || (has_unavailable_pods && !has_reached_spec)
+        is_updating
+            || (has_unavailable_pods && !has_reached_spec && self.are_servers_ready(objects))
+    }
+
+    /// Until then the operator polls the servers, and does not wait for node agents. Sidecars do not count.
+    fn are_servers_ready(&self, objects: &KubeObjects) -> bool {
+        let ready = objects.server_pods(self.name).filter(|(_, pod)| {
+            pod.metadata.deletion_timestamp.is_none()
+                && pod_status::agent_container(pod).is_some_and(|agent| agent.ready)
+        });
+        i64::try_from(ready.count())
+            .is_ok_and(|ready| ready >= i64::from(self.cluster.spec.servers))
     }
 }
 

@@ -291,7 +291,7 @@ impl Reader<'_> {
             }
         }
         if let Some(set) = &found.daemon_set {
-            found.node_agents = self.node_agents(set).boxed().await?;
+            found.node_agents = self.node_agents(set, &found).boxed().await?;
         }
         found.refusal = self.refusal(&found, found.servers.as_ref()).await?;
         found.client_refusal = self.refusal(&found, found.clients.as_ref()).await?;

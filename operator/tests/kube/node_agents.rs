@@ -200,6 +200,20 @@ async fn rollback_passes_a_node_that_filled_up_during_the_trial() {
 }
 
 #[tokio::test]
+async fn agent_that_never_starts_stalls_the_cluster_at_the_deadline() {
+    let platform = with_nodes(1).await;
+    add_node(&platform, "slow", Node::Starting);
+    let is_stalled = |world: &World| world.condition("Stalled").starts_with("True Overdue");
+    let mut timeline = Timeline::new(&platform);
+    timeline.during("a late node", 60, is_ready).await;
+
+    platform
+        .world()
+        .change("clientPods", json!({"maxUnavailable": 2}));
+    timeline.until("the stall", 120, is_stalled).await;
+}
+
+#[tokio::test]
 async fn failing_pod_is_found_behind_many_working_ones() {
     let platform = with_nodes(24).await;
     // This node's next pod never starts.

@@ -50,7 +50,7 @@ pub(super) enum State {
     Ready,
     /// The pod is starting, stopping or failing.
     Unready,
-    /// The node has no room for the pod.
+    /// The scheduler or the kubelet finds no room for the pod on its node.
     Unschedulable,
     /// The node's kubelet no longer reports.
     Lost,
@@ -69,10 +69,10 @@ impl AgentPod {
         }
 
         let running = pod_status::running(pod, now);
-        let state = if !running.lost.is_empty() || is_unacknowledged(pod, now) {
-            State::Lost
-        } else if is_unschedulable(pod) {
+        let state = if is_unschedulable(pod) || is_rejected(pod) {
             State::Unschedulable
+        } else if !running.lost.is_empty() || is_unacknowledged(pod, now) {
+            State::Lost
         } else if pod_status::is_ready(pod) {
             State::Ready
         } else {
@@ -181,6 +181,8 @@ pub(super) fn is_processed(set: &DaemonSet) -> bool {
 }
 
 /// The nodes in the annotation [`names::FULL_NODES`].
+///
+/// A node that fills up later is not excused: a backlog of pending pods could take the room of every agent in turn.
 pub(super) fn recorded_full_nodes(set: &DaemonSet) -> BTreeSet<&str> {
     let note = set.annotations().get(names::FULL_NODES);
     note.map_or("", String::as_str).split_whitespace().collect()
@@ -211,6 +213,25 @@ fn is_unschedulable(pod: &Pod) -> bool {
     unscheduled.is_some_and(|condition| condition.reason.as_deref() == Some("Unschedulable"))
 }
 
+/// Whether the kubelet has refused the pod for lack of resources. Other reasons, such as a forbidden sysctl, can be
+/// the template's fault on every node.
+fn is_rejected(pod: &Pod) -> bool {
+    let Some(status) = &pod.status else {
+        return false;
+    };
+    let reason = status.reason.as_deref().unwrap_or_default();
+    let has_started = pod_status::containers(pod)
+        .flat_map(|container| container.state.iter().chain(&container.last_state))
+        .any(|state| {
+            let exit = state.terminated.as_ref();
+            state.running.is_some() || exit.is_some_and(|exit| exit.started_at.is_some())
+        });
+
+    status.phase.as_deref() == Some("Failed")
+        && (reason == "Evicted" || reason.starts_with("OutOf"))
+        && !has_started
+}
+
 /// A pod that tolerates every taint is also bound to a dead node.
 fn is_unacknowledged(pod: &Pod, now: Timestamp) -> bool {
     let start_time = pod
@@ -222,4 +243,31 @@ fn is_unacknowledged(pod: &Pod, now: Timestamp) -> bool {
 
     start_time.is_none()
         && bound_at.is_some_and(|at| pod_status::age_seconds(at, now) > ACKNOWLEDGEMENT_SECONDS_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_pod_that_the_kubelet_has_no_room_for_is_unschedulable() {
+        let unknown = json!({"exitCode": 137, "reason": "ContainerStatusUnknown"});
+        let killed = json!({"exitCode": 137, "startedAt": Timestamp::UNIX_EPOCH});
+        for (reason, exit, expected) in [
+            ("Evicted", &unknown, State::Unschedulable),
+            ("OutOfcpu", &unknown, State::Unschedulable),
+            ("Evicted", &killed, State::Unready),
+            ("SysctlForbidden", &unknown, State::Unready),
+        ] {
+            let container = json!({"name": "agent", "state": {"terminated": exit}});
+            let status =
+                json!({"phase": "Failed", "reason": reason, "containerStatuses": [container]});
+            let pod = serde_json::from_value(json!({"status": status})).unwrap();
+
+            let summary = AgentPod::new(&pod, &[], Timestamp::UNIX_EPOCH).unwrap();
+            assert_eq!(summary.state, expected, "{status}");
+        }
+    }
 }
