@@ -13,8 +13,9 @@ use operator_api::crd::ConsulClusterStatus;
 use operator_kube::{Error, Kube, Observation, SecurityOutcome, events, observe, read};
 use operator_plan::observe::Observed;
 use operator_plan::plan::{
-    Outcome, Plan, Report, STEPS_PER_OBSERVATION_MAX, Step, Waiting, after_refusal,
+    Outcome, Plan, Report, STEPS_PER_OBSERVATION_MAX, Stall, Step, Waiting, after_refusal,
 };
+use operator_plan::problem::{Problem, ProblemKind};
 use operator_plan::status::add_deadline;
 use operator_runtime::{Key, requeue};
 
@@ -27,6 +28,14 @@ struct Attempt {
     observed: Observed,
     step: Step,
     applied: Result<SecurityOutcome, Error>,
+}
+
+/// What a reconcile has reported.
+struct Reported {
+    /// The step that the status shows.
+    shown: Step,
+    /// Whether the status was current except for its time, and neither a restore nor the deletion protection is awaited.
+    is_settled: bool,
 }
 
 /// Reconciles a cluster, with a quick check if it was steady before.
@@ -108,7 +117,7 @@ pub(super) fn reconcile_cluster<'a>(
         let relabeled = relabel(&mut driver, worker, key).boxed().await;
 
         let planned_version = driver.cluster().resource_version();
-        let is_settled = report(&mut driver, before, &attempt, worker, key).await?;
+        let Reported { shown, is_settled } = report(&mut driver, before, &attempt, worker, key).await?;
         let (step, security_delay) = (attempt.step, attempt.applied?.requeue_after);
         relabeled?;
         let has_problems = !driver.problems().is_empty();
@@ -125,7 +134,9 @@ pub(super) fn reconcile_cluster<'a>(
             worker.cache.record_renewal(key, version);
         }
         let same = worker.cache.planned(key, &step);
-        let mut pause = security_delay.unwrap_or_else(|| requeue::after(&step, same));
+        // A wait that is shown for a steady cluster needs no polling: watches report the node agents' progress.
+        let paced = if matches!(shown, Step::Stalled(_)) { &shown } else { &step };
+        let mut pause = security_delay.unwrap_or_else(|| requeue::after(paced, same));
         if driver.rollouts().is_updating() {
             pause = requeue::in_trial(pause);
         }
@@ -146,8 +157,7 @@ async fn relabel(driver: &mut Kube, worker: &Worker, key: &Key) -> Result<(), Er
     Ok(())
 }
 
-/// Updates status, metrics and Events. Returns whether the status was current except for its time, and neither a
-/// restore nor the deletion protection is awaited.
+/// Updates status, metrics and Events.
 fn report<'a>(
     driver: &'a mut Kube,
     before: Option<ConsulClusterStatus>,
@@ -158,7 +168,7 @@ fn report<'a>(
     }: &'a Attempt,
     worker: &'a Worker,
     key: &'a Key,
-) -> BoxFuture<'a, Result<bool, Error>> {
+) -> BoxFuture<'a, Result<Reported, Error>> {
     async move {
         let reference = driver.cluster().object_ref(&());
         for event in [driver.rebuild_event(), events::exposure(driver.cluster())]
@@ -172,9 +182,11 @@ fn report<'a>(
                 worker.publish(&reference, &event).await;
             }
         }
-        let unfinished = driver.unfinished().filter(|_| *step == Step::Steady);
+        let is_steady = *step == Step::Steady;
+        let unfinished = driver.unfinished().filter(|_| is_steady);
         let step = &unfinished.map_or_else(|| step.clone(), Step::Wait);
         let outcome = match applied {
+            Ok(_) if is_steady => steady_outcome(driver.problems()),
             Ok(_) => Outcome::Applied,
             Err(error) => error.outcome(step, worker.cache.failures(key)),
         };
@@ -188,7 +200,10 @@ fn report<'a>(
             });
         // The cluster is not Ready for a spec whose objects may be missing.
         if shown == Step::Steady && applied.is_err() && !driver.has_tried_all_objects() {
-            return Ok(false);
+            return Ok(Reported {
+                shown,
+                is_settled: false,
+            });
         }
         // A stall that was planned has been announced.
         if shown != *step
@@ -241,9 +256,26 @@ fn report<'a>(
                 .status_written(key, status, driver.stored_status());
             worker.metrics.status_writes.inc();
         }
-        Ok(!changed && !restoring && is_protected)
+        let is_settled = !changed && !restoring && is_protected;
+        Ok(Reported { shown, is_settled })
     }
     .boxed()
+}
+
+/// A refused object fails no step of a steady cluster, but keeps the cluster from becoming ready.
+fn steady_outcome(problems: &[Problem]) -> Outcome {
+    let refused = || {
+        problems
+            .iter()
+            .filter(|problem| problem.kind == ProblemKind::Refused)
+    };
+    if let Some(problem) = refused().find(|problem| problem.is_permanent) {
+        return Outcome::Failed(Stall::refused(&Step::Steady, problem.to_string()));
+    }
+
+    refused().next().map_or(Outcome::Applied, |problem| {
+        Outcome::Failed(Stall::request_failed(&Step::Steady, problem.to_string()))
+    })
 }
 
 /// Publishes the Event of a step and carries it out.

@@ -19,7 +19,7 @@ const TRIAL: Duration = Duration::from_secs(1);
 /// For a steady or hibernated cluster. Watches report most problems earlier, through the readiness
 /// probes.
 const STEADY: Duration = Duration::from_secs(60);
-/// While the operator is stalled or paused, or something is impossible.
+/// While the operator is stalled, paused or waiting to retry a change, or something is impossible.
 const IDLE: Duration = Duration::from_secs(20);
 /// First and maximum delay after an error.
 const FAILED: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
@@ -58,7 +58,10 @@ pub(crate) fn watch(times: u32) -> Duration {
 pub fn after(step: &Step, same: u32) -> Duration {
     match step {
         Step::Steady | Step::Hibernated { .. } => jitter(STEADY),
-        Step::Stalled(_) | Step::Wait(Waiting::Paused | Waiting::PausedBefore(_)) => jitter(IDLE),
+        Step::Stalled(_)
+        | Step::Wait(Waiting::Paused | Waiting::PausedBefore(_) | Waiting::Retry(_)) => {
+            jitter(IDLE)
+        }
         // Watches report most of what Kubernetes does about the cause.
         Step::Wait(Waiting::Blocked(_)) => jitter(WAIT_MAX),
         Step::Wait(Waiting::Trial { .. }) if same < 200 => TRIAL,

@@ -73,6 +73,18 @@ async fn a_new_cluster_waits_for_a_webhook_that_refuses_its_objects() {
 }
 
 #[tokio::test]
+async fn a_steady_cluster_waits_for_a_webhook_that_refuses_one_object() {
+    let platform = settled(unprotected(1)).await;
+    platform.world().forbidden = "networkpolicies";
+    platform.world().change("networkPolicy", json!(true));
+    assert_stalls_at_deadline(&platform, "Refused", "NetworkPolicy demo-server").await;
+
+    platform.world().forbidden = "";
+    settle(&platform).await;
+    assert!(!is_stalled(&platform.world()));
+}
+
+#[tokio::test]
 async fn a_crash_loop_does_not_wait_for_the_deadline() {
     let mut spec = unprotected(1);
     spec["env"] = Flaw::Exits(0).env();

@@ -12,6 +12,9 @@ use crate::plan::{ClusterState, FEDERATED, Slot, Step, Waiting};
 use crate::problem::{Problem, ProblemKind};
 use operator_api::crd::{Alarm, ConsulClusterStatus, condition};
 
+/// Reason of `Ready` while nothing more specific keeps the cluster from being ready.
+const PROGRESSING: &str = "Progressing";
+
 /// Status, reason and message of a condition.
 #[derive(Clone)]
 struct ConditionValue {
@@ -153,7 +156,8 @@ pub fn add_problems(
         && let Some(ready) = status
             .conditions
             .iter_mut()
-            .find(|c| c.type_ == condition::READY && c.status == "True")
+            .find(|c| c.type_ == condition::READY)
+        && (ready.status == "True" || ready.reason == PROGRESSING)
     {
         let said = no(refused.kind.reason(), refused.to_string());
         *ready = stamp(condition::READY, said);
@@ -224,7 +228,7 @@ fn ready(step: &Step, needed: [&ConditionValue; 4]) -> ConditionValue {
             no("Copying", step.to_string())
         }
         Step::Wait(Waiting::Federation(_)) => no("Federating", step.to_string()),
-        other => no("Progressing", other.to_string()),
+        other => no(PROGRESSING, other.to_string()),
     }
 }
 
