@@ -41,6 +41,8 @@ pub struct Decision {
     pub make: Option<ConsulRestore>,
     /// Progress for the status.
     pub restored: Restored,
+    /// Whether the ConsulRestore needs an administrator.
+    pub is_stalled: bool,
 }
 
 /// Decides what to do. `status` is the one about to be written.
@@ -55,11 +57,15 @@ pub fn decide(
         Decision {
             make: None,
             restored: Restored { phase, by, message },
+            is_stalled: false,
         }
     };
     if let Some(found) = found {
         let summary = found.status.clone().unwrap_or_default();
-        return only(summary.phase, Some(name), summary.message.as_deref());
+        return Decision {
+            is_stalled: condition::is_true(&summary.conditions, condition::STALLED),
+            ..only(summary.phase, Some(name), summary.message.as_deref())
+        };
     }
     if recorded(cluster).is_some_and(|before| before.by.is_some()) {
         // It was created once and then deleted.
@@ -86,19 +92,25 @@ pub fn decide(
 }
 
 /// Keeps the cluster from being `Ready` until the restore is complete. Removing the field from the
-/// spec accepts the cluster as it is.
-pub fn qualify(cluster: &ConsulCluster, status: &mut ConsulClusterStatus, now: Timestamp) {
+/// spec accepts the cluster as it is. `is_stalled` is that of the [`Decision`].
+pub fn qualify(
+    cluster: &ConsulCluster,
+    status: &mut ConsulClusterStatus,
+    is_stalled: bool,
+    now: Timestamp,
+) {
     let (Some(restored), true) = (&status.restored, cluster.spec.restore_from.is_some()) else {
         return;
     };
     let (reason, stalled) = match restored.phase {
         JobPhase::Completed => return,
         JobPhase::Failed => ("RestoreFailed", true),
+        JobPhase::Pending | JobPhase::Running if is_stalled => ("RestoreFailed", true),
         JobPhase::Pending | JobPhase::Running => ("Restoring", false),
     };
     let why = restored.message.clone().unwrap_or_default();
     let mut text = format!("spec.restoreFrom: {why}");
-    if stalled {
+    if restored.phase == JobPhase::Failed {
         text.push_str(
             "; remove the field to continue without the snapshot, and create a ConsulRestore to try again",
         );
@@ -120,5 +132,40 @@ pub fn qualify(cluster: &ConsulCluster, status: &mut ConsulClusterStatus, now: T
     match stalled {
         true => set(condition::STALLED, "True", "False"),
         false => set(condition::RECONCILING, "True", "False"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+
+    fn with_stalled(status: &str) -> Value {
+        json!({"phase": "Pending", "conditions": [{"type": "Stalled", "status": status, "reason": "Any",
+            "message": "", "lastTransitionTime": Timestamp::UNIX_EPOCH}]})
+    }
+
+    #[test]
+    fn a_cluster_is_stalled_while_its_restore_is() {
+        let source = json!({"snapshot": "nightly"});
+        let cluster = from_value(json!({"metadata": {}, "spec": {"restoreFrom": source}})).unwrap();
+        let spec = json!({"cluster": "demo", "source": source});
+
+        for stalled in ["True", "False"] {
+            let restore = json!({"metadata": {}, "spec": spec, "status": with_stalled(stalled)});
+            let conditions = &with_stalled("False")["conditions"];
+            let mut status = from_value(json!({"conditions": conditions})).unwrap();
+
+            let decision = decide(&cluster, &status, Some(&from_value(restore).unwrap()));
+            status.restored = Some(decision.restored);
+            qualify(
+                &cluster,
+                &mut status,
+                decision.is_stalled,
+                Timestamp::UNIX_EPOCH,
+            );
+            assert_eq!(status.conditions[0].status, stalled);
+        }
     }
 }

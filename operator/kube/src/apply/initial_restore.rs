@@ -5,7 +5,7 @@ use kube::Api;
 use crate::objects::Kind;
 use crate::{Error, Kube};
 use operator_api::crd::{ConsulClusterStatus, ConsulRestore, JobPhase, Restored};
-use operator_backup::initial_restore;
+use operator_backup::initial_restore::{self, Decision};
 
 impl Kube {
     /// Adds the progress of `spec.restoreFrom` to the status, and creates the ConsulRestore when
@@ -17,6 +17,7 @@ impl Kube {
         &mut self,
         status: &mut ConsulClusterStatus,
     ) -> Result<bool, Error> {
+        let mut is_stalled = false;
         if initial_restore::is_open(&self.cluster) && !self.desired.paused {
             let restored = match self.initial_restore(status).await {
                 // The cluster waits for the restore, and does not become ready without its data.
@@ -29,15 +30,19 @@ impl Kube {
                         message: Some(message),
                     }
                 }
-                other => other?,
+                Err(error) => return Err(error),
+                Ok(decision) => {
+                    is_stalled = decision.is_stalled;
+                    decision.restored
+                }
             };
             status.restored = Some(restored);
         }
-        initial_restore::qualify(&self.cluster, status, self.now());
+        initial_restore::qualify(&self.cluster, status, is_stalled, self.now());
         Ok(initial_restore::is_open(&self.cluster))
     }
 
-    async fn initial_restore(&self, status: &ConsulClusterStatus) -> Result<Restored, Error> {
+    async fn initial_restore(&self, status: &ConsulClusterStatus) -> Result<Decision, Error> {
         let (kind, name) = (Kind::ConsulRestore, initial_restore::name(&self.cluster));
         let api: Api<ConsulRestore> = self.api();
         let found = api.get_opt(&name).await?;
@@ -48,6 +53,6 @@ impl Kube {
         if let Some(restore) = &decision.make {
             self.create(restore).await?;
         }
-        Ok(decision.restored)
+        Ok(decision)
     }
 }
