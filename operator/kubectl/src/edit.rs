@@ -152,9 +152,24 @@ pub(super) async fn retry(context: &KubeContext, name: Option<&str>) -> anyhow::
         "the cluster is paused; the change is tried again after `kubectl consulcluster resume`"
             .to_owned()
     } else {
-        format!("trying the change again; follow with `kubectl consulcluster status {own} --watch`")
+        let reason = current_reason(&cluster).unwrap_or("unknown");
+        format!(
+            "requested a retry of any failed change (current state: {reason}); follow with `kubectl consulcluster status {own} --watch`"
+        )
     };
     crate::print(&format!("{own}: {text}\n"))
+}
+
+/// The reason of `Stalled` if the cluster is stalled, and otherwise that of `Ready`.
+fn current_reason(cluster: &ConsulCluster) -> Option<&str> {
+    let conditions = &cluster.status.as_ref()?.conditions;
+    let name = if condition::is_true(conditions, condition::STALLED) {
+        condition::STALLED
+    } else {
+        condition::READY
+    };
+    let found = conditions.iter().find(|found| found.type_ == name)?;
+    Some(&found.reason)
 }
 
 /// Whether the operator has seen the current spec, and has nothing left to do.
