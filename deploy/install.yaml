@@ -4318,8 +4318,8 @@ spec:
                     type: string
                   progressDeadlineSeconds:
                     description: |-
-                      Seconds that an updated pod may take to become ready before the change is rolled back: 10 to 86400.
-                      Default: 600.
+                      Seconds that the operator waits for a pod or for Kubernetes before it rolls a change back or reports `Stalled`:
+                      10 to 86400. Default: 600.
                     format: int32
                     maximum: 86400.0
                     minimum: 10.0

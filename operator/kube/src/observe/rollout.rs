@@ -105,8 +105,11 @@ fn rollback_check(
             State::Refused {
                 interrupted: Some(_),
             }
-            | State::CheckingRollback(_)
-            | State::Stuck(_, Obstacle::CannotStart(_)),
+            | State::CheckingRollback { .. }
+            | State::Stuck {
+                obstacle: Obstacle::CannotStart(_),
+                ..
+            },
         ) => checks.observe_rollback(snapshot, role, &good, failed),
         // The check only starts once a failure is stored.
         _ => Some(ImageCheckState::Running),

@@ -88,7 +88,7 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     }
 
     // The client on which the change has failed may never respond.
-    if let State::Stuck(..) = state.rollouts.state(Role::Clients) {
+    if let State::Stuck { .. } = state.rollouts.state(Role::Clients) {
         return None;
     }
 

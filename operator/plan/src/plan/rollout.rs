@@ -166,21 +166,16 @@ impl Rollouts {
     /// As [`Self::target`], for an agent that starts now. While `updatePolicy.pauseBefore` holds its restart, an agent
     /// that happens to stop does not get a new template either.
     pub fn target_at_start(&self, role: Role, agent: &str) -> Target {
-        let is_held = self.is_paused_before_updating
-            && self
-                .roles
-                .get(&role)
-                .is_some_and(|RoleRollout { facts, .. }| {
-                    facts.changes_template()
-                        && facts.member(agent).is_some_and(|member| {
-                            facts.has_good_template(member) && !member.health.cannot_start()
-                        })
-                });
-        if is_held {
-            Target::Good
-        } else {
-            self.target(role, agent)
+        if self.is_paused_before_updating
+            && let Some(RoleRollout { facts, .. }) = self.roles.get(&role)
+            && let Some(member) = facts.member(agent)
+            && facts.changes_template()
+            && facts.has_good_template(member)
+            && !member.health.cannot_start()
+        {
+            return Target::Good;
         }
+        self.target(role, agent)
     }
 
     /// The template that the role's workload should have, so that its agents can reach their targets.
@@ -203,7 +198,7 @@ impl Rollouts {
         match record.rollout.state {
             State::Idle | State::Updating(_) if !self.holds_spec() => Target::Change,
             State::Idle if !facts.changes_template() => Target::Good,
-            State::RollingBack(_) | State::Failed(_) => Target::Good,
+            State::RollingBack { .. } | State::Failed { .. } => Target::Good,
             State::Checking { .. } | State::Refused { .. } if is_any_returning => Target::Good,
             _ => Target::Current,
         }
@@ -241,7 +236,10 @@ impl Rollouts {
 
     /// Whether the agents of this role return to the last good revision, or have done so.
     pub fn is_rolled_back(&self, role: Role) -> bool {
-        matches!(self.state(role), State::RollingBack(_) | State::Failed(_))
+        matches!(
+            self.state(role),
+            State::RollingBack { .. } | State::Failed { .. }
+        )
     }
 
     /// The failure of the first role that has one.

@@ -94,13 +94,27 @@ pub enum State {
     /// One agent after the other gets the change.
     Updating(Progress),
     /// The change has failed. The agents keep it until the last good revision has passed its check.
-    CheckingRollback(Failure),
+    CheckingRollback {
+        /// What has failed.
+        failure: Failure,
+    },
     /// The change has failed, and the agents return to the last good revision.
-    RollingBack(Failure),
+    RollingBack {
+        /// What has failed.
+        failure: Failure,
+    },
     /// The change has failed, and all agents have the last good revision.
-    Failed(Failure),
+    Failed {
+        /// What has failed.
+        failure: Failure,
+    },
     /// The change has failed, and cannot be rolled back. Every agent keeps what it has.
-    Stuck(Failure, Obstacle),
+    Stuck {
+        /// What has failed.
+        failure: Failure,
+        /// What prevents the rollback.
+        obstacle: Obstacle,
+    },
 }
 
 /// Why a turn has failed.
@@ -256,14 +270,15 @@ impl Rollout {
                 },
             },
             State::Updating(progress) => self.update(progress, facts),
-            State::CheckingRollback(failure) | State::Stuck(failure, _) => {
+            State::CheckingRollback { failure } | State::Stuck { failure, .. } => {
                 self.decide_rollback(failure, facts)
             }
-            State::RollingBack(failure) if is_rolled_back(failure, facts) => {
+            State::RollingBack { failure } if is_rolled_back(failure, facts) => {
                 // The pause begins again, so that the cluster rests for all of it.
-                State::Failed(self.schedule_retry(failure.clone(), facts))
+                let failure = self.schedule_retry(failure.clone(), facts);
+                State::Failed { failure }
             }
-            State::Idle | State::RollingBack(_) | State::Failed(_) => self.state.clone(),
+            State::Idle | State::RollingBack { .. } | State::Failed { .. } => self.state.clone(),
         }
     }
 
@@ -275,7 +290,8 @@ impl Rollout {
                 if failure.verdict == Verdict::Postponed && self.retries >= POSTPONEMENTS_MAX {
                     failure.verdict = Verdict::Overdue;
                 }
-                State::CheckingRollback(self.schedule_retry(failure, facts))
+                let failure = self.schedule_retry(failure, facts);
+                State::CheckingRollback { failure }
             }
         }
     }
@@ -306,10 +322,13 @@ impl Rollout {
 
         // Settings are taken back by a reload, which stops no agent and needs no check.
         if !facts.changes_template() {
-            return State::RollingBack(failure);
+            return State::RollingBack { failure };
         }
         if !facts.can_restore_template {
-            return State::Stuck(failure, Obstacle::Irreversible);
+            return State::Stuck {
+                failure,
+                obstacle: Obstacle::Irreversible,
+            };
         }
 
         // The quorum may depend on the server on which the change has failed. The planner stops no working server
@@ -321,15 +340,18 @@ impl Rollout {
             let is_crash_loop = matches!(member.health, Health::Broken(_));
             let has_nothing_to_lose = is_crash_loop && facts.quorum == Quorum::Missing;
             if has_nothing_to_lose || (is_another_down && facts.rollback_check == Check::Pending) {
-                return State::RollingBack(failure);
+                return State::RollingBack { failure };
             }
         }
 
         match &facts.rollback_check {
-            Check::Passed => State::RollingBack(failure),
+            Check::Passed => State::RollingBack { failure },
             // A rollout that is `Stuck` stays so while an expired check is repeated.
             Check::Pending => self.state.clone(),
-            Check::Failed(cause) => State::Stuck(failure, Obstacle::CannotStart(cause.clone())),
+            Check::Failed(cause) => State::Stuck {
+                failure,
+                obstacle: Obstacle::CannotStart(cause.clone()),
+            },
         }
     }
 
@@ -337,14 +359,16 @@ impl Rollout {
     pub fn target(&self, member: &Member, facts: &Facts) -> Target {
         match &self.state {
             State::Idle => Target::Change,
-            State::RollingBack(_) | State::Failed(_) => Target::Good,
+            State::RollingBack { .. } | State::Failed { .. } => Target::Good,
             State::Updating(progress) if progress.has_reached(&member.name) => Target::Change,
 
             // In all remaining cases, an agent with the last good template keeps it, with the last good settings.
             _ if facts.has_good_template(member) => Target::Good,
             _ if !facts.can_restore_template => Target::Current,
             // An earlier edit keeps this agent from starting, so it has nothing to lose. The check may take long.
-            State::Checking { .. } | State::Refused { .. } if member.health.cannot_start() => {
+            State::Checking { .. } | State::Refused { .. }
+                if member.health.cannot_start() && !member.responds() =>
+            {
                 Target::Good
             }
             State::Refused {
@@ -365,12 +389,12 @@ impl State {
     /// The first state of a new change or a retry.
     fn begin_again(&self) -> State {
         let interrupted = match self {
-            State::Idle | State::Failed(_) => None,
+            State::Idle | State::Failed { .. } => None,
             State::Checking { interrupted } | State::Refused { interrupted } => interrupted.clone(),
             State::Updating(progress) => progress.agent().map(str::to_owned),
-            State::CheckingRollback(failure)
-            | State::RollingBack(failure)
-            | State::Stuck(failure, _) => Some(failure.agent.clone()),
+            State::CheckingRollback { failure }
+            | State::RollingBack { failure }
+            | State::Stuck { failure, .. } => Some(failure.agent.clone()),
         };
         State::Checking { interrupted }
     }
@@ -381,10 +405,10 @@ impl State {
             State::Idle | State::Checking { .. } | State::Refused { .. } | State::Updating(_) => {
                 None
             }
-            State::CheckingRollback(failure)
-            | State::RollingBack(failure)
-            | State::Failed(failure)
-            | State::Stuck(failure, _) => Some(failure),
+            State::CheckingRollback { failure }
+            | State::RollingBack { failure }
+            | State::Failed { failure }
+            | State::Stuck { failure, .. } => Some(failure),
         }
     }
 }

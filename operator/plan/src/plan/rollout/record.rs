@@ -43,8 +43,11 @@ impl Record {
         let state = &self.rollout.state;
         let is_entered = discriminant(state) != discriminant(&before.state)
             || self.rollout.change != before.change;
-        let has_begun_rollback = matches!(state, State::RollingBack(_) | State::Failed(_))
-            && !matches!(before.state, State::RollingBack(_) | State::Failed(_));
+        let has_begun_rollback = matches!(state, State::RollingBack { .. } | State::Failed { .. })
+            && !matches!(
+                before.state,
+                State::RollingBack { .. } | State::Failed { .. }
+            );
         if has_begun_rollback || (is_entered && matches!(state, State::Updating(_))) {
             self.since = facts.now;
         }
@@ -168,9 +171,12 @@ impl Trial {
                 retry_at: None,
             };
             return if failed.is_irreversible {
-                State::Stuck(failure, Obstacle::Irreversible)
+                State::Stuck {
+                    failure,
+                    obstacle: Obstacle::Irreversible,
+                }
             } else {
-                State::RollingBack(failure)
+                State::RollingBack { failure }
             };
         }
 

@@ -22,7 +22,7 @@ pub(crate) fn start_rollback_check(state: &ClusterState<'_>) -> Option<Step> {
     let (&role, _) = workloads.find(|(role, workload)| {
         let needs_check = matches!(
             state.rollouts.state(**role),
-            State::Refused { .. } | State::CheckingRollback(_) | State::Stuck(..)
+            State::Refused { .. } | State::CheckingRollback { .. } | State::Stuck { .. }
         );
         needs_check && workload.rollback_check == Some(ImageCheckState::Due)
     })?;
@@ -54,15 +54,15 @@ pub(crate) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Option<Step
                 deadline_seconds: facts.deadline.as_secs(),
             }))
         }
-        State::CheckingRollback(failure) => {
+        State::CheckingRollback { failure } => {
             Some(Step::Wait(Waiting::RollbackCheck(failure.clone())))
         }
         State::Idle
         | State::Checking { .. }
         | State::Refused { .. }
-        | State::RollingBack(_)
-        | State::Failed(_)
-        | State::Stuck(..) => None,
+        | State::RollingBack { .. }
+        | State::Failed { .. }
+        | State::Stuck { .. } => None,
     }
 }
 
@@ -80,12 +80,12 @@ fn awaits_step(state: &ClusterState<'_>, role: Role, member: &Member) -> bool {
 pub(crate) fn explain_stuck_server(state: &ClusterState<'_>, server: &str) -> Option<Step> {
     let agent = match state.rollouts.state(Role::Servers) {
         State::Updating(progress) => progress.agent()?,
-        State::CheckingRollback(failure) | State::Stuck(failure, _) => &failure.agent,
+        State::CheckingRollback { failure } | State::Stuck { failure, .. } => &failure.agent,
         State::Idle
         | State::Checking { .. }
         | State::Refused { .. }
-        | State::RollingBack(_)
-        | State::Failed(_) => {
+        | State::RollingBack { .. }
+        | State::Failed { .. } => {
             return None;
         }
     };
@@ -109,9 +109,9 @@ fn failure_of(state: &ClusterState<'_>, role: Role) -> Option<Step> {
     let rollout = state.rollouts.state(role);
     let failure = rollout.failure()?.clone();
     Some(match rollout {
-        State::CheckingRollback(_) => Step::Wait(Waiting::RollbackCheck(failure)),
+        State::CheckingRollback { .. } => Step::Wait(Waiting::RollbackCheck(failure)),
         _ if failure.verdict == Verdict::Postponed => Step::Wait(Waiting::Retry(failure)),
-        State::Stuck(_, obstacle) => Step::Stalled(Stall::NotRolledBack {
+        State::Stuck { obstacle, .. } => Step::Stalled(Stall::NotRolledBack {
             failure,
             obstacle: obstacle.clone(),
         }),

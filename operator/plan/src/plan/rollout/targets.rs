@@ -76,7 +76,7 @@ impl<'a> ClusterState<'a> {
 
     /// Whether failed settings have silenced this server. It cannot be told to reload, so it has to restart.
     fn is_silenced_by_settings(&self, role: Role, name: &str, agent: &Agent) -> bool {
-        let (State::RollingBack(failure), Some((good, change))) =
+        let (State::RollingBack { failure }, Some((good, change))) =
             (self.rollouts.state(role), self.rollouts.revisions(role))
         else {
             return false;

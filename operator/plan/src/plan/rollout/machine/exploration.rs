@@ -123,8 +123,8 @@ impl World {
             self.rollout.state,
             State::Refused {
                 interrupted: Some(_)
-            } | State::CheckingRollback(_)
-                | State::Stuck(..)
+            } | State::CheckingRollback { .. }
+                | State::Stuck { .. }
         )
     }
 
@@ -163,7 +163,7 @@ impl World {
 
         match self.rollout.state {
             _ if self.has_passed_check != Some(true) => Event::CheckPasses,
-            State::CheckingRollback(_) | State::Stuck(..) => Event::FormerRevisionStarts,
+            State::CheckingRollback { .. } | State::Stuck { .. } => Event::FormerRevisionStarts,
             _ => Event::Minute,
         }
     }
@@ -286,7 +286,10 @@ impl World {
         );
 
         // A working server is restarted only for a revision that has passed its check.
-        let was_rolling_back = matches!(before.state, State::RollingBack(_) | State::Failed(_));
+        let was_rolling_back = matches!(
+            before.state,
+            State::RollingBack { .. } | State::Failed { .. }
+        );
         for (server, member) in self.servers.iter().zip(&facts.members) {
             let template = match self.rollout.target(member, facts) {
                 Target::Good => Edit::Original.template(),
@@ -302,13 +305,15 @@ impl World {
                 State::Updating(_) => self.has_passed_check == Some(true),
                 State::Refused { .. } => self.can_former_start == Some(true),
                 // With one working server, the planner stops none until the failed one has proven the former revision.
-                State::RollingBack(_) | State::Failed(_) => {
+                State::RollingBack { .. } | State::Failed { .. } => {
                     was_rolling_back
                         || !facts.changes_template()
                         || self.can_former_start == Some(true)
                         || self.count(Pod::Working) == 1
                 }
-                State::Checking { .. } | State::CheckingRollback(_) | State::Stuck(..) => false,
+                State::Checking { .. } | State::CheckingRollback { .. } | State::Stuck { .. } => {
+                    false
+                }
             };
             assert!(
                 is_allowed,
@@ -326,7 +331,7 @@ impl World {
         };
         match &self.rollout.state {
             State::Idle => !self.spec.is_bad() && all_work_with(self.spec),
-            State::Failed(failure) => {
+            State::Failed { failure } => {
                 failure.verdict == Verdict::Broken && all_work_with(Edit::Original)
             }
             _ => false,
