@@ -176,17 +176,28 @@ async fn the_daemon_set_follows_the_servers() {
 }
 
 #[tokio::test]
-async fn a_change_that_is_taken_back_half_way_needs_no_second_check() {
+async fn a_revert_stops_no_server_before_the_former_revision_has_passed_a_check() {
     let platform = settled(json!({"servers": 3, "image": "agent:1"})).await;
     platform.world().change("image", json!("agent:2"));
-    while all_have(&platform, "agent:1") {
+    while !images(&platform).contains(&"agent:2".to_owned()) {
         rounds(&platform, 1).await;
     }
+    rounds(&platform, 2).await;
+
+    platform.world().bad_image = "agent:1".to_owned();
     platform.world().change("image", json!("agent:1"));
+    rounds(&platform, 15).await;
+    assert_eq!(images(&platform), ["agent:1", "agent:1", "agent:2"]);
+    assert!(
+        platform.why().contains("ErrImagePull"),
+        "{}",
+        platform.why()
+    );
+
+    platform.world().bad_image = "bad".to_owned();
     settle(&platform).await;
     ended(&platform, 3, "taken back");
     assert!(all_have(&platform, "agent:1"));
-    assert_eq!(checks(&platform), 1);
 }
 
 /// The check says nothing about the image then, and an upgrade must be possible.

@@ -660,6 +660,26 @@ async fn a_rollback_also_waits_for_the_secret_of_a_former_sidecar() {
 }
 
 #[tokio::test]
+async fn a_retry_stops_no_server_for_a_former_revision_that_cannot_start() {
+    let (platform, mut timeline) = edited(json!({"env": missing_secret()})).await;
+    platform.world().supply("secrets");
+    timeline.until("the rollout", 180, is_rolled_out).await;
+
+    let mut world = platform.world();
+    world.change("env", json!([]));
+    world.change("sidecars", json!([{"name": "shipper", "image": "bad"}]));
+    world.change("updatePolicy", json!({"progressDeadlineSeconds": 20}));
+    world.remove("secrets", MISSING);
+    drop(world);
+    timeline.until("the verdict", 180, is_stalled).await;
+    assert_stalled_with(&platform, &["True Stuck", AUTOMATIC]);
+
+    let before = server_uids(&platform.world());
+    let stays = |world: &World| server_uids(world) == before;
+    timeline.during("no server stops", 300, stays).await;
+}
+
+#[tokio::test]
 async fn a_cluster_hibernates_only_after_a_failed_change_is_corrected() {
     let (platform, mut timeline) =
         edited(json!({"config": {"log_file": READ_ONLY}, "hibernate": true})).await;

@@ -27,8 +27,8 @@ const SEEDS: u64 = 2;
 
 /// Seeds that release 0.5.0 fails: a missing PriorityClass, a lost node beside a waiting pod, and a sidecar that exits.
 /// The others overlap a reload with another edit, a failed request or an absent operator.
-const FOUND: [u64; 16] = [
-    20, 810, 5089, 63, 174, 196, 436, 684, 881, 966, 997, 1060, 1185, 1626, 1696, 1813,
+const FOUND: [u64; 18] = [
+    20, 810, 5089, 63, 85, 174, 196, 364, 436, 684, 881, 966, 997, 1060, 1185, 1626, 1696, 1813,
 ];
 
 const ROTATE_TOKEN: &str = "consulcluster.dev/rotate-token";
@@ -405,7 +405,10 @@ impl Simulation {
                     self.timeline.note("the operator misses events");
                     self.timeline.skip(self.random.pick(&[10, 10, 40, 90]));
                 }
-                6 if self.random.below(4) == 0 => self.retry(),
+                // A retry asks to forget the crash, which such a container does not repeat in the same pod.
+                6 if self.random.below(4) == 0 && !self.effects.contains(&Effect::FailsOnce) => {
+                    self.retry()
+                }
                 _ => {}
             }
             self.timeline.round().await;

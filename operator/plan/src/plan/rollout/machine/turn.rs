@@ -57,8 +57,11 @@ impl Purpose {
             return Purpose::Trial;
         }
 
+        // A silent agent may have the settings of an earlier edit. That cannot explain the silence of all agents.
+        let may_have_earlier_settings =
+            !facts.changes_template() && facts.members.iter().any(Member::responds);
         let is_outage = !member.responds() && facts.other_server_down(member).is_some();
-        if is_outage && !has_earlier_edit {
+        if is_outage && !has_earlier_edit && !may_have_earlier_settings {
             Purpose::LastResort
         } else {
             Purpose::Correction
@@ -154,19 +157,8 @@ impl Turn {
             }
             Health::Stopping | Health::Lost => {}
             Health::Pending(cause) | Health::Blocked(cause) => {
-                let waited = self.waiting.elapsed(facts.now);
-                if waited >= facts.deadline {
+                if self.waiting.elapsed(facts.now) >= facts.deadline {
                     return self.fail(missed_deadline(cause, facts), Verdict::Overdue, facts);
-                }
-
-                // Rolling this server back could restore the quorum.
-                if let Some(other) = facts.other_server_down(member)
-                    && self.purpose != Purpose::LastResort
-                    && waited >= CREATION_TIME
-                    && !member.responds()
-                {
-                    let cause = format!("it had not started when {} failed: {cause}", other.name);
-                    return self.fail(cause, Verdict::Postponed, facts);
                 }
             }
             Health::Unready(cause) | Health::Broken(cause) => {
@@ -177,7 +169,27 @@ impl Turn {
                 }
             }
         }
+
+        // Rolling this server back could restore the quorum.
+        if self.is_down_for_long(member, facts.now)
+            && self.purpose != Purpose::LastResort
+            && let Some(other) = facts.other_server_down(member)
+        {
+            let cause = member.health.cause().unwrap_or_default();
+            let cause = format!("it had not started when {} failed: {cause}", other.name);
+            return self.fail(cause, Verdict::Postponed, facts);
+        }
         Judgement::Open(self)
+    }
+
+    /// Whether the agent does not run, and is not merely being created.
+    fn is_down_for_long(&self, member: &Member, now: Timestamp) -> bool {
+        let is_late = match member.health {
+            Health::Pending(_) | Health::Blocked(_) => self.waiting.elapsed(now) >= CREATION_TIME,
+            Health::Broken(_) => true,
+            _ => false,
+        };
+        is_late && !member.responds()
     }
 
     /// Updates the stopwatches, the start of the agent's work, and its refusal to reload.
