@@ -210,7 +210,7 @@ async fn agent_that_never_starts_stalls_the_cluster_at_the_deadline() {
     platform
         .world()
         .change("clientPods", json!({"maxUnavailable": 2}));
-    timeline.until("the stall", 120, is_stalled).await;
+    timeline.until("the stall", 400, is_stalled).await;
 }
 
 #[tokio::test]

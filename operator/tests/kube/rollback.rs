@@ -369,15 +369,43 @@ async fn a_rollout_that_lacked_a_secret_for_its_sidecar_goes_on_when_that_appear
 }
 
 #[tokio::test]
-async fn the_only_server_is_not_stopped_again_without_a_request() {
+async fn the_only_server_gets_one_automatic_retry() {
     let mut spec = unprotected(1);
     spec["updatePolicy"] = json!({"checkImage": false, "progressDeadlineSeconds": 30});
     let platform = settled(spec).await;
     platform.world().change("image", json!("bad"));
     let mut timeline = Timeline::new(&platform);
     timeline.until("the rollback", 180, is_rolled_back).await;
-    timeline.during("no retry", 400, is_rolled_back).await;
-    assert!(!says(&platform.world(), AUTOMATIC));
+    assert_stalled_with(&platform, &[AUTOMATIC]);
+
+    let is_final = |world: &World| is_rolled_back(world) && !says(world, AUTOMATIC);
+    timeline.until("the second rollback", 400, is_final).await;
+    timeline.during("no further retry", 600, is_final).await;
+}
+
+#[tokio::test]
+async fn a_server_that_starts_late_is_not_rolled_back_any_more() {
+    let mut spec = unprotected(1);
+    spec["env"] = missing_secret();
+    spec["updatePolicy"] = json!({"checkImage": false, "progressDeadlineSeconds": 30});
+    let platform = FakeKube::new(spec);
+    platform.world().supply("secrets");
+    let mut timeline = Timeline::new(&platform);
+    timeline.until("the bootstrap", 120, is_rolled_out).await;
+
+    platform.world().remove("secrets", MISSING);
+    platform
+        .world()
+        .change("resources", resources(MANY_CPUS, 1024));
+    let is_stuck = |world: &World| world.condition("Stalled").contains("cannot start");
+    timeline.until("the verdict", 180, is_stuck).await;
+
+    let before = server_uids(&platform.world());
+    supply_all(&mut platform.world());
+    // The server is back before the operator sees the passed check.
+    timeline.skip(10);
+    timeline.until("the rollout", 90, is_rolled_out).await;
+    assert_eq!(server_uids(&platform.world()), before);
 }
 
 #[tokio::test]

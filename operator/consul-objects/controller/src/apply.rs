@@ -52,7 +52,7 @@ impl<'a> Writer<'a> {
     }
 
     /// The status as the API server has it.
-    pub(super) fn status(&self) -> &ConsulObjectStatus {
+    pub(super) fn stored_status(&self) -> &ConsulObjectStatus {
         &self.stored
     }
 

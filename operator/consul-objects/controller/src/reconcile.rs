@@ -57,7 +57,7 @@ pub(super) async fn reconcile(
         }
     };
 
-    let delay = requeue_delay(&writer.status().conditions, now);
+    let delay = requeue_delay(&writer.stored_status().conditions, now);
     let until_renewal = renewal.map_or(Duration::MAX, |at| {
         Duration::try_from(at.duration_since(now)).unwrap_or_default()
     });

@@ -6,7 +6,7 @@ use super::cluster_state::{ClusterState, startable};
 use super::healthy::Healthy;
 use super::reconfigure::paused;
 use super::rollout::{self, Role, State, Target, check};
-use super::{Slot, Stall, Step, Waiting};
+use super::{Slot, Stall, Step, Waiting, reload};
 use crate::observe::Answers;
 use operator_api::crd::PauseBefore;
 
@@ -103,8 +103,9 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
                 agent: slot.name.clone(),
                 error: error.to_owned(),
             };
-            // A change that is being checked may be the remedy.
-            return Some(check::result(state).unwrap_or(Step::Stalled(stall)));
+            // The other agents still get new settings, and a change that is being checked may be the remedy.
+            let step = reload::reload(state).or_else(|| check::result(state));
+            return Some(step.unwrap_or(Step::Stalled(stall)));
         }
     }
 

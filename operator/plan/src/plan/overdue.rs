@@ -285,7 +285,7 @@ fn limit(step: &Step, progress_deadline: Duration) -> Option<Duration> {
             Some(progress_deadline)
         }
         // Each pod that is updated or becomes ready restarts the clock.
-        Waiting::DaemonSet { .. } => Some(progress_deadline),
+        Waiting::DaemonSet { .. } => at_least(5),
         // The leader responds and refuses, which no delay in Kubernetes explains.
         Waiting::Token { .. } => Some(MINUTE),
         Waiting::Answer(_)

@@ -348,9 +348,9 @@ pub enum Waiting {
         deadline_seconds: u64,
     },
     /// A change has failed, and the last good revision is being checked.
-    RollbackCheck(Failure),
+    RollbackCheck(Box<Failure>),
     /// A turn has ended without evidence against the change, which is tried again.
-    Retry(Failure),
+    Retry(Box<Failure>),
     /// The servers match the spec, but gossip encryption, TLS or ACLs do not yet.
     Security,
     /// Agents of the DaemonSet do not have the settings of the spec yet, as the text says.
@@ -484,11 +484,11 @@ pub enum Stall {
         error: String,
     },
     /// A change has failed its trial.
-    RolledBack(Failure),
+    RolledBack(Box<Failure>),
     /// A change has failed its trial, and the agents cannot return to the last good revision.
     NotRolledBack {
         /// The failure.
-        failure: Failure,
+        failure: Box<Failure>,
         /// Why they cannot.
         obstacle: Obstacle,
     },

@@ -8,12 +8,14 @@
 //! | any | the spec asks for the last good revision | `Idle` |
 //! | any | the spec was edited, or the user asks for a retry | `Checking` |
 //! | any with a failure | the failure's time for a retry has come | `Checking` |
+//! | `CheckingRollback`, `Stuck` | the agent that never started with the change works with it after all | `Checking` |
 //! | `Checking` | the change has failed its check | `Refused` |
 //! | `Checking`, `Refused` | the change has passed its check | `Updating` |
 //! | `Updating` | every agent has passed its turn | `Idle` |
 //! | `Updating` | a turn has failed | `CheckingRollback` |
 //! | `CheckingRollback`, `Stuck` | the rollback would lose data, or the last good revision cannot start | `Stuck` |
-//! | `CheckingRollback`, `Stuck` | the last good revision has passed its check, or the quorum cannot wait | `RollingBack` |
+//! | `CheckingRollback`, `Stuck` | the last good revision has passed its check | `RollingBack` |
+//! | `CheckingRollback`, `Stuck` | the quorum needs the failed server: see `skips_rollback_check` | `RollingBack` |
 //! | `RollingBack` | every agent is back | `Failed` |
 //!
 //! - A change in `Refused` goes on by itself if the cause goes away.
@@ -86,7 +88,8 @@ pub enum State {
         /// The agent that had its turn, or had failed, when this change or retry came.
         interrupted: Option<String>,
     },
-    /// The change has failed its check. The interrupted agent does not keep its unproven revision for that long.
+    /// The change has failed its check. The interrupted agent returns to the last good revision once that has passed
+    /// its check. Agents that had passed with an earlier edit keep it.
     Refused {
         /// As in `Checking`.
         interrupted: Option<String>,
@@ -139,10 +142,11 @@ pub struct Failure {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Verdict {
-    /// There is evidence against the change. The cluster is `Stalled` until a person edits the spec or asks for a retry.
+    /// There is evidence against the change: the agent crashed, refused it, or ran and stayed unready. The cluster is
+    /// `Stalled` until a person edits the spec or asks for a retry.
     Broken,
     /// There is no such evidence, but the deadline has passed, or the change was postponed too often. The cluster is
-    /// `Stalled` until the next try.
+    /// `Stalled` until the automatic retry. A single server gets only one.
     Overdue,
     /// The turn ended early without such evidence. The cluster is `Reconciling` until the automatic retry.
     Postponed,
@@ -239,8 +243,7 @@ impl Rollout {
             };
         }
 
-        let retry_at = self.state.failure().and_then(|failure| failure.retry_at);
-        if retry_at.is_some_and(|at| at <= facts.now) {
+        if self.is_retry_due(facts) {
             // Stop here, because `facts.check` is still the result for the failed attempt.
             return Rollout {
                 retries: self.retries + 1,
@@ -249,7 +252,7 @@ impl Rollout {
             };
         }
 
-        // This ends, because no transition leads back to an earlier state, and each agent can pass only once.
+        // This ends, because no transition leads back to an earlier state, and each agent can pass only once in a call.
         loop {
             let next = self.transition(facts);
             if next == self.state {
@@ -257,6 +260,23 @@ impl Rollout {
             }
             self.state = next;
         }
+    }
+
+    fn is_retry_due(&self, facts: &Facts) -> bool {
+        let Some(failure) = self.state.failure() else {
+            return false;
+        };
+
+        let has_kept_change = matches!(
+            self.state,
+            State::CheckingRollback { .. } | State::Stuck { .. }
+        );
+        let was_only_late = failure.verdict != Verdict::Broken && failure.crash.is_none();
+        let works_with_change = facts.member(&failure.agent).is_some_and(|member| {
+            matches!(member.health, Health::Working(_)) && facts.has_spec_template(member)
+        });
+        let has_recovered = has_kept_change && was_only_late && works_with_change;
+        has_recovered || failure.retry_at.is_some_and(|at| at <= facts.now)
     }
 
     /// The state after one transition. It is the present state if none applies.
@@ -300,8 +320,8 @@ impl Rollout {
         let is_only_server = facts.quorum != Quorum::NotNeeded && facts.members.len() == 1;
         let is_retried = match failure.verdict {
             Verdict::Broken => false,
-            // Each attempt could be an outage until the deadline.
-            Verdict::Overdue => !is_only_server,
+            // With one server, each attempt could be an outage until the deadline.
+            Verdict::Overdue => !is_only_server || self.retries == 0,
             Verdict::Postponed => true,
         };
 
@@ -331,17 +351,8 @@ impl Rollout {
             };
         }
 
-        // The quorum may depend on the server on which the change has failed. The planner stops no working server
-        // before that one is back, so its start takes the place of the check.
-        if let Some(member) = facts.member(&failure.agent)
-            && !member.responds()
-        {
-            let is_another_down = facts.other_server_down(member).is_some();
-            let is_crash_loop = matches!(member.health, Health::Broken(_));
-            let has_nothing_to_lose = is_crash_loop && facts.quorum == Quorum::Missing;
-            if has_nothing_to_lose || (is_another_down && facts.rollback_check == Check::Pending) {
-                return State::RollingBack { failure };
-            }
+        if skips_rollback_check(&failure, facts) {
+            return State::RollingBack { failure };
         }
 
         match &facts.rollback_check {
@@ -355,7 +366,7 @@ impl Rollout {
         }
     }
 
-    /// The revision that this agent should have.
+    /// The revision that this agent should have. The first arm that applies decides.
     pub fn target(&self, member: &Member, facts: &Facts) -> Target {
         match &self.state {
             State::Idle => Target::Change,
@@ -377,6 +388,25 @@ impl Rollout {
             _ => Target::Current,
         }
     }
+}
+
+/// Whether the server on which the change has failed is rolled back without a passed check, for the sake of the quorum.
+/// The planner stops no working server before that one is back, so its start takes the place of the check.
+fn skips_rollback_check(failure: &Failure, facts: &Facts) -> bool {
+    let Some(member) = facts.member(&failure.agent) else {
+        return false;
+    };
+    if member.responds() {
+        return false;
+    }
+
+    // A crash loop does not end by itself. A blocked pod may still start, so a failed check lets it keep the change.
+    let has_nothing_to_lose =
+        matches!(member.health, Health::Broken(_)) && facts.quorum == Quorum::Missing;
+    // The check's pod may be on the node that has just failed.
+    let cannot_wait =
+        facts.other_server_down(member).is_some() && facts.rollback_check == Check::Pending;
+    has_nothing_to_lose || cannot_wait
 }
 
 /// Whether every agent has the last good revision, and the failed one responds again or no longer exists.

@@ -54,9 +54,9 @@ pub(crate) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Option<Step
                 deadline_seconds: facts.deadline.as_secs(),
             }))
         }
-        State::CheckingRollback { failure } => {
-            Some(Step::Wait(Waiting::RollbackCheck(failure.clone())))
-        }
+        State::CheckingRollback { failure } => Some(Step::Wait(Waiting::RollbackCheck(Box::new(
+            failure.clone(),
+        )))),
         State::Idle
         | State::Checking { .. }
         | State::Refused { .. }
@@ -107,7 +107,7 @@ pub(crate) fn unfinished(state: &ClusterState<'_>) -> Option<Step> {
 
 fn failure_of(state: &ClusterState<'_>, role: Role) -> Option<Step> {
     let rollout = state.rollouts.state(role);
-    let failure = rollout.failure()?.clone();
+    let failure = Box::new(rollout.failure()?.clone());
     Some(match rollout {
         State::CheckingRollback { .. } => Step::Wait(Waiting::RollbackCheck(failure)),
         _ if failure.verdict == Verdict::Postponed => Step::Wait(Waiting::Retry(failure)),

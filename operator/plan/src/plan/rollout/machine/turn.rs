@@ -87,7 +87,7 @@ impl Purpose {
 
 /// Result of [`Turn::judge`].
 pub(super) enum Judgement {
-    /// The agent has not been touched, so the turn may go to a more urgent agent.
+    /// The agent has not been touched. The turn is offered anew, possibly to a more urgent agent or with another purpose.
     NotBegun,
     Open(Turn),
     /// The next agent may get the change.
