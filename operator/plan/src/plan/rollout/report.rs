@@ -66,8 +66,14 @@ pub(crate) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Option<Step
     }
 }
 
-/// Whether the agent has yet to be started, restarted or resized for its turn.
+/// Whether the agent has yet to be started, restarted or resized for its turn, or is to be removed.
 fn awaits_step(state: &ClusterState<'_>, role: Role, member: &Member) -> bool {
+    // A surplus server may never join, so it would fail a good change at the deadline.
+    let mut surplus = state.desired.unwanted().iter();
+    if surplus.any(|slot| slot.name == member.name) {
+        return true;
+    }
+
     let agent = match role {
         Role::Servers => state.observed.servers.get(&member.name),
         Role::Clients => state.observed.clients.get(&member.name),
