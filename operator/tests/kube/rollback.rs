@@ -693,12 +693,13 @@ async fn a_retry_stops_no_server_for_a_former_revision_that_cannot_start() {
     platform.world().supply("secrets");
     timeline.until("the rollout", 180, is_rolled_out).await;
 
-    let mut world = platform.world();
-    world.change("env", json!([]));
-    world.change("sidecars", json!([{"name": "shipper", "image": "bad"}]));
-    world.change("updatePolicy", json!({"progressDeadlineSeconds": 20}));
-    world.remove("secrets", MISSING);
-    drop(world);
+    {
+        let mut world = platform.world();
+        world.change("env", json!([]));
+        world.change("sidecars", json!([{"name": "shipper", "image": "bad"}]));
+        world.change("updatePolicy", json!({"progressDeadlineSeconds": 20}));
+        world.remove("secrets", MISSING);
+    }
     timeline.until("the verdict", 180, is_stalled).await;
     assert_stalled_with(&platform, &["True Stuck", AUTOMATIC]);
 

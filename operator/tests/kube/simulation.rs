@@ -552,7 +552,7 @@ pub(crate) fn number(variable: &str) -> Option<u64> {
 }
 
 /// Seeds that once failed, without [`Run::races`] and with them.
-const FOUND: [u64; 6] = [374, 549, 1059, 1204, 1625, 1820];
+const FOUND: [u64; 7] = [143, 374, 549, 1059, 1204, 1625, 1820];
 const FOUND_WITH_RACES: [u64; 12] = [
     62, 378, 634, 831, 1706, 1790, 3394, 3431, 3454, 4073, 4234, 4657,
 ];

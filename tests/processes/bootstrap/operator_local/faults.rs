@@ -72,7 +72,7 @@ fn a_change_with_which_a_server_exits_is_rolled_back() {
     std::fs::write(cluster.file(), resource.to_string()).unwrap();
     eventually("the second try", || {
         let log = cluster.log();
-        (log.matches("restart demo-server-2 with").count() >= 2)
+        (log.matches("restart demo-server-2\n").count() >= 2)
             .then_some(())
             .ok_or(log)
     });
@@ -95,7 +95,7 @@ fn a_cluster_that_was_stopped_in_a_rollout_starts_with_the_edited_spec() {
 
     cluster.write("{servers: 1, extraArgs: [-log-level=debug]}");
     let output = cluster.operator("up", &["--detach"]).success();
-    assert!(!output.contains("restart demo-server-0 with"), "{output}");
+    assert!(!output.contains("restart demo-server-0\n"), "{output}");
     let command = fs::read_to_string(format!("/proc/{}/cmdline", cluster.pid("demo-server-0")));
     assert!(command.unwrap().contains("-log-level=debug"));
 }
