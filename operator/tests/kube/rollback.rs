@@ -369,6 +369,27 @@ async fn a_rollout_that_lacked_a_secret_for_its_sidecar_goes_on_when_that_appear
 }
 
 #[tokio::test]
+async fn a_retry_checks_a_name_server_whose_first_check_could_not_run() {
+    let (platform, mut timeline) = edited(json!({
+        "dnsPolicy": "None",
+        "dnsConfig": {"nameservers": ["192.0.2.1"], "searches": ["cluster.local"]},
+        "resources": resources(MANY_CPUS, 1024),
+        "updatePolicy": {"progressDeadlineSeconds": 30},
+    }))
+    .await;
+    platform.world().admission = Admission::NoJobPods;
+    timeline.until("the rollback", 400, is_rolled_back).await;
+
+    let before = server_uids(&platform.world());
+    platform.world().admission = Admission::Accepts;
+    platform.world().has_spare_node = true;
+    timeline
+        .until("the refusal", 400, |world| says(world, "spec.dnsConfig"))
+        .await;
+    assert_eq!(server_uids(&platform.world()), before);
+}
+
+#[tokio::test]
 async fn the_only_server_gets_one_automatic_retry() {
     let mut spec = unprotected(1);
     spec["updatePolicy"] = json!({"checkImage": false, "progressDeadlineSeconds": 30});

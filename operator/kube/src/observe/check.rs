@@ -195,13 +195,14 @@ impl Checks {
             let read = |pod: &Pod| job_result::of_start(pod, &init_containers, snapshot.now);
             let started = self.of_spec.result(snapshot, &job, &read);
             self.of_spec.due = vec![job];
-            return match started {
+            let size = CheckSize::OfAgents;
+            match started {
+                CheckResult::Succeeded => {}
                 CheckResult::Blocked(..) => {
-                    self.of_spec
-                        .compare(snapshot, started, good, CheckSize::OfAgents)
+                    return self.of_spec.compare(snapshot, started, good, size);
                 }
-                other => other,
-            };
+                other => return other,
+            }
         }
 
         if role != PodRole::Servers {
