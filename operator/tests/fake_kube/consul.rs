@@ -123,6 +123,10 @@ impl ConsulObjects {
         }
         let rest = call.path.strip_prefix("/v1/acl/")?;
         let (kind, id) = rest.split_once('/').unwrap_or((rest, ""));
+        if kind == "policies" {
+            let policies = self.acl.iter().filter(|((of, _), _)| of == "policy");
+            return Some(ok(&policies.map(|(_, policy)| policy.clone()).collect()));
+        }
         if kind == "binding-rules" {
             let method = parameter(call.query, "authmethod");
             let rules = self.acl.values().filter(|rule| {

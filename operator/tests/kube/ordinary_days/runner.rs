@@ -267,6 +267,8 @@ impl Runner {
         let mut resources = self.resources.values();
         !has_changed(&self.operator.watched, &world.objects)
             && is_ready(world.cluster())
+            // A cluster stays ready while a volume or a supporting object is refused.
+            && condition(world.cluster(), "ObjectsApplied")["status"] == "True"
             && world.rests()
             && resources.all(|(resource, _)| is_ready(resource.stored(&world)))
     }
