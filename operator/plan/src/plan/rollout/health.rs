@@ -39,7 +39,8 @@ pub enum Health {
     Lost,
     /// Its pod or container is being created, and Kubernetes reports no problem.
     Pending(String),
-    /// Its pod is refused, or lacks a node, an image, a volume or a Secret, possibly only for a sidecar.
+    /// Its pod is refused, or lacks a node, an image, a volume or a Secret, possibly only for a sidecar. Or the
+    /// other servers cannot reach its address.
     Blocked(String),
     /// It has had the time to start, but does not serve, or another container of its pod is not ready.
     Unready(String),

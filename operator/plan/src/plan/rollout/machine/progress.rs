@@ -195,7 +195,7 @@ impl Progress {
 
     fn needs_turn(&self, member: &Member, facts: &Facts) -> bool {
         if self.passed.contains(&member.name) {
-            // The change may have a late effect. A pod that has started once and is now blocked says nothing about it.
+            // It gets another turn only if it becomes unready, which may be a late effect of the change.
             return matches!(member.health, Health::Unready(_));
         }
 
@@ -217,7 +217,7 @@ impl Progress {
     }
 }
 
-/// How urgent an agent's turn is, in ascending order. This order keeps the number of agents that are down or unproven at one.
+/// How urgent an agent's turn is, in ascending order. Agents that are down or unproven come before healthy ones.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
     /// Its pod cannot be replaced now.

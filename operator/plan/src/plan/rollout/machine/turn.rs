@@ -155,6 +155,7 @@ impl Turn {
                     return Judgement::Passed;
                 }
             }
+            // No deadline applies, because neither says anything about the change. The planner reports a lost node.
             Health::Stopping | Health::Lost => {}
             Health::Pending(cause) | Health::Blocked(cause) => {
                 if self.waiting.elapsed(facts.now) >= facts.deadline {
