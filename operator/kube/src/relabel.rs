@@ -47,9 +47,14 @@ pub(super) fn template_changes(
     cluster: &ConsulCluster,
     template: &PodTemplateSpec,
 ) -> Option<Value> {
+    pod_changes(cluster, template.metadata.as_ref()?)
+}
+
+/// The changes of a pod's metadata, except for the keys of `spec.podMetadata`.
+fn pod_changes(cluster: &ConsulCluster, live: &ObjectMeta) -> Option<Value> {
     let spec = &cluster.spec;
     let own = spec.pod_metadata.clone().unwrap_or_default();
-    common_metadata::patch(template.metadata.as_ref()?, &spec.common_metadata, &own)
+    common_metadata::patch(live, &spec.common_metadata, &own)
 }
 
 impl Kube {
@@ -253,18 +258,19 @@ impl Kube {
 
     /// The changes of an object's metadata, except for keys that have a more specific source.
     fn changes(&self, kind: Kind, live: &ObjectMeta) -> Option<Value> {
-        let spec = &self.cluster.spec;
-        let mut own = PodMetadata::default();
         if kind == Kind::Pod {
-            own = spec.pod_metadata.clone().unwrap_or_default();
-        } else if kind == Kind::PersistentVolumeClaim
+            return pod_changes(&self.cluster, live);
+        }
+
+        let mut own = PodMetadata::default();
+        if kind == Kind::PersistentVolumeClaim
             || live.name == Some(names::cluster_secrets(&self.name))
         {
             own.annotations = names::NOT_PRUNED
                 .map(|(key, note)| (key.to_owned(), note.to_owned()))
                 .into();
         }
-        common_metadata::patch(live, &spec.common_metadata, &own)
+        common_metadata::patch(live, &self.cluster.spec.common_metadata, &own)
     }
 
     /// Returns the problem if the patch is refused. Agents work without the metadata, so it blocks none.

@@ -5,7 +5,7 @@ use kube::ResourceExt as _;
 use serde_json::json;
 
 use crate::objects::{Kind, Object as _};
-use crate::observe::check::skip_note;
+use crate::observe::check::{Checked, skip_note};
 use crate::{Error, Kube, names};
 use operator_backup::job_status;
 use operator_plan::plan::rollout::Role;
@@ -28,7 +28,7 @@ impl Kube {
             let patch = json!({"metadata": {"annotations": {names::CHECKED: checked}}});
             self.patch_set(set, patch).await?;
         }
-        let note = skip_note("change", wanted.role, &why);
+        let note = skip_note(Checked::Change, wanted.role, &why);
         self.warnings.push(("CheckSkipped", note));
         Ok(())
     }
@@ -41,7 +41,7 @@ impl Kube {
 
         let created = self.create_first_job(&jobs.due).await;
         if let Err(Error::Impossible(problem)) = &created {
-            let note = skip_note("rollback", role.into(), &problem.message);
+            let note = skip_note(Checked::Rollback, role.into(), &problem.message);
             self.warnings.push(("CheckSkipped", note));
         }
         created

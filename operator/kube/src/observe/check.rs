@@ -42,6 +42,15 @@ pub(crate) struct Jobs {
     pub due: Vec<Manifest<Job>>,
 }
 
+/// What a check examines.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Checked {
+    /// The revision of the spec.
+    Change,
+    /// The last good revision.
+    Rollback,
+}
+
 /// How the pod of a Job is read.
 type PodReader<'a> = &'a dyn Fn(&Pod) -> CheckResult;
 
@@ -155,7 +164,7 @@ impl Checks {
 
             self.revision = Some(wanted.clone());
             let result = self.check_revision(snapshot, wanted, &good, image);
-            self.state(result, wanted.role, "change")
+            self.state(result, wanted.role, Checked::Change)
         })?;
         Some(ImageCheck {
             image: image.to_owned(),
@@ -232,7 +241,7 @@ impl Checks {
         };
         let jobs = self.of_rollbacks.entry(role).or_default();
         let (result, _) = jobs.run(snapshot, job, &read, failed);
-        self.state(result, role.into(), "rollback")
+        self.state(result, role.into(), Checked::Rollback)
     }
 
     /// None if the check has passed, or cannot run.
@@ -240,7 +249,7 @@ impl Checks {
         &mut self,
         result: CheckResult,
         role: PodRole,
-        subject: &str,
+        checked: Checked,
     ) -> Option<ImageCheckState> {
         let with_role = |why: String| match role {
             PodRole::FirstServer | PodRole::Servers => why,
@@ -253,15 +262,19 @@ impl Checks {
             CheckResult::Refused(why) => Some(ImageCheckState::Refused(with_role(why))),
             CheckResult::Understands(_) | CheckResult::Succeeded => None,
             CheckResult::Blocked(_, why) | CheckResult::Impossible(why) => {
-                self.skipped.push(skip_note(subject, role, &why));
+                self.skipped.push(skip_note(checked, role, &why));
                 None
             }
         }
     }
 }
 
-/// The note of the Event about a check that cannot run. `subject` is `change` or `rollback`.
-pub(crate) fn skip_note(subject: &str, role: PodRole, why: &str) -> String {
+/// The note of the Event about a check that cannot run.
+pub(crate) fn skip_note(checked: Checked, role: PodRole, why: &str) -> String {
+    let subject = match checked {
+        Checked::Change => "change",
+        Checked::Rollback => "rollback",
+    };
     let role = role.role();
     let why = operator_plan::problem::one_line(why);
     format!("the {subject} of the {role} pods was not checked, and one pod tries it first: {why}")

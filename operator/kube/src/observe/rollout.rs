@@ -13,7 +13,7 @@ use crate::trial::{Fallback, former_template};
 use crate::{node_agents, pod_status};
 use operator_plan::observe::ImageCheckState;
 use operator_plan::plan::Mode;
-use operator_plan::plan::rollout::{Obstacle, Revision, Role, State, Workload};
+use operator_plan::plan::rollout::{Revision, Role, Workload};
 
 /// The roles whose agents get changes in turns.
 pub(super) fn workloads(
@@ -100,18 +100,9 @@ fn rollback_check(
         return None;
     }
 
-    match stored_record(set).map(|record| record.rollout.state) {
-        Some(
-            State::Refused {
-                interrupted: Some(_),
-            }
-            | State::CheckingRollback { .. }
-            | State::Stuck {
-                obstacle: Obstacle::CannotStart(_),
-                ..
-            },
-        ) => checks.observe_rollback(snapshot, role, &good, failed),
-        // The check only starts once a failure is stored.
-        _ => Some(ImageCheckState::Running),
+    // The check only starts once the state that needs it is stored.
+    if !stored_record(set).is_some_and(|record| record.rollout.state.needs_rollback_check()) {
+        return Some(ImageCheckState::Running);
     }
+    checks.observe_rollback(snapshot, role, &good, failed)
 }

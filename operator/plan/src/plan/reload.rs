@@ -53,9 +53,8 @@ pub(super) fn reload_server(state: &ClusterState<'_>) -> Option<Step> {
 /// Whether a running agent uses other settings than its files have. The files do not change until the servers are back
 /// from a hibernation.
 fn is_behind(state: &ClusterState<'_>, role: Role, slot: &Slot) -> bool {
-    let agent = match role {
-        Role::Servers => state.server(slot),
-        Role::Clients | Role::NodeAgents => state.client(slot),
+    let Some(agent) = state.agent_of(role, &slot.name) else {
+        return false;
     };
     let (Some(answers), Some(target)) = (&agent.answers, state.target_settings(role, &slot.name))
     else {

@@ -221,6 +221,12 @@ impl Rollouts {
         rollout.is_some_and(|rollout| rollout.facts.changes_template())
     }
 
+    /// Whether the agents of this role get other reloadable settings in turns.
+    fn changes_settings(&self, role: Role) -> bool {
+        let rollout = self.roles.get(&role);
+        rollout.is_some_and(|rollout| rollout.facts.changes_settings())
+    }
+
     /// Whether the spec is kept from all agents, because it has not passed its check or has failed on a server.
     pub fn holds_spec(&self) -> bool {
         let servers = self.state(Role::Servers);

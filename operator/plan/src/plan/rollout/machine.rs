@@ -3,19 +3,23 @@
 //! [`Rollout::advance`] computes the next state from [`Facts`]. The only output is the [`Target`] of each agent. The
 //! planner restarts, resizes or reloads an agent that differs from its target, as soon as that is safe.
 //!
+//! One call may take several transitions. In each state, the first row that applies decides.
+//!
 //! | state | condition | next state |
 //! | --- | --- | --- |
 //! | any | the spec asks for the last good revision | `Idle` |
 //! | any | the spec was edited, or the user asks for a retry | `Checking` |
 //! | any with a failure | the failure's time for a retry has come | `Checking` |
-//! | `CheckingRollback`, `Stuck` | the agent that never started with the change works with it after all | `Checking` |
+//! | `CheckingRollback`, `Stuck` | the failed agent was only late, and now works with the change | `Checking` |
 //! | `Checking` | the change has failed its check | `Refused` |
 //! | `Checking`, `Refused` | the change has passed its check | `Updating` |
 //! | `Updating` | every agent has passed its turn | `Idle` |
 //! | `Updating` | a turn has failed | `CheckingRollback` |
-//! | `CheckingRollback`, `Stuck` | the rollback would lose data, or the last good revision cannot start | `Stuck` |
-//! | `CheckingRollback`, `Stuck` | the last good revision has passed its check | `RollingBack` |
+//! | `CheckingRollback` | only reloadable settings have changed, which need no check | `RollingBack` |
+//! | `CheckingRollback`, `Stuck` | the rollback would lose data | `Stuck` |
 //! | `CheckingRollback`, `Stuck` | the quorum needs the failed server: see `skips_rollback_check` | `RollingBack` |
+//! | `CheckingRollback`, `Stuck` | the last good revision has passed its check | `RollingBack` |
+//! | `CheckingRollback`, `Stuck` | the last good revision has failed its check | `Stuck` |
 //! | `RollingBack` | every agent is back | `Failed` |
 //!
 //! - A change in `Refused` goes on by itself if the cause goes away.
@@ -72,7 +76,7 @@ pub struct Change {
     pub template: String,
     /// Hash of the settings that a running agent can reload.
     pub settings: String,
-    /// A value that the user changes to ask for a retry.
+    /// A value that the user changes to ask for a retry. That makes it a new change, so `retries` returns to 0.
     pub retry_token: String,
 }
 
@@ -85,7 +89,8 @@ pub enum State {
     Idle,
     /// No agent gets the change before it has passed its check.
     Checking {
-        /// The agent that had its turn, or had failed, when this change or retry came.
+        /// The agent that had its turn, or had failed, when this change or retry came. It is rolled back in `Refused`,
+        /// and gets the first turn of a reload if it is silent.
         interrupted: Option<String>,
     },
     /// The change has failed its check. The interrupted agent returns to the last good revision once that has passed
@@ -134,7 +139,7 @@ pub struct Failure {
     pub verdict: Verdict,
     /// When the turn failed.
     pub at: Timestamp,
-    /// When the change is tried again automatically. None if that needs a person.
+    /// When the next automatic retry is scheduled, if there is one.
     pub retry_at: Option<Timestamp>,
 }
 
@@ -146,7 +151,7 @@ pub enum Verdict {
     /// `Stalled` until a person edits the spec or asks for a retry.
     Broken,
     /// There is no such evidence, but the deadline has passed, or the change was postponed too often. The cluster is
-    /// `Stalled` until the automatic retry. A single server gets only one.
+    /// `Stalled` until the automatic retry. For a single server, none is scheduled if there has been one already.
     Overdue,
     /// The turn ended early without such evidence. The cluster is `Reconciling` until the automatic retry.
     Postponed,
@@ -211,8 +216,8 @@ pub struct Facts {
     pub first_trial_time: Duration,
     /// How long each further agent must work with it.
     pub later_trial_time: Duration,
-    /// How long an agent may take to begin working: `updatePolicy.progressDeadlineSeconds`. The time in which it is
-    /// starting, stopping or lost, or awaits its reload, does not count.
+    /// `updatePolicy.progressDeadlineSeconds`. It limits two times separately: how long an agent is pending or blocked,
+    /// and how long it runs without passing. The time in which it is starting, stopping or lost does not count.
     pub deadline: Duration,
 }
 
@@ -294,7 +299,7 @@ impl Rollout {
                 self.decide_rollback(failure, facts)
             }
             State::RollingBack { failure } if is_rolled_back(failure, facts) => {
-                // The pause begins again, so that the cluster rests for all of it.
+                // Count the pause before a retry from the end of the rollback, not from the failure.
                 let failure = self.schedule_retry(failure.clone(), facts);
                 State::Failed { failure }
             }
@@ -321,8 +326,8 @@ impl Rollout {
         let is_retried = match failure.verdict {
             Verdict::Broken => false,
             // With one server, each attempt could be an outage until the deadline.
-            Verdict::Overdue => !is_only_server || self.retries == 0,
-            Verdict::Postponed => true,
+            Verdict::Overdue if is_only_server => self.retries == 0,
+            Verdict::Overdue | Verdict::Postponed => true,
         };
 
         let at = facts.now.checked_add(self.retry_pause()).ok();
@@ -385,13 +390,14 @@ impl Rollout {
             State::Refused {
                 interrupted: Some(agent),
             } if *agent == member.name && facts.rollback_check == Check::Passed => Target::Good,
+            // An agent with any other template keeps it until its turn or a rollback.
             _ => Target::Current,
         }
     }
 }
 
-/// Whether the server on which the change has failed is rolled back without a passed check, for the sake of the quorum.
-/// The planner stops no working server before that one is back, so its start takes the place of the check.
+/// Whether the rollback begins without a passed check, because the quorum needs the failed server. All targets become
+/// `Good`, but the planner stops no working server before that one is back, so its start takes the place of the check.
 fn skips_rollback_check(failure: &Failure, facts: &Facts) -> bool {
     let Some(member) = facts.member(&failure.agent) else {
         return false;
@@ -400,10 +406,10 @@ fn skips_rollback_check(failure: &Failure, facts: &Facts) -> bool {
         return false;
     }
 
-    // A crash loop does not end by itself. A blocked pod may still start, so a failed check lets it keep the change.
+    // A crash loop does not end by itself, so without a quorum it is rolled back whatever the check says.
     let has_nothing_to_lose =
         matches!(member.health, Health::Broken(_)) && facts.quorum == Quorum::Missing;
-    // The check's pod may be on the node that has just failed.
+    // Another server is down. The check's pod may be on the node that has failed, so it may never give a result.
     let cannot_wait =
         facts.other_server_down(member).is_some() && facts.rollback_check == Check::Pending;
     has_nothing_to_lose || cannot_wait
@@ -427,6 +433,20 @@ impl State {
             | State::Stuck { failure, .. } => Some(failure.agent.clone()),
         };
         State::Checking { interrupted }
+    }
+
+    /// Whether the next transition, or the target of an agent, depends on [`Facts::rollback_check`].
+    pub fn needs_rollback_check(&self) -> bool {
+        match self {
+            State::Refused { interrupted } => interrupted.is_some(),
+            State::CheckingRollback { .. } => true,
+            State::Stuck { obstacle, .. } => *obstacle != Obstacle::Irreversible,
+            State::Idle
+            | State::Checking { .. }
+            | State::Updating(_)
+            | State::RollingBack { .. }
+            | State::Failed { .. } => false,
+        }
     }
 
     /// The failure, in the states that follow one.

@@ -20,11 +20,8 @@ impl Step {
 pub(crate) fn start_rollback_check(state: &ClusterState<'_>) -> Option<Step> {
     let mut workloads = state.observed.rollout.workloads.iter();
     let (&role, _) = workloads.find(|(role, workload)| {
-        let needs_check = matches!(
-            state.rollouts.state(**role),
-            State::Refused { .. } | State::CheckingRollback { .. } | State::Stuck { .. }
-        );
-        needs_check && workload.rollback_check == Some(ImageCheckState::Due)
+        state.rollouts.state(**role).needs_rollback_check()
+            && workload.rollback_check == Some(ImageCheckState::Due)
     })?;
     Some(Step::CheckRollback { role })
 }
@@ -54,9 +51,7 @@ pub(crate) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Option<Step
                 deadline_seconds: facts.deadline.as_secs(),
             }))
         }
-        State::CheckingRollback { failure } => Some(Step::Wait(Waiting::RollbackCheck(Box::new(
-            failure.clone(),
-        )))),
+        State::CheckingRollback { .. } => failure_of(state, role),
         State::Idle
         | State::Checking { .. }
         | State::Refused { .. }
@@ -74,11 +69,12 @@ fn awaits_step(state: &ClusterState<'_>, role: Role, member: &Member) -> bool {
         return true;
     }
 
-    let agent = match role {
-        Role::Servers => state.observed.servers.get(&member.name),
-        Role::Clients => state.observed.clients.get(&member.name),
-        Role::NodeAgents => return false,
-    };
+    // Kubernetes replaces node agents.
+    if role == Role::NodeAgents {
+        return false;
+    }
+
+    let agent = state.agent_of(role, &member.name);
     agent.is_none_or(|agent| agent.running().is_none() || state.is_outdated(role, &member.name))
 }
 

@@ -76,24 +76,19 @@ impl<'a> ClusterState<'a> {
 
     /// Whether failed settings have silenced this server. It cannot be told to reload, so it has to restart.
     fn is_silenced_by_settings(&self, role: Role, name: &str, agent: &Agent) -> bool {
-        let (State::RollingBack { failure }, Some((good, change))) =
-            (self.rollouts.state(role), self.rollouts.revisions(role))
-        else {
+        let State::RollingBack { failure } = self.rollouts.state(role) else {
             return false;
         };
 
-        let had_other_settings = good
-            .settings
-            .as_ref()
-            .is_some_and(|good| *good != change.settings);
         let failure_age = self.observed.now.duration_since(failure.at).as_secs_f64();
-        had_other_settings
+        self.rollouts.changes_settings(role)
             && failure.agent == name
             && agent.is_silent()
             && agent.is(|running| running.uptime_seconds > failure_age)
     }
 
-    fn agent_of(&self, role: Role, name: &str) -> Option<&'a Agent> {
+    /// None for a node agent, which the planner never restarts, and for an agent that was not observed.
+    pub(crate) fn agent_of(&self, role: Role, name: &str) -> Option<&'a Agent> {
         match role {
             Role::Servers => self.observed.servers.get(name),
             Role::Clients => self.observed.clients.get(name),
