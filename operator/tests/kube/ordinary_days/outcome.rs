@@ -84,6 +84,11 @@ impl Outcome {
             }
         }
 
+        // The Service keeps an address that an earlier spec has asked for.
+        if chart.spec["dns"]["clusterIP"].is_null() {
+            outcome.0.remove("services/demo-dns spec clusterIP");
+        }
+
         for resource in &chart.resources {
             let object = resource.in_consul(world);
             assert!(object.is_object(), "Consul lacks {}", resource.name);

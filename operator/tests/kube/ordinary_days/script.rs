@@ -22,7 +22,7 @@ const DELAYS: [i64; 9] = [5, 15, 20, 25, 30, 40, 60, 150, 300];
 const HOLDS: [&str; 3] = ["hibernate", "paused", "updatePolicy.pauseBefore"];
 
 /// Fields whose default depends on the cluster's past, or that cannot shrink. No edit takes them back.
-const ONE_WAY: [&str; 2] = ["image", "storage.size"];
+const ONE_WAY: [&str; 5] = ["acl", "gossip", "image", "storage.size", "tls"];
 
 /// What a seed switches on.
 #[derive(Debug, Clone, Copy, PartialEq)]
