@@ -161,9 +161,17 @@ pub(super) fn last_crash(pod: &Pod, sidecars: &[String]) -> Option<Crash> {
                 .is_some_and(|start| age_seconds(start, at) <= IMMEDIATE_SECONDS_MAX),
             at,
         };
-        (!matches!(reason, "Unknown" | "ContainerStatusUnknown")).then_some(crash)
+        (!has_unknown_cause(exit)).then_some(crash)
     });
     crashes.max_by_key(|crash| crash.at)
+}
+
+/// Whether the kubelet has not seen the container exit, as after a reboot of its node.
+pub(super) fn has_unknown_cause(exit: &ContainerStateTerminated) -> bool {
+    matches!(
+        exit.reason.as_deref(),
+        Some("Unknown" | "ContainerStatusUnknown")
+    )
 }
 
 /// The end of a log, on one line.

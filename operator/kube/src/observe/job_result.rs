@@ -47,16 +47,12 @@ pub(super) fn of(
 ) -> CheckResult {
     let objects = &snapshot.objects;
     if let Some(pod) = objects.check_pod(job) {
-        let mut volumes = pod
-            .spec
-            .iter()
-            .flat_map(|spec| spec.volumes.iter().flatten());
-        let has_claim = volumes.any(|volume| volume.persistent_volume_claim.is_some());
         return match objects.mount_refusals.get(&pod.name_any()) {
             // A drain ends the pod with any exit code. The Job is created again.
             _ if pod.metadata.deletion_timestamp.is_some() => CheckResult::Open,
+            _ if was_ended_by_reboot(pod) => CheckResult::Absent,
             // An agent may be using that volume.
-            Some(why) if has_claim => CheckResult::Impossible(why.clone()),
+            Some(why) if may_concern_claim(pod, why) => CheckResult::Impossible(why.clone()),
             Some(why) => CheckResult::Lacks(why.clone()),
             None => read(pod),
         };
@@ -116,6 +112,33 @@ pub(super) fn of_start(pod: &Pod, own: &[String], now: Timestamp) -> CheckResult
         };
     }
     result
+}
+
+/// Whether this failure to mount may be that of a PersistentVolumeClaim. The kubelet names a volume that it cannot set up.
+fn may_concern_claim(pod: &Pod, failure: &str) -> bool {
+    let volumes = pod
+        .spec
+        .iter()
+        .flat_map(|spec| spec.volumes.iter().flatten());
+    let (claims, others): (Vec<_>, Vec<_>) =
+        volumes.partition(|volume| volume.persistent_volume_claim.is_some());
+    let names_other_volume = others
+        .iter()
+        .any(|volume| failure.contains(&format!("volume \"{}\"", volume.name)));
+    !claims.is_empty() && !names_other_volume
+}
+
+/// Whether the kubelet has lost a container of a pod that it has neither evicted nor refused.
+fn was_ended_by_reboot(pod: &Pod) -> bool {
+    let Some(status) = pod.status.as_ref().filter(|status| status.reason.is_none()) else {
+        return false;
+    };
+
+    let init_containers = status.init_container_statuses.iter().flatten();
+    init_containers
+        .chain(pod_status::agent_container(pod))
+        .filter_map(|container| container.state.as_ref()?.terminated.as_ref())
+        .any(pod_status::has_unknown_cause)
 }
 
 fn is_late(pod: &Pod, now: Timestamp) -> bool {

@@ -34,6 +34,32 @@ fn an_agent_that_accepts_the_configuration_says_what_it_understands() {
 }
 
 #[test]
+fn a_reboot_is_told_from_an_exit_and_from_an_eviction() {
+    let created = "2026-11-23T11:59:00Z";
+    let lost = json!({"state": {"terminated": {"exitCode": 255, "reason": "Unknown"}}});
+    let mut rebooted = pod(lost, created);
+    assert!(was_ended_by_reboot(&rebooted));
+    assert!(!was_ended_by_reboot(&pod(ended(255, ""), created)));
+
+    rebooted.status.as_mut().unwrap().reason = Some("Evicted".to_owned());
+    assert!(!was_ended_by_reboot(&rebooted));
+}
+
+#[test]
+fn a_missing_config_map_is_not_taken_for_a_claim_in_use() {
+    let claim = json!({"name": "logs", "persistentVolumeClaim": {"claimName": "logs"}});
+    let map = json!({"name": "rules", "configMap": {"name": "old"}});
+    let with =
+        |volumes: Value| parse::<Pod>(json!({"spec": {"containers": [], "volumes": volumes}}));
+    let missing = r#"MountVolume.SetUp failed for volume "rules" : configmap "old" not found"#;
+    let in_use = r#"Multi-Attach error for volume "pvc-1" Volume is already used by pod(s) a"#;
+
+    assert!(!may_concern_claim(&with(json!([claim, map])), missing));
+    assert!(may_concern_claim(&with(json!([claim, map])), in_use));
+    assert!(!may_concern_claim(&with(json!([map])), in_use));
+}
+
+#[test]
 fn release_0_1_0_is_recognised_by_its_answer() {
     let said =
         "flag provided but not defined: -report\nRun 'agent validate -help' for its flags.\n";
