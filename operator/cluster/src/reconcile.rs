@@ -182,6 +182,10 @@ fn report<'a>(
                 worker.publish(&reference, &event).await;
             }
         }
+
+        // Before the outcome is recorded, so that a refused ConsulRestore gets a deadline like other objects.
+        let restore = driver.apply_initial_restore(observed, step).boxed().await?;
+
         let is_steady = *step == Step::Steady;
         let unfinished = driver.unfinished().filter(|_| is_steady);
         let step = &unfinished.map_or_else(|| step.clone(), Step::Wait);
@@ -216,7 +220,7 @@ fn report<'a>(
         if let Some(deadline) = deadline {
             add_deadline(&mut status, deadline);
         }
-        let restoring = driver.reconcile_initial_restore(&mut status).await?;
+        let restoring = driver.add_restore_status(&mut status, restore);
         driver.add_problem_status(&mut status);
         let is_protected = driver
             .add_protection_status(&mut status, &shown)

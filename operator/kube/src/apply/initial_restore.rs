@@ -6,40 +6,58 @@ use crate::objects::Kind;
 use crate::{Error, Kube};
 use operator_api::crd::{ConsulClusterStatus, ConsulRestore, JobPhase, Restored};
 use operator_backup::initial_restore::{self, Decision};
+use operator_plan::observe::Observed;
+use operator_plan::plan::Step;
 
 impl Kube {
-    /// Adds the progress of `spec.restoreFrom` to the status, and creates the ConsulRestore when
-    /// the cluster is ready for it. Returns whether the restore is still in progress.
+    /// Creates the ConsulRestore of `spec.restoreFrom` when the cluster is ready for it. None if no restore is open.
     ///
     /// # Errors
     /// The ConsulRestore cannot be read or created.
-    pub async fn reconcile_initial_restore(
+    pub async fn apply_initial_restore(
         &mut self,
-        status: &mut ConsulClusterStatus,
-    ) -> Result<bool, Error> {
-        let mut is_stalled = false;
-        if initial_restore::is_open(&self.cluster) && !self.desired.paused {
-            let restored = match self.initial_restore(status).await {
-                // The cluster waits for the restore, and does not become ready without its data.
-                Err(Error::Impossible(problem)) => {
-                    let message = problem.to_string();
-                    self.add_problems([*problem]);
-                    Restored {
-                        phase: JobPhase::Pending,
-                        by: None,
-                        message: Some(message),
-                    }
-                }
-                Err(error) => return Err(error),
-                Ok(decision) => {
-                    is_stalled = decision.is_stalled;
-                    decision.restored
-                }
-            };
-            status.restored = Some(restored);
+        observed: &Observed,
+        step: &Step,
+    ) -> Result<Option<Decision>, Error> {
+        if !initial_restore::is_open(&self.cluster) || self.desired.paused {
+            return Ok(None);
         }
+
+        let status = self.status(observed, step, self.now());
+        match self.initial_restore(&status).await {
+            // The cluster waits for the restore, and does not become ready without its data.
+            Err(Error::Impossible(problem)) => {
+                let restored = Restored {
+                    phase: JobPhase::Pending,
+                    by: None,
+                    message: Some(problem.to_string()),
+                };
+                self.add_problems([*problem]);
+                Ok(Some(Decision {
+                    make: None,
+                    restored,
+                    is_stalled: false,
+                }))
+            }
+            other => other.map(Some),
+        }
+    }
+
+    /// Adds the progress of `spec.restoreFrom` to the status. Returns whether the restore is still open.
+    pub fn add_restore_status(
+        &self,
+        status: &mut ConsulClusterStatus,
+        decision: Option<Decision>,
+    ) -> bool {
+        let is_stalled = decision
+            .as_ref()
+            .is_some_and(|decision| decision.is_stalled);
+        if let Some(decision) = decision {
+            status.restored = Some(decision.restored);
+        }
+
         initial_restore::qualify(&self.cluster, status, is_stalled, self.now());
-        Ok(initial_restore::is_open(&self.cluster))
+        initial_restore::is_open(&self.cluster)
     }
 
     async fn initial_restore(&self, status: &ConsulClusterStatus) -> Result<Decision, Error> {
