@@ -57,6 +57,7 @@ impl Kube {
         }
         Some(Waiting::DaemonSet {
             text,
+            desired: status.desired_number_scheduled,
             updated,
             ready,
         })

@@ -56,7 +56,8 @@ pub struct Progress {
 #[derive(Debug, Clone, Copy)]
 struct DaemonPods {
     updated: i32,
-    ready: i32,
+    outdated: i32,
+    unready: i32,
 }
 
 /// Requests have failed in every reconcile since the first one that failed.
@@ -152,8 +153,19 @@ impl Progress {
         if matches!(activity, Activity::Step(_)) && !self.spent.contains_key(&activity) {
             self.restart_clocks();
         }
-        if let Step::Wait(Waiting::DaemonSet { updated, ready, .. }) = *step
-            && self.record_daemon_pods(DaemonPods { updated, ready })
+        if let Step::Wait(Waiting::DaemonSet {
+            desired,
+            updated,
+            ready,
+            ..
+        }) = *step
+            // A new DaemonSet has no status yet, and its zeros could never be improved on.
+            && desired > 0
+            && self.record_daemon_pods(DaemonPods {
+                updated,
+                outdated: desired - updated,
+                unready: desired - ready,
+            })
         {
             self.spent.remove(&activity);
         }
@@ -179,11 +191,12 @@ impl Progress {
     }
 
     /// Returns whether the DaemonSet has made progress. A pod that is ready between its crashes counts only once, and
-    /// the number of updated pods falls with a new template.
+    /// the pod of a new node does not count.
     fn record_daemon_pods(&mut self, pods: DaemonPods) -> bool {
-        let is_progress = self
-            .daemon_pods
-            .is_none_or(|before| pods.updated != before.updated || pods.ready > before.ready);
+        let is_progress = self.daemon_pods.is_none_or(|before| {
+            let has_new_template = pods.updated < before.updated && pods.outdated > before.outdated;
+            has_new_template || pods.outdated < before.outdated || pods.unready < before.unready
+        });
         if is_progress {
             self.daemon_pods = Some(pods);
         }

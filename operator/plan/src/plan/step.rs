@@ -359,6 +359,8 @@ pub enum Waiting {
     DaemonSet {
         /// The numbers of pods, and why one does not start.
         text: String,
+        /// Number of nodes that should have a pod.
+        desired: i32,
         /// Number of pods with the latest template.
         updated: i32,
         /// Number of ready pods.

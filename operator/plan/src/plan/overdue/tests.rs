@@ -203,6 +203,20 @@ fn a_new_operator_keeps_the_stall_of_the_same_spec_and_reason() {
 }
 
 #[test]
+fn a_new_daemon_set_makes_progress_after_its_empty_status() {
+    let mut operator = Operator::new();
+    for (minute, desired, ready) in [(0, 0, 0), (1, 9, 0), (9, 9, 3), (18, 9, 6)] {
+        let step = Step::Wait(Waiting::DaemonSet {
+            text: String::new(),
+            desired,
+            updated: desired,
+            ready,
+        });
+        assert_eq!(operator.reason(minute, &step), None, "{minute}");
+    }
+}
+
+#[test]
 fn progress_of_the_daemon_set_restarts_its_clock() {
     let mut operator = Operator::new();
     for (minute, updated, ready, expected) in [
@@ -218,6 +232,7 @@ fn progress_of_the_daemon_set_restarts_its_clock() {
     ] {
         let step = Step::Wait(Waiting::DaemonSet {
             text: String::new(),
+            desired: 9,
             updated,
             ready,
         });
