@@ -11,6 +11,7 @@
 //! | any | the spec was edited, or the user asks for a retry | `Checking` |
 //! | any with a failure | the failure's time for a retry has come | `Checking` |
 //! | `CheckingRollback`, `Stuck` | the failed agent was only late, and now works with the change | `Checking` |
+//! | `RollingBack` | there is no quorum, and the failed server cannot start with the last good revision | `Checking` |
 //! | `Checking` | the change has failed its check | `Refused` |
 //! | `Checking`, `Refused` | the change has passed its check | `Updating` |
 //! | `Updating` | every agent has passed its turn | `Idle` |
@@ -54,7 +55,7 @@ const RETRY_PAUSE_MAX: SignedDuration = SignedDuration::from_hours(4);
 /// Factor by which the pause grows. It is large, because each attempt may keep an agent down until the deadline.
 const RETRY_PAUSE_FACTOR: i32 = 4;
 
-/// Number of automatic retries after which a change that is postponed again counts as overdue.
+/// Number of automatic retries after which a change that is postponed again counts as overdue. A single server gets one.
 const POSTPONEMENTS_MAX: u32 = 2;
 
 /// The rollout of one change in one role.
@@ -272,16 +273,32 @@ impl Rollout {
             return false;
         };
 
-        let has_kept_change = matches!(
-            self.state,
-            State::CheckingRollback { .. } | State::Stuck { .. }
-        );
-        let was_only_late = failure.verdict != Verdict::Broken && failure.crash.is_none();
-        let works_with_change = facts.member(&failure.agent).is_some_and(|member| {
-            matches!(member.health, Health::Working(_)) && facts.has_spec_template(member)
-        });
-        let has_recovered = has_kept_change && was_only_late && works_with_change;
-        has_recovered || failure.retry_at.is_some_and(|at| at <= facts.now)
+        if failure.retry_at.is_some_and(|at| at <= facts.now) {
+            return true;
+        }
+        let Some(member) = facts.member(&failure.agent) else {
+            return false;
+        };
+
+        match self.state {
+            // The agent has kept the change, and has started with it after all.
+            State::CheckingRollback { .. } | State::Stuck { .. } => {
+                let was_only_late = failure.verdict != Verdict::Broken && failure.crash.is_none();
+                let is_working = matches!(member.health, Health::Working(_));
+                was_only_late && is_working && facts.has_spec_template(member)
+            }
+            // The check before a rollback cannot always run. In an outage, even a failed change is worth another attempt.
+            State::RollingBack { .. } => {
+                let is_blocked = matches!(member.health, Health::Blocked(_));
+                let has_paused = facts.now.duration_since(failure.at) >= self.retry_pause();
+                facts.quorum == Quorum::Missing
+                    && facts.changes_template()
+                    && facts.has_good_template(member)
+                    && is_blocked
+                    && has_paused
+            }
+            _ => false,
+        }
     }
 
     /// The state after one transition. It is the present state if none applies.
@@ -312,7 +329,12 @@ impl Rollout {
             Outcome::Open(progress) => State::Updating(progress),
             Outcome::Complete => State::Idle,
             Outcome::Failed(mut failure) => {
-                if failure.verdict == Verdict::Postponed && self.retries >= POSTPONEMENTS_MAX {
+                let postponements_max = if facts.has_single_server() {
+                    1
+                } else {
+                    POSTPONEMENTS_MAX
+                };
+                if failure.verdict == Verdict::Postponed && self.retries >= postponements_max {
                     failure.verdict = Verdict::Overdue;
                 }
                 let failure = self.schedule_retry(failure, facts);
@@ -322,11 +344,10 @@ impl Rollout {
     }
 
     fn schedule_retry(&self, failure: Failure, facts: &Facts) -> Failure {
-        let is_only_server = facts.quorum != Quorum::NotNeeded && facts.members.len() == 1;
         let is_retried = match failure.verdict {
             Verdict::Broken => false,
             // With one server, each attempt could be an outage until the deadline.
-            Verdict::Overdue if is_only_server => self.retries == 0,
+            Verdict::Overdue if facts.has_single_server() => self.retries == 0,
             Verdict::Overdue | Verdict::Postponed => true,
         };
 
@@ -475,12 +496,16 @@ impl Facts {
         good.is_some_and(|good| *good != self.change.settings)
     }
 
+    fn has_single_server(&self) -> bool {
+        self.quorum != Quorum::NotNeeded && self.members.len() == 1
+    }
+
     pub(super) fn member(&self, name: &str) -> Option<&Member> {
         self.members.iter().find(|member| member.name == name)
     }
 
     /// Whether the agent has the template of the spec. If only the settings change, so has an unchanged agent.
-    fn has_spec_template(&self, member: &Member) -> bool {
+    pub(super) fn has_spec_template(&self, member: &Member) -> bool {
         member.template.as_ref() == Some(&self.change.template)
     }
 
