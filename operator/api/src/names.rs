@@ -73,8 +73,8 @@ pub const TOKEN_SERIAL: &str = "consulcluster.dev/token-serial";
 
 /// Annotation: the keys that an object has from `spec.commonMetadata`, as JSON.
 pub const COMMON_METADATA: &str = "consulcluster.dev/common-metadata";
-/// Annotation of the DaemonSet: the nodes that had no room for its pod before its last change of revision.
-pub const FULL_NODES: &str = "consulcluster.dev/full-nodes";
+/// Annotation of the DaemonSet: the nodes whose agent was unavailable before its last change of revision.
+pub const UNAVAILABLE_NODES: &str = "consulcluster.dev/unavailable-nodes";
 
 /// Start of the label `ca.consulcluster.dev/CLUSTER=NAMESPACE`, by which a namespace asks for a cluster's CA ConfigMap.
 /// The copy has the same label.

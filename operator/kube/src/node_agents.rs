@@ -134,14 +134,6 @@ pub(super) fn workload(set: &DaemonSet, agents: &NodeAgents, wanted: &Wanted) ->
 }
 
 impl Kube {
-    /// The template that the DaemonSet should have. It gets that of the spec only after the servers.
-    pub(super) fn daemon_target(&self) -> Target {
-        match self.rollouts.workload_target(Role::NodeAgents) {
-            Target::Change if !self.rollouts.are_servers_updated() => Target::Current,
-            target => target,
-        }
-    }
-
     /// Stores the rollout on the DaemonSet, with the template to return to.
     pub(super) async fn store_node_rollout(&self) -> Result<(), Error> {
         let Some(set) = &self.objects.daemon_set else {
@@ -182,7 +174,8 @@ impl Kube {
             return Ok((!self.rollouts.holds_spec()).then_some(daemon));
         };
 
-        match (self.daemon_target(), former_template(live)) {
+        let target = self.rollouts.workload_target(Role::NodeAgents);
+        match (target, former_template(live)) {
             (Target::Change, _) => {}
             (Target::Good, Some(former)) => {
                 daemon.typed.spec.get_or_insert_default().template = former;

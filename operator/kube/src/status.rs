@@ -5,7 +5,6 @@ use k8s_openapi::jiff::Timestamp;
 use crate::{Kube, names, spec_warnings};
 use operator_api::crd::{ConsulClusterStatus, condition};
 use operator_plan::observe::Observed;
-use operator_plan::plan::rollout::{Role, State};
 use operator_plan::plan::{Stall, Step};
 
 impl Kube {
@@ -42,7 +41,7 @@ impl Kube {
             add_to_reconciling(&mut status, &note);
             status.message = status.message.map(|text| format!("{text}; {note}"));
         }
-        if matches!(self.rollouts.state(Role::Servers), State::Updating(_))
+        if self.rollouts.awaits_server_restart()
             && matches!(
                 step,
                 Step::Stalled(Stall::Overdue { .. } | Stall::WithoutEffect { .. })

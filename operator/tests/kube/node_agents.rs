@@ -187,7 +187,10 @@ async fn second_bad_change_does_not_take_the_first_ones_node_for_full() {
         .await;
 
     let annotations = daemon_set(&platform.world())["metadata"]["annotations"].clone();
-    assert_eq!(annotations["consulcluster.dev/full-nodes"], Value::Null);
+    assert_eq!(
+        annotations["consulcluster.dev/unavailable-nodes"],
+        Value::Null
+    );
 }
 
 #[tokio::test]
@@ -216,12 +219,14 @@ async fn agent_that_never_starts_stalls_the_cluster_at_the_deadline() {
 #[tokio::test]
 async fn failing_pod_is_found_behind_many_working_ones() {
     let platform = with_nodes(24).await;
-    // This node's next pod never starts.
-    add_node(&platform, "slow", Node::Starting);
     let mut pods = with_cpu("200m");
     pods["maxUnavailable"] = json!("100%");
     platform.world().change("clientPods", pods);
+    Timeline::new(&platform)
+        .until("the update", 120, |world| world.daemon_set.restarts > 0)
+        .await;
 
+    platform.world().set_node("slow", Node::Starting);
     roll_back(&platform, 24).await;
     let stalled = platform.world().condition("Stalled");
     assert!(stalled.contains("demo-client-agent-slow"), "{stalled}");
@@ -405,4 +410,152 @@ async fn rollout_restart_still_replaces_every_node_agent() {
         .until("the restarts", 120, is_at_rest)
         .await;
     assert_eq!(platform.world().daemon_set.restarts, 3);
+}
+
+fn template_image(world: &World) -> &Value {
+    &daemon_set(world)["spec"]["template"]["spec"]["containers"][0]["image"]
+}
+
+fn agents_without_image(world: &World) -> usize {
+    let pods = world.daemon_pods().into_values();
+    pods.filter(|pod| pod["status"].to_string().contains("ErrImagePull"))
+        .count()
+}
+
+#[tokio::test]
+async fn good_change_passes_a_full_node_while_a_server_is_drained() {
+    let platform = with_nodes(3).await;
+    add_node(&platform, "full", Node::Full);
+    platform.world().change(
+        "updatePolicy",
+        json!({"checkImage": false, "progressDeadlineSeconds": 30}),
+    );
+    platform.world().terminate("demo-server-0", false);
+    platform.world().change("clientPods", with_cpu("200m"));
+    complete(&platform).await;
+}
+
+#[tokio::test]
+async fn revert_stops_no_node_agent_before_its_check() {
+    let platform = with_nodes(12).await;
+    platform.world().change("image", json!("agent:2"));
+    let mut timeline = Timeline::new(&platform);
+    let has_begun = |world: &World| world.daemon_set.restarts >= 3;
+    timeline.until("the third turn", 200, has_begun).await;
+    assert!(is_on_trial(&platform.world()));
+
+    platform.world().bad_image = "agent:1".to_owned();
+    platform.world().change("image", json!("agent:1"));
+    let keeps_change = |world: &World| template_image(world) == "agent:2";
+    timeline.during("the image stays", 90, keeps_change).await;
+
+    platform.world().bad_image = "bad".to_owned();
+    complete(&platform).await;
+    assert_eq!(template_image(&platform.world()), "agent:1");
+}
+
+#[tokio::test]
+async fn retry_stops_no_node_agent_for_a_revision_that_cannot_start() {
+    let platform = with_nodes(6).await;
+    platform.world().set_node("n05", Node::Full);
+    platform.world().change("image", json!("agent:2"));
+    let mut timeline = Timeline::new(&platform);
+    let has_change = |world: &World| template_image(world) == "agent:2";
+    timeline.until("the update", 200, has_change).await;
+
+    platform.world().bad_image = "agent:1".to_owned();
+    let is_stuck = |world: &World| world.condition("Stalled").contains("cannot start");
+    timeline.until("the verdict", 300, is_stuck).await;
+
+    let is_spared = |world: &World| agents_without_image(world) == 0;
+    timeline.during("no agent stops", 400, is_spared).await;
+}
+
+#[tokio::test]
+async fn second_edit_does_not_return_updated_node_agents_to_the_first_revision() {
+    let platform = with_nodes(6).await;
+    platform.world().change("updatePolicy", json!({}));
+    platform.world().set_node("n05", Node::Full);
+    platform.world().change("image", json!("agent:2"));
+    let mut timeline = Timeline::new(&platform);
+    let waits = |world: &World| world.condition("Reconciling").contains("Too many pods");
+    timeline.until("the last node", 400, waits).await;
+
+    platform
+        .world()
+        .change("config", json!({"log_level": "DEBUG"}));
+    let keeps_change = |world: &World| template_image(world) == "agent:2";
+    timeline.during("the image stays", 120, keeps_change).await;
+}
+
+#[tokio::test]
+async fn agent_that_was_unavailable_before_a_change_does_not_fail_it() {
+    let platform = with_nodes(10).await;
+    platform.world().change("updatePolicy", json!({}));
+    add_node(&platform, "sick", Node::Starting);
+    platform.world().change("clientPods", with_cpu("200m"));
+
+    let mut timeline = Timeline::new(&platform);
+    timeline.until("the trial", 120, is_on_trial).await;
+    timeline
+        .until("its end", 300, |world| !is_on_trial(world))
+        .await;
+    assert_eq!(platform.world().daemon_set.restarts, 10);
+    assert!(!is_ready(&platform.world()));
+
+    platform.world().set_node("sick", Node::Healthy);
+    complete(&platform).await;
+    assert_cpu(&platform, &["n00", "n09", "sick"], Some("200m"));
+}
+
+#[tokio::test]
+async fn agent_that_never_starts_stalls_the_cluster_while_nodes_are_added() {
+    let platform = with_nodes(1).await;
+    add_node(&platform, "slow", Node::Starting);
+    platform
+        .world()
+        .change("clientPods", json!({"maxUnavailable": 2}));
+
+    let mut timeline = Timeline::new(&platform);
+    for node in ["first", "second"] {
+        timeline
+            .during("the wait", 120, |world| !is_ready(world))
+            .await;
+        platform.world().set_node(node, Node::Healthy);
+    }
+    let is_stalled = |world: &World| world.condition("Stalled").starts_with("True Overdue");
+    timeline.until("the stall", 120, is_stalled).await;
+}
+
+#[tokio::test]
+async fn pause_before_updating_holds_node_agents() {
+    let platform = with_nodes(3).await;
+    platform
+        .world()
+        .change("updatePolicy", json!({"pauseBefore": "Updating"}));
+    platform.world().change("clientPods", with_cpu("200m"));
+    Timeline::new(&platform)
+        .during("no restart", 60, |world| world.daemon_set.restarts == 0)
+        .await;
+    assert_eq!(platform.world().cluster()["status"]["phase"], "Paused");
+
+    platform.world().change("updatePolicy", json!({}));
+    complete(&platform).await;
+    assert_cpu(&platform, &["n00", "n01", "n02"], Some("200m"));
+}
+
+#[tokio::test]
+async fn pause_in_the_middle_of_an_update_does_not_claim_to_hold_it() {
+    let platform = with_nodes(6).await;
+    platform.world().change("clientPods", with_cpu("200m"));
+    Timeline::new(&platform)
+        .until("the second turn", 120, |world| {
+            world.daemon_set.restarts >= 2
+        })
+        .await;
+
+    platform
+        .world()
+        .change("updatePolicy", json!({"pauseBefore": "Updating"}));
+    complete(&platform).await;
 }

@@ -783,3 +783,72 @@ async fn a_single_ephemeral_server_keeps_its_pod_when_a_resize_fails() {
         .await;
     assert_stalled_with(&platform, &["True Stuck", "not rolled back"]);
 }
+
+#[tokio::test]
+async fn the_only_server_comes_back_if_an_unchecked_rollback_cannot_start() {
+    let platform = settled(unprotected(1)).await;
+    platform.world().admission = Admission::FullQuota;
+    platform.world().change("image", json!("agent:2"));
+    let mut timeline = Timeline::new(&platform);
+    let is_on_trial = |world: &World| updated(world) == 1 && is_whole(world);
+    timeline.until("the first turn", 120, is_on_trial).await;
+
+    platform.world().bad_image = "agent:1".to_owned();
+    platform.world().crash("demo-server-0");
+    timeline
+        .until("the rollback", 120, |world| says(world, "ErrImagePull"))
+        .await;
+    timeline.until("the retry", 300, is_rolled_out).await;
+}
+
+#[tokio::test]
+async fn a_crashing_change_that_is_retried_in_an_outage_stops_the_only_server_no_more() {
+    let platform = settled(unprotected(1)).await;
+    platform.world().admission = Admission::FullQuota;
+    platform.world().change("resources", resources("500m", 1));
+    platform.world().change("image", json!("agent:2"));
+    let mut timeline = Timeline::new(&platform);
+    timeline
+        .until("the first turn", 120, |world| updated(world) == 1)
+        .await;
+
+    platform.world().bad_image = "agent:1".to_owned();
+    timeline
+        .until("the rollback", 120, |world| says(world, "ErrImagePull"))
+        .await;
+    timeline
+        .until("the retry", 300, |world| updated(world) == 1)
+        .await;
+
+    platform.world().bad_image = "bad".to_owned();
+    timeline
+        .until("the second rollback", 300, is_rolled_back)
+        .await;
+    timeline
+        .during("no further retry", 900, is_rolled_back)
+        .await;
+}
+
+#[tokio::test]
+async fn a_refused_initial_restore_stalls_the_cluster_at_the_deadline() {
+    let mut spec = unprotected(1);
+    spec["restoreFrom"] =
+        json!({"destination": {"pvc": {"claimName": "backups"}}, "file": "x.snap"});
+    let platform = FakeKube::new(spec);
+    platform.world().forbidden = "consulrestores";
+    let mut timeline = Timeline::new(&platform);
+    timeline
+        .during("the wait", 500, |world| !is_stalled(world))
+        .await;
+    timeline.until("the deadline", 300, is_stalled).await;
+    assert_stalled_with(&platform, &["ConsulRestore"]);
+}
+
+#[tokio::test]
+async fn a_server_that_loads_its_state_gets_no_advice_to_delete_the_others() {
+    let (platform, mut timeline) =
+        edited(json!({"image": "agent:2", "updatePolicy": {"progressDeadlineSeconds": 60}})).await;
+    platform.world().load_seconds = 450;
+    let has_no_advice = |world: &World| !says(world, "delete the pods");
+    timeline.during("no advice", 440, has_no_advice).await;
+}

@@ -101,7 +101,7 @@ impl Kube {
             recorded: matches!(observed.bootstrap, BootstrapState::Done(_)),
             secrets: self.watched_secrets.clone(),
             whole,
-            daemon_target: self.daemon_target(),
+            daemon_target: self.rollouts.workload_target(Role::NodeAgents),
             daemon_rollout: self.rollouts.record(Role::NodeAgents).cloned(),
             daemon_progress: daemon_set.map(|set| Progress::of(set, &self.objects.node_agents)),
             volumes: self.objects.volume_sizes(&self.name),

@@ -92,12 +92,12 @@ impl AgentPod {
         })
     }
 
-    /// Whether the pod is unavailable because its node is dead, or is one of `full_nodes`.
-    pub(super) fn is_excused(&self, full_nodes: &BTreeSet<&str>) -> bool {
+    /// Whether the pod is unavailable because its node is dead, or had no working agent before the change.
+    pub(super) fn is_excused(&self, unavailable_nodes: &BTreeSet<&str>) -> bool {
         match self.state {
             State::Lost => true,
-            State::Unschedulable => full_nodes.contains(self.node.as_str()),
-            State::Ready | State::Unready => false,
+            State::Unschedulable | State::Unready => unavailable_nodes.contains(self.node.as_str()),
+            State::Ready => false,
         }
     }
 
@@ -143,11 +143,11 @@ impl NodeAgents {
 
         // Outside of a trial, no change is suspected of needing more room.
         let is_on_trial = stored_record(set).is_some();
-        let full_nodes = recorded_full_nodes(set);
+        let unavailable_nodes = recorded_unavailable_nodes(set);
         let is_done = |pod: &AgentPod| match pod.state {
-            State::Ready => true,
-            State::Unschedulable if !is_on_trial => true,
-            _ => pod.is_excused(&full_nodes),
+            State::Ready | State::Lost => true,
+            State::Unschedulable => !is_on_trial || pod.is_excused(&unavailable_nodes),
+            State::Unready => false,
         };
 
         has_agents
@@ -158,12 +158,12 @@ impl NodeAgents {
 
     /// Some pods by which this revision can be judged, by name. Those that are not ready or have crashed come first.
     pub(super) fn sample(&self, set: &DaemonSet, revision: &str) -> BTreeMap<String, Agent> {
-        let full_nodes = recorded_full_nodes(set);
+        let unavailable_nodes = recorded_unavailable_nodes(set);
         let mut pods: Vec<_> = self
             .pods
             .iter()
             .filter(|pod| pod.revision == revision)
-            .filter(|pod| !pod.is_terminating && !pod.is_excused(&full_nodes))
+            .filter(|pod| !pod.is_terminating && !pod.is_excused(&unavailable_nodes))
             .collect();
         pods.sort_by_key(|pod| (pod.state == State::Ready, pod.agent.crash.is_none()));
 
@@ -180,11 +180,11 @@ pub(super) fn is_processed(set: &DaemonSet) -> bool {
     status.is_some_and(|status| status.observed_generation >= set.metadata.generation)
 }
 
-/// The nodes in the annotation [`names::FULL_NODES`].
+/// The nodes in the annotation [`names::UNAVAILABLE_NODES`].
 ///
 /// A node that fills up later is not excused: a backlog of pending pods could take the room of every agent in turn.
-pub(super) fn recorded_full_nodes(set: &DaemonSet) -> BTreeSet<&str> {
-    let note = set.annotations().get(names::FULL_NODES);
+pub(super) fn recorded_unavailable_nodes(set: &DaemonSet) -> BTreeSet<&str> {
+    let note = set.annotations().get(names::UNAVAILABLE_NODES);
     note.map_or("", String::as_str).split_whitespace().collect()
 }
 

@@ -1,7 +1,7 @@
 //! Adapts the DaemonSet's update strategy to its pods. Pure.
 //!
-//! - Pods on dead and full nodes count against `maxUnavailable`, so the limit is raised by their number. A change can
-//!   make a pod too large for its node, so only nodes that were full before the change count as full.
+//! - Pods on dead, full and faulty nodes count against `maxUnavailable`, so the limit is raised by their number. A change
+//!   can break a pod or make it too large, so a live node only counts if its agent was unavailable before the change.
 //! - Kubernetes takes a pod for outdated if only `spec.commonMetadata` has changed. So the rolling update is paused
 //!   with `OnDelete`, until [`crate::relabel`] has marked the pods of the template's revision as updated.
 
@@ -13,7 +13,7 @@ use kube::ResourceExt as _;
 use operator_api::crd::percentage;
 use operator_api::k8s::annotate;
 
-use super::pods::{NodeAgents, State, is_processed, recorded_full_nodes};
+use super::pods::{NodeAgents, State, is_processed, recorded_unavailable_nodes};
 use crate::objects::Workload as _;
 use crate::trial::former_template;
 use crate::{names, pod_status};
@@ -25,26 +25,24 @@ const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 /// ControllerRevision has it, which the operator may not read.
 pub(crate) const POD_GENERATION: &str = "pod-template-generation";
 
-/// Maximum size of [`names::FULL_NODES`]. All annotations share 256 KiB, and the former template needs most of that.
-const FULL_NODES_BYTES_MAX: usize = 32 << 10;
+/// Maximum size of [`names::UNAVAILABLE_NODES`]. All annotations share 256 KiB, and the former template needs most of that.
+const NODE_LIST_BYTES_MAX: usize = 32 << 10;
 
 /// The facts about pods on which the strategy depends. They can change while the DaemonSet does not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Progress {
-    lost: usize,
-    unschedulable: usize,
+    skipped: usize,
     is_rolling: bool,
     needs_pause: bool,
 }
 
 impl Progress {
     pub(crate) fn of(set: &DaemonSet, agents: &NodeAgents) -> Self {
-        let count = |state| agents.pods.iter().filter(|pod| pod.state == state).count();
+        let revision = set.revision();
         Progress {
-            lost: count(State::Lost),
-            unschedulable: count(State::Unschedulable),
+            skipped: count_skipped(&revision, &recorded_unavailable_nodes(set), agents),
             is_rolling: agents.is_rolling(set),
-            needs_pause: needs_pause(&set.revision(), set, agents),
+            needs_pause: needs_pause(&revision, set, agents),
         }
     }
 }
@@ -52,10 +50,14 @@ impl Progress {
 /// Adapts `wanted`, which is to be applied over `live`.
 pub(super) fn adapt(wanted: &mut DaemonSet, live: &DaemonSet, agents: &NodeAgents) {
     let revision = wanted.revision();
-    let full_nodes = full_nodes(&revision, live, agents);
-    if !full_nodes.is_empty() || live.annotations().contains_key(names::FULL_NODES) {
-        let nodes = Vec::from_iter(full_nodes.iter().copied());
-        annotate(&mut wanted.metadata, names::FULL_NODES, nodes.join(" "));
+    let unavailable_nodes = unavailable_nodes(&revision, live, agents);
+    if !unavailable_nodes.is_empty() || live.annotations().contains_key(names::UNAVAILABLE_NODES) {
+        let nodes = Vec::from_iter(unavailable_nodes.iter().copied());
+        annotate(
+            &mut wanted.metadata,
+            names::UNAVAILABLE_NODES,
+            nodes.join(" "),
+        );
     }
 
     let spec = wanted.spec.get_or_insert_default();
@@ -64,16 +66,21 @@ pub(super) fn adapt(wanted: &mut DaemonSet, live: &DaemonSet, agents: &NodeAgent
         strategy.type_ = Some("OnDelete".to_owned());
     }
 
-    // Kubernetes replaces an outdated pod that is unavailable at once, and not every version counts it until then.
-    let skipped = agents
-        .pods
-        .iter()
-        .filter(|pod| pod.is_excused(&full_nodes))
-        .filter(|pod| pod.is_terminating || pod.revision == revision)
-        .count();
+    let skipped = count_skipped(&revision, &unavailable_nodes, agents);
     if skipped > 0 && agents.pods.iter().any(|pod| pod.is_outdated(&revision)) {
         raise_max_unavailable(strategy, live, skipped);
     }
+}
+
+/// Number of excused pods that count against `maxUnavailable`.
+fn count_skipped(revision: &str, unavailable_nodes: &BTreeSet<&str>, agents: &NodeAgents) -> usize {
+    // Kubernetes replaces an outdated pod that is unavailable at once, and not every version counts it until then.
+    agents
+        .pods
+        .iter()
+        .filter(|pod| pod.is_excused(unavailable_nodes))
+        .filter(|pod| pod.is_terminating || pod.revision == revision)
+        .count()
 }
 
 /// Whether Kubernetes leaves outdated pods alone.
@@ -94,29 +101,39 @@ pub(crate) fn generation_label(set: &DaemonSet) -> Option<&String> {
     set.annotations().get(TEMPLATE_GENERATION)
 }
 
-/// The nodes that were full before the DaemonSet got this revision.
-fn full_nodes<'a>(
+/// The nodes whose agent was unavailable before the DaemonSet got this revision.
+fn unavailable_nodes<'a>(
     revision: &str,
     live: &'a DaemonSet,
     agents: &'a NodeAgents,
 ) -> BTreeSet<&'a str> {
-    let recorded = recorded_full_nodes(live);
+    let recorded = recorded_unavailable_nodes(live);
     let present = live.revision();
 
     // One unproven template must not excuse the next. A rollback may start from it, because its target is proven.
     let good = former_template(live).map(|former| pod_status::template_revision(&former));
-    let are_both_unproven = good.is_some_and(|good| good != present && good != revision);
+    let is_present_proven = good.as_ref().is_none_or(|good| *good == present);
+    let is_rollback = good.is_some_and(|good| good == revision);
+    let are_both_unproven = !is_present_proven && !is_rollback;
     if revision == present || are_both_unproven {
         return recorded;
     }
+
+    // If no agent is ready, the nodes are not the cause, and excusing all of them would leave nothing to judge.
+    let is_any_ready = agents.pods.iter().any(|pod| pod.state == State::Ready);
 
     let mut nodes = BTreeSet::new();
     let mut size_bytes = 0;
     for pod in &agents.pods {
         let node = pod.node.as_str();
-        let is_full = pod.state == State::Unschedulable
-            && (pod.revision == present || recorded.contains(node));
-        if is_full && size_bytes < FULL_NODES_BYTES_MAX {
+        let was_recorded = recorded.contains(node);
+        let is_unavailable = match pod.state {
+            State::Unschedulable => was_recorded || pod.revision == present,
+            // An agent that the failed change has broken works again after the rollback.
+            State::Unready => is_any_ready && (was_recorded || is_present_proven),
+            State::Ready | State::Lost => false,
+        };
+        if is_unavailable && size_bytes < NODE_LIST_BYTES_MAX {
             size_bytes += node.len() + 1;
             nodes.insert(node);
         }

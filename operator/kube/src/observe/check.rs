@@ -8,7 +8,7 @@ use kube::ResourceExt as _;
 
 use super::bootstrap_state;
 use super::job_result::{self, mismatch};
-use crate::objects::{self, Object as _, PodRole};
+use crate::objects::{self, Object as _, PodRole, Workload as _};
 use crate::revisions::Wanted;
 use crate::snapshot::Snapshot;
 use crate::trial::good_template;
@@ -325,7 +325,12 @@ fn needs_check(snapshot: &Snapshot, wanted: &Wanted, good: &PodTemplateSpec) -> 
             .is_some_and(|role| role == wanted.role.role())
             && pod_status::revision(&pod.metadata) != wanted.revision
     };
-    if is_good && objects.pods.iter().any(has_other_revision) {
+    let has_other_node_agents = wanted.role == PodRole::ClientAgents
+        && objects
+            .daemon_set
+            .as_ref()
+            .is_some_and(|set| set.revision() != wanted.revision);
+    if is_good && (has_other_node_agents || objects.pods.iter().any(has_other_revision)) {
         return true;
     }
 

@@ -192,6 +192,10 @@ impl Rollouts {
             };
         };
 
+        if role == Role::NodeAgents {
+            return self.daemon_set_target(&record.rollout.state, facts);
+        }
+
         let is_any_returning = facts.members.iter().any(|member| {
             !facts.has_good_template(member) && record.rollout.target(member, facts) == Target::Good
         });
@@ -202,6 +206,30 @@ impl Rollouts {
             State::Checking { .. } | State::Refused { .. } if is_any_returning => Target::Good,
             _ => Target::Current,
         }
+    }
+
+    /// Kubernetes gives the template of a DaemonSet to all of its agents. So unlike that of a StatefulSet, it only
+    /// changes to a revision that has passed its check.
+    fn daemon_set_target(&self, state: &State, facts: &Facts) -> Target {
+        let is_checked_revert = !facts.changes_template() && !self.is_unchecked;
+        let may_roll_back = facts.rollback_check == Check::Passed;
+
+        match state {
+            State::Updating(_) if self.pauses_daemon_set(facts) => Target::Current,
+            State::Idle | State::Updating(_) if self.are_servers_updated() => Target::Change,
+            State::Idle if is_checked_revert => Target::Good,
+            State::Refused {
+                interrupted: Some(_),
+            } if may_roll_back => Target::Good,
+            State::RollingBack { .. } | State::Failed { .. } => Target::Good,
+            _ => Target::Current,
+        }
+    }
+
+    /// Whether `updatePolicy.pauseBefore` holds the node agents. An update that Kubernetes has begun goes on.
+    fn pauses_daemon_set(&self, facts: &Facts) -> bool {
+        let mut members = facts.members.iter();
+        self.is_paused_before_updating && !members.any(|member| facts.has_spec_template(member))
     }
 
     /// Hashes of the last good revision, and of the change. None if the role gets changes without turns.
@@ -252,6 +280,19 @@ impl Rollouts {
     pub fn failure(&self) -> Option<&Failure> {
         let mut roles = self.roles.keys();
         roles.find_map(|role| self.state(*role).failure())
+    }
+
+    /// Whether the servers are being updated, and the one whose turn it is has yet to get the new template.
+    pub fn awaits_server_restart(&self) -> bool {
+        let Some(RoleRollout { record, facts }) = self.roles.get(&Role::Servers) else {
+            return false;
+        };
+        let State::Updating(progress) = &record.rollout.state else {
+            return false;
+        };
+
+        let member = progress.agent().and_then(|agent| facts.member(agent));
+        facts.changes_template() && !member.is_some_and(|member| facts.has_spec_template(member))
     }
 
     /// Whether agents of any role are getting a change.

@@ -1,5 +1,7 @@
 //! The planner's stages that wait for a rollout, or report its failure. They change no agent.
 
+use operator_api::crd::PauseBefore;
+
 use super::health::{Health, Member};
 use super::{Role, RoleRollout, State, Verdict};
 use crate::observe::{Agent, ImageCheckState};
@@ -30,6 +32,11 @@ pub(crate) fn start_rollback_check(state: &ClusterState<'_>) -> Option<Step> {
 pub(crate) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Option<Step> {
     let RoleRollout { record, facts } = state.rollouts.roles.get(&role)?;
     match &record.rollout.state {
+        State::Updating(_)
+            if role == Role::NodeAgents && state.rollouts.pauses_daemon_set(facts) =>
+        {
+            Some(Step::Wait(Waiting::PausedBefore(PauseBefore::Updating)))
+        }
         State::Updating(progress) => {
             let member = facts.member(progress.agent()?)?;
             if awaits_step(state, role, member) {
