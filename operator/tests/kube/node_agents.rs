@@ -450,8 +450,8 @@ async fn revert_stops_no_node_agent_before_its_check() {
     timeline.during("the image stays", 90, keeps_change).await;
 
     platform.world().bad_image = "bad".to_owned();
-    complete(&platform).await;
-    assert_eq!(template_image(&platform.world()), "agent:1");
+    let is_reverted = |world: &World| template_image(world) == "agent:1" && is_ready(world);
+    timeline.until("the revert", 300, is_reverted).await;
 }
 
 #[tokio::test]
