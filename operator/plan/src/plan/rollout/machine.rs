@@ -136,6 +136,8 @@ pub struct Failure {
     pub cause: String,
     /// The crash, if that is what happened.
     pub crash: Option<Crash>,
+    /// Whether the agent was only late: its pod was pending or blocked.
+    pub was_late: bool,
     /// What the failure says about the change.
     pub verdict: Verdict,
     /// When the turn failed.
@@ -283,9 +285,8 @@ impl Rollout {
         match self.state {
             // The agent has kept the change, and has started with it after all.
             State::CheckingRollback { .. } | State::Stuck { .. } => {
-                let was_only_late = failure.verdict != Verdict::Broken && failure.crash.is_none();
                 let is_working = matches!(member.health, Health::Working(_));
-                was_only_late && is_working && facts.has_spec_template(member)
+                failure.was_late && is_working && facts.has_spec_template(member)
             }
             // The check before a rollback cannot always run. In an outage, even a failed change is worth another attempt.
             State::RollingBack { .. } => {

@@ -166,6 +166,7 @@ impl Trial {
                 agent: failed.agent.clone(),
                 cause: failed.cause.clone(),
                 crash: failed.crash.clone(),
+                was_late: false,
                 verdict: Verdict::Broken,
                 at: self.since,
                 retry_at: None,

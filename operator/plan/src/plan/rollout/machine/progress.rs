@@ -178,6 +178,7 @@ impl Progress {
             agent: member.name.clone(),
             cause: crash.cause.clone(),
             crash: Some(crash.clone()),
+            was_late: false,
             verdict: self.purpose_for(member).verdict_of_crash(),
             at: facts.now,
             retry_at: None,

@@ -226,6 +226,7 @@ impl Turn {
             agent: self.agent.clone(),
             cause,
             crash: None,
+            was_late: self.waiting.is_running(),
             verdict,
             at: facts.now,
             retry_at: None,
@@ -260,6 +261,10 @@ impl Stopwatch {
             self.earlier = self.elapsed(now);
             self.running_since = None;
         }
+    }
+
+    fn is_running(&self) -> bool {
+        self.running_since.is_some()
     }
 
     fn elapsed(&self, now: Timestamp) -> Duration {
