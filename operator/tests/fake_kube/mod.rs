@@ -372,6 +372,11 @@ impl FakeKube {
                 self.gate.notify_one();
             }
         }
+
+        // The plugin cannot foresee a crash between its check and its deletion, so no time passes until it has ended.
+        while self.world().plugin_runs {
+            tokio::task::yield_now().await;
+        }
         {
             let mut world = self.world();
             world.stale = 0;

@@ -353,6 +353,7 @@ impl Runner {
                 self.begin_outage(Outage::NodeOf(pod), late_seconds);
             } else if self.second() < DISTURBED_SECONDS_MAX {
                 self.drains.insert(pod, late_seconds);
+                self.disturbed_until = self.disturbed_until.max(self.second());
             }
         }
     }
