@@ -27,8 +27,9 @@ const SEEDS: u64 = 2;
 
 /// Seeds that release 0.5.0 fails: a missing PriorityClass, a lost node beside a waiting pod, and a sidecar that exits.
 /// Seed 29 has a flapping sidecar. The others overlap a reload with another edit, a failed request or an absent operator.
-const FOUND: [u64; 19] = [
-    20, 810, 5089, 29, 63, 85, 174, 196, 364, 436, 684, 881, 966, 997, 1060, 1185, 1626, 1696, 1813,
+const FOUND: [u64; 21] = [
+    20, 810, 5089, 29, 63, 85, 174, 196, 364, 436, 684, 881, 966, 997, 1056, 1060, 1185, 1626,
+    1696, 1751, 1813,
 ];
 
 const ROTATE_TOKEN: &str = "consulcluster.dev/rotate-token";

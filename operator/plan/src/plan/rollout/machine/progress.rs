@@ -144,8 +144,11 @@ impl Progress {
 
     /// Whether the change can be the cause of this agent's crash.
     fn is_exposed(&self, member: &Member, facts: &Facts) -> bool {
+        if !facts.has_spec_template(member) {
+            return false;
+        }
         if facts.changes_template() {
-            return facts.has_spec_template(member);
+            return true;
         }
 
         // An agent that was crashing before its turn goes on crashing until the kubelet has updated its files.
@@ -225,11 +228,11 @@ enum Urgency {
     Lost,
     /// No other case applies, so the ordinal decides. A StatefulSet can only give a template to its highest ordinals.
     Ordinary,
-    /// It has the revision of an earlier edit, and the change only has new settings.
+    /// It has the revision of an earlier edit, and only needs a reload, or a restart with the last good template.
     EarlierEdit,
     /// It cannot start, or serves in an unready pod. No other agent can be stopped now, and the change may be the remedy.
     Impaired,
-    /// It has the new template already, for example because of a retry.
+    /// It has the whole change already, for example because of a retry.
     Unproven,
 }
 
@@ -237,14 +240,17 @@ impl Urgency {
     fn of(member: &Member, facts: &Facts) -> Urgency {
         let serves_unready =
             matches!(member.health, Health::Unready(_)) && member.presence == Presence::Serving;
+        let has_new_template = facts.changes_template() && facts.has_spec_template(member);
 
         if member.health == Health::Lost {
             Urgency::Lost
-        } else if facts.changes_template() && facts.has_spec_template(member) {
+        } else if has_new_template && !facts.reports_other_settings(member) {
             Urgency::Unproven
         } else if member.health.cannot_start() || serves_unready {
             Urgency::Impaired
-        } else if !facts.changes_template() && !facts.has_good_revision(member) {
+        } else if has_new_template
+            || (!facts.changes_template() && !facts.has_good_revision(member))
+        {
             Urgency::EarlierEdit
         } else {
             Urgency::Ordinary

@@ -37,7 +37,8 @@ pub(super) struct Turn {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Purpose {
-    /// The agent was working with the last good revision, or had the change already. A failure is due to the change.
+    /// The agent was working, and keeps nothing of an earlier edit, or it had the change already. A failure is due to the
+    /// change.
     Trial,
     /// The agent was not working, or had the revision of an earlier edit. A failure may have that older cause.
     Correction,
@@ -52,7 +53,11 @@ impl Purpose {
             && !facts.reports_other_settings(member)
             && (facts.changes_template() || member.responds());
         let has_earlier_edit = member.template.is_some() && !facts.has_good_revision(member);
-        let was_sound = matches!(member.health, Health::Working(_)) && !has_earlier_edit;
+        // A new pod with the last good template has nothing left of an earlier edit.
+        let returns_to_good_template =
+            !facts.changes_template() && !facts.has_good_template(member);
+        let was_sound = matches!(member.health, Health::Working(_))
+            && (!has_earlier_edit || returns_to_good_template);
         if has_change || was_sound {
             return Purpose::Trial;
         }
