@@ -412,7 +412,7 @@ async fn rollout_restart_still_replaces_every_node_agent() {
     assert_eq!(platform.world().daemon_set.restarts, 3);
 }
 
-fn template_image(world: &World) -> &Value {
+pub(super) fn template_image(world: &World) -> &Value {
     &daemon_set(world)["spec"]["template"]["spec"]["containers"][0]["image"]
 }
 
@@ -506,6 +506,22 @@ async fn agent_that_was_unavailable_before_a_change_does_not_fail_it() {
     platform.world().set_node("sick", Node::Healthy);
     complete(&platform).await;
     assert_cpu(&platform, &["n00", "n09", "sick"], Some("200m"));
+}
+
+#[tokio::test]
+async fn no_agent_is_excused_when_none_is_ready() {
+    let platform = with_nodes(0).await;
+    add_node(&platform, "first", Node::Starting);
+    add_node(&platform, "second", Node::Starting);
+    platform.world().change("clientPods", with_cpu("200m"));
+
+    let mut timeline = Timeline::new(&platform);
+    timeline.until("the trial", 120, is_on_trial).await;
+    let judges_all = |world: &World| {
+        let annotations = &daemon_set(world)["metadata"]["annotations"];
+        is_on_trial(world) && annotations["consulcluster.dev/unavailable-nodes"].is_null()
+    };
+    timeline.during("the trial goes on", 60, judges_all).await;
 }
 
 #[tokio::test]

@@ -7,7 +7,6 @@ use operator::cli::{ReplaceArgs, replace_server};
 use operator::plan::Step;
 use serde_json::{Value, json};
 
-use crate::ended;
 use crate::fake_kube::{
     Admission, BAD_LEVEL, FakeKube, MISSING, PLACE, READ_ONLY, SERVER_KEY, TYPO, World,
 };
@@ -16,6 +15,7 @@ use crate::perturbation::run_until;
 use crate::rollback::is_rolled_back;
 use crate::security::{pods, unprotected};
 use crate::timeline::Timeline;
+use crate::{ended, node_agents};
 
 /// Edits with which no agent starts.
 fn bad_edits() -> [(&'static str, Value); 7] {
@@ -480,11 +480,6 @@ async fn the_daemon_set_has_its_former_template_while_a_pod_fails_with_the_new_o
     assert_eq!(world.list("configmaps").count(), 3);
 }
 
-fn daemon_image(world: &World) -> &Value {
-    let set = world.get("daemonsets", "demo-client-agent").unwrap();
-    &set["spec"]["template"]["spec"]["containers"][0]["image"]
-}
-
 #[tokio::test]
 async fn a_daemon_set_whose_template_fits_no_annotation_is_still_updated() {
     let mut spec = unprotected(1);
@@ -496,7 +491,7 @@ async fn a_daemon_set_whose_template_fits_no_annotation_is_still_updated() {
     let is_updated = |world: &World| {
         let set = world.get("daemonsets", "demo-client-agent").unwrap();
         assert!(set["metadata"]["annotations"].to_string().len() < 256 << 10);
-        daemon_image(world) == "agent:2"
+        node_agents::template_image(world) == "agent:2"
     };
     Timeline::new(&platform)
         .until("the update", 120, is_updated)

@@ -292,7 +292,7 @@ impl Rollouts {
         };
 
         let member = progress.agent().and_then(|agent| facts.member(agent));
-        facts.changes_template() && !member.is_some_and(|member| facts.has_spec_template(member))
+        facts.changes_template() && !member.is_some_and(|member| facts.has_new_template(member))
     }
 
     /// Whether agents of any role are getting a change.

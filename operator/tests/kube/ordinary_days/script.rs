@@ -21,8 +21,8 @@ const DELAYS: [i64; 9] = [5, 15, 20, 25, 30, 40, 60, 150, 300];
 /// Fields that stop the operator's work until a person removes them.
 const HOLDS: [&str; 3] = ["hibernate", "paused", "updatePolicy.pauseBefore"];
 
-/// Fields whose default depends on the cluster's past, or that cannot shrink. No edit takes them back.
-const ONE_WAY: [&str; 5] = ["acl", "gossip", "image", "storage.size", "tls"];
+/// Fields whose default depends on the cluster's past, so that removing one does not undo its edit.
+const STICKY_FIELDS: [&str; 4] = ["acl", "gossip", "image", "tls"];
 
 /// What a seed switches on.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -273,7 +273,7 @@ impl Author {
                 continue;
             }
 
-            if !ONE_WAY.contains(&edit.path) {
+            if self.can_restore(edit.path) {
                 self.edited.push(edit.path);
             }
             self.chart.spec = spec;
@@ -282,6 +282,12 @@ impl Author {
 
         self.create_dependencies(second);
         self.at(second, Action::ApplyCluster(self.chart.spec.clone()));
+    }
+
+    /// Whether an edit may give this field its first value again. A volume cannot shrink.
+    fn can_restore(&self, path: &'static str) -> bool {
+        let is_removal = Edit::restoring(path, &self.first_spec).value.is_null();
+        path != "storage.size" && !(is_removal && STICKY_FIELDS.contains(&path))
     }
 
     fn has_acl_objects(&self) -> bool {

@@ -55,8 +55,11 @@ const RETRY_PAUSE_MAX: SignedDuration = SignedDuration::from_hours(4);
 /// Factor by which the pause grows. It is large, because each attempt may keep an agent down until the deadline.
 const RETRY_PAUSE_FACTOR: i32 = 4;
 
-/// Number of automatic retries after which a change that is postponed again counts as overdue. A single server gets one.
+/// Number of automatic retries after which a change that is postponed again counts as overdue.
 const POSTPONEMENTS_MAX: u32 = 2;
+
+/// Number of automatic retries for a single server, where each attempt could be an outage until the deadline.
+const SINGLE_SERVER_RETRIES_MAX: u32 = 1;
 
 /// The rollout of one change in one role.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -330,12 +333,9 @@ impl Rollout {
             Outcome::Open(progress) => State::Updating(progress),
             Outcome::Complete => State::Idle,
             Outcome::Failed(mut failure) => {
-                let postponements_max = if facts.has_single_server() {
-                    1
-                } else {
-                    POSTPONEMENTS_MAX
-                };
-                if failure.verdict == Verdict::Postponed && self.retries >= postponements_max {
+                let is_postponed_too_often =
+                    self.retries >= POSTPONEMENTS_MAX || !self.has_retries_left(facts);
+                if failure.verdict == Verdict::Postponed && is_postponed_too_often {
                     failure.verdict = Verdict::Overdue;
                 }
                 let failure = self.schedule_retry(failure, facts);
@@ -347,9 +347,8 @@ impl Rollout {
     fn schedule_retry(&self, failure: Failure, facts: &Facts) -> Failure {
         let is_retried = match failure.verdict {
             Verdict::Broken => false,
-            // With one server, each attempt could be an outage until the deadline.
-            Verdict::Overdue if facts.has_single_server() => self.retries == 0,
-            Verdict::Overdue | Verdict::Postponed => true,
+            Verdict::Overdue => self.has_retries_left(facts),
+            Verdict::Postponed => true,
         };
 
         let at = facts.now.checked_add(self.retry_pause()).ok();
@@ -357,6 +356,10 @@ impl Rollout {
             retry_at: if is_retried { at } else { None },
             ..failure
         }
+    }
+
+    fn has_retries_left(&self, facts: &Facts) -> bool {
+        !facts.has_single_server() || self.retries < SINGLE_SERVER_RETRIES_MAX
     }
 
     fn retry_pause(&self) -> SignedDuration {
@@ -428,7 +431,8 @@ fn skips_rollback_check(failure: &Failure, facts: &Facts) -> bool {
         return false;
     }
 
-    // A crash loop does not end by itself, so without a quorum it is rolled back whatever the check says.
+    // A crash loop does not end by itself, so without a quorum it is rolled back whatever the check says. A blocked pod
+    // may still start, so it keeps the change if the check fails.
     let has_nothing_to_lose =
         matches!(member.health, Health::Broken(_)) && facts.quorum == Quorum::Missing;
     // Another server is down. The check's pod may be on the node that has failed, so it may never give a result.
@@ -508,6 +512,11 @@ impl Facts {
     /// Whether the agent has the template of the spec. If only the settings change, so has an unchanged agent.
     pub(super) fn has_spec_template(&self, member: &Member) -> bool {
         member.template.as_ref() == Some(&self.change.template)
+    }
+
+    /// Whether the change needs a restart or a resize, and this agent has had it.
+    pub(super) fn has_new_template(&self, member: &Member) -> bool {
+        self.changes_template() && self.has_spec_template(member)
     }
 
     pub(super) fn has_good_template(&self, member: &Member) -> bool {

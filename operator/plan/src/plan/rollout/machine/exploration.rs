@@ -118,16 +118,6 @@ impl World {
             .count()
     }
 
-    fn checks_former_revision(&self) -> bool {
-        matches!(
-            self.rollout.state,
-            State::Refused {
-                interrupted: Some(_)
-            } | State::CheckingRollback { .. }
-                | State::Stuck { .. }
-        )
-    }
-
     fn events(&self) -> Vec<Event> {
         let mut events = vec![Event::Nothing, Event::Minute];
         for (ordinal, server) in self.servers.iter().enumerate() {
@@ -144,7 +134,7 @@ impl World {
         if self.has_passed_check != Some(true) {
             events.extend([Event::CheckPasses, Event::CheckFails]);
         }
-        if self.checks_former_revision() {
+        if self.rollout.state.needs_rollback_check() {
             events.extend([Event::FormerRevisionBreaks, Event::FormerRevisionStarts]);
         }
         events.extend(self.next_edit.map(Event::Edits));
@@ -203,7 +193,7 @@ impl World {
         }
         // A longer pause would add states, but no behaviour.
         self.rollout.retries = 0;
-        if !self.checks_former_revision() {
+        if !self.rollout.state.needs_rollback_check() {
             self.can_former_start = None;
         }
         self.apply_one_target(&facts);

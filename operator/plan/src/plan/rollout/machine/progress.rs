@@ -144,15 +144,14 @@ impl Progress {
 
     /// Whether the change can be the cause of this agent's crash.
     fn is_exposed(&self, member: &Member, facts: &Facts) -> bool {
-        if !facts.has_spec_template(member) {
-            return false;
-        }
-        if facts.changes_template() {
+        if facts.has_new_template(member) {
             return true;
         }
 
-        // An agent that was crashing before its turn goes on crashing until the kubelet has updated its files.
-        self.has_reached(&member.name) && self.purpose_for(member) == Purpose::Trial
+        // An agent that was crashing before its reload goes on crashing until the kubelet has updated its files.
+        facts.has_spec_template(member)
+            && self.has_reached(&member.name)
+            && self.purpose_for(member) == Purpose::Trial
     }
 
     /// The purpose of this agent's turn. An agent that has passed is judged as in a trial.
@@ -199,7 +198,8 @@ impl Progress {
 
     fn needs_turn(&self, member: &Member, facts: &Facts) -> bool {
         if self.passed.contains(&member.name) {
-            // It gets another turn only if it becomes unready, which may be a late effect of the change.
+            // It gets another turn only if it becomes unready, which may be a late effect of the change. A pod that is
+            // blocked after its agent has worked says nothing about the change.
             return matches!(member.health, Health::Unready(_));
         }
 
@@ -240,7 +240,7 @@ impl Urgency {
     fn of(member: &Member, facts: &Facts) -> Urgency {
         let serves_unready =
             matches!(member.health, Health::Unready(_)) && member.presence == Presence::Serving;
-        let has_new_template = facts.changes_template() && facts.has_spec_template(member);
+        let has_new_template = facts.has_new_template(member);
 
         if member.health == Health::Lost {
             Urgency::Lost

@@ -53,7 +53,8 @@ impl Purpose {
             && !facts.reports_other_settings(member)
             && (facts.changes_template() || member.responds());
         let has_earlier_edit = member.template.is_some() && !facts.has_good_revision(member);
-        // A new pod with the last good template has nothing left of an earlier edit.
+        // A new pod with the last good template has nothing left of an earlier edit. Another new template may arrive by
+        // a resize, which keeps the process that the earlier edit has harmed.
         let returns_to_good_template =
             !facts.changes_template() && !facts.has_good_template(member);
         let was_sound = matches!(member.health, Health::Working(_))
