@@ -16,8 +16,8 @@ mod content;
 ///
 /// Clones share the same disk. Tests inject faults with [`MemoryDisk::crash`], [`MemoryDisk::cut_power_after`],
 /// [`MemoryDisk::fail_next_sync`], [`MemoryDisk::set_capacity`], [`MemoryDisk::corrupt`], [`MemoryDisk::copy`],
-/// [`MemoryDisk::set_out_of_descriptors`], [`MemoryDisk::set_sync_latency`] and [`MemoryDisk::set_sync_suspended`].
-/// Runs of zeros take no memory.
+/// [`MemoryDisk::make_unreadable`], [`MemoryDisk::set_out_of_descriptors`], [`MemoryDisk::set_sync_latency`] and
+/// [`MemoryDisk::set_sync_suspended`]. Runs of zeros take no memory.
 #[derive(Clone, Default)]
 pub struct MemoryDisk {
     inner: Arc<Mutex<Inner>>,
@@ -316,6 +316,18 @@ impl MemoryDisk {
         }
     }
 
+    /// Makes every read of the byte at `offset` fail with an input/output error, until that byte is written again.
+    ///
+    /// # Errors
+    /// The file does not exist.
+    pub fn make_unreadable(&self, path: &Path, offset: u64) -> io::Result<()> {
+        let Node::File(content) = self.lock().node(path)? else {
+            return Err(io::ErrorKind::IsADirectory.into());
+        };
+        lock(&content).unreadable = Some(offset);
+        Ok(())
+    }
+
     fn lock(&self) -> MutexGuard<'_, Inner> {
         lock(&self.inner)
     }
@@ -482,7 +494,12 @@ impl MemoryFile {
 
 impl File for MemoryFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        Ok(self.content()?.read(buffer, offset))
+        let content = self.content()?;
+        let read = content.read(buffer, offset);
+        if content.has_unreadable_byte(offset, read) {
+            return Err(io::Error::from_raw_os_error(EIO));
+        }
+        Ok(read)
     }
 
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {

@@ -134,12 +134,7 @@ pub(super) async fn follow(
                 return;
             }
         }
-        // The state in memory is intact. Without a new snapshot, a follower that needs one would never catch up.
-        let read_error = snapshots.take_read_error();
-        if let Some(why) = &read_error {
-            tracing::error!(target: "raft", "replacing a snapshot that cannot be read; check the disk: {why}");
-        }
-        let needs_snapshot = read_error.is_some() || log.needs_snapshot(&options);
+        let needs_snapshot = log.needs_snapshot(&options);
         // openraft ignores this while a snapshot is being taken.
         if needs_snapshot && raft.trigger().snapshot().await.is_err() {
             return;

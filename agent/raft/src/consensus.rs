@@ -8,7 +8,6 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use openraft::type_config::alias::{InstantOf, WatchReceiverOf};
 use openraft::{Config, Instant as _, Raft, ServerState, SnapshotPolicy};
 use tokio::sync::watch;
@@ -18,20 +17,21 @@ use super::batch::{Precondition, ProposalBatcher, ReadIndexBatcher};
 use super::confirmation::DirectConfirmation;
 use super::contacts::{Contacts, Quorum};
 use super::epochs::Epochs;
-use super::epochs::store::{self as epochs, EpochStore};
+use super::epochs::store as epochs;
 use super::error::{Error, stopped};
 use super::gate::Gate;
 use super::greeting::Greeter;
 use super::identity::{self, Identity};
 use super::inspect::Inspector;
 use super::lease::{Lease, leads_with_own_entry, quorum};
-use super::log::{DiskSpace, LogReader, LogStore};
+use super::log::{DiskSpace, LogReader};
 use super::network::{AddressBook, Factory, Shared as NetworkShared};
 use super::recovery::QuorumRecovery;
+use super::scrub::{FileState, Scrub, Scrubber};
 use super::service::Service;
-use super::snapshot::SnapshotStore;
 use super::state_machine::StateMachine;
 use super::status::{Status, StatusWatch};
+use super::storage::Storage;
 use super::supervisor::Supervisor;
 use super::telemetry::Telemetry;
 use super::{PeerNode, RaftId, TypeConfig, compaction, election, log, recovery, snapshot};
@@ -40,6 +40,7 @@ use crate::transport::{Pool, Purpose, Reconnects, Versions};
 use agent_env::Env;
 use agent_metrics::Metrics;
 use agent_state::Outcome;
+use agent_types::repair::Repair;
 
 mod membership;
 mod other_servers;
@@ -110,6 +111,19 @@ pub enum StartError {
     /// A snapshot cannot be read.
     #[error(transparent)]
     Snapshot(#[from] snapshot::Error),
+    /// The log has been purged, and no snapshot has the purged entries.
+    #[error(
+        "corrupt snapshot: {directory} lacks the snapshot with the entries up to index {index}"
+    )]
+    MissingSnapshot {
+        /// The directory of the snapshots.
+        directory: std::path::PathBuf,
+        /// Index of the last purged entry.
+        index: u64,
+    },
+    /// There is a snapshot, but no log.
+    #[error("corrupt log: {0} has no segment, although there is a snapshot")]
+    MissingLog(std::path::PathBuf),
     /// The Raft identity cannot be read.
     #[error(transparent)]
     Identity(#[from] identity::Error),
@@ -122,6 +136,20 @@ pub enum StartError {
     /// openraft rejects the configuration or the stored state.
     #[error("raft cannot start: {0}")]
     Raft(String),
+}
+
+impl StartError {
+    /// Whether a file no longer has what was written to it. Data of a newer release is not damaged.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Log(error) => error.is_damage(),
+            Self::Snapshot(error) => error.is_damage(),
+            Self::Identity(error) => error.is_damage(),
+            Self::Epochs(error) => error.is_damage(),
+            Self::MissingSnapshot { .. } | Self::MissingLog(_) => true,
+            Self::CreateFolder { .. } | Self::Recovery(_) | Self::Raft(_) => false,
+        }
+    }
 }
 
 /// A running Raft server. Cloning is cheap.
@@ -149,7 +177,8 @@ pub struct Consensus {
     reader: LogReader,
     /// Held while the configuration is changed.
     changes: Arc<tokio::sync::Mutex<()>>,
-    tasks: Arc<[AbortOnDropHandle<()>; 6]>,
+    scrub: Arc<Scrub>,
+    tasks: Arc<[AbortOnDropHandle<()>; 7]>,
 }
 
 impl Consensus {
@@ -163,28 +192,13 @@ impl Consensus {
         shared: Arc<SharedStore>,
         metrics: Arc<Metrics>,
     ) -> Result<Self, StartError> {
-        let create = |source| StartError::CreateFolder {
-            path: folder.to_owned(),
-            source,
-        };
-        env.disk.create_dir_all(folder).map_err(create)?;
-        let snapshots = Arc::new(SnapshotStore::open(
-            env.disk.clone(),
-            &folder.join("snapshots"),
-        )?);
-        let mut log_options = log::Options {
-            nonce: env.random.next_u64(),
-            ..log::Options::default()
-        };
-        if !env.disk.wants_threads() {
-            // The disk is in memory.
-            log_options.spare_segments = 1;
-        }
-        let mut log = LogStore::open(env.disk.clone(), &folder.join("wal"), log_options)?;
-        snapshots.may_remove(log.spares());
-        let has_data = has_vote_or_entries(&mut log).await? || snapshots.latest()?.is_some();
-        let identity = Arc::new(Identity::open(env, folder, has_data)?);
-        let epochs = Arc::new(EpochStore::open(env.disk.clone(), folder, has_data)?);
+        let Storage {
+            log,
+            snapshots,
+            identity,
+            epochs,
+            has_data,
+        } = Storage::open(env, folder)?;
         let unsaved = epochs.watch();
         let request = options.recovery;
         let log =
@@ -258,6 +272,18 @@ impl Consensus {
             progress: std::sync::Mutex::default(),
         });
         let abstains_until = tokio::time::Instant::now() + vote_delay.unwrap_or_default();
+        let scrub = Arc::new(Scrub::new(telemetry.clone()));
+        let scrubber = Scrubber {
+            env: env.clone(),
+            directory: folder.to_owned(),
+            raft: raft.clone(),
+            log: reader.clone(),
+            disk_space: disk_space.clone(),
+            snapshots: snapshots.clone(),
+            identity: identity.clone(),
+            epochs: epochs.clone(),
+            scrub: scrub.clone(),
+        };
         let compaction = compaction::follow(
             raft.clone(),
             reader.clone(),
@@ -277,6 +303,7 @@ impl Consensus {
             tokio::spawn(epochs.keep_saved(unsaved)),
             tokio::spawn(greeter.clone().run()),
             tokio::spawn(greeter.clone().call_roll()),
+            tokio::spawn(scrubber.run()),
         ];
         let direct = DirectConfirmation::new(
             &raft,
@@ -305,6 +332,7 @@ impl Consensus {
             supervisor,
             lease,
             changes: Arc::default(),
+            scrub,
         })
     }
 
@@ -355,6 +383,26 @@ impl Consensus {
     pub fn leader(&self) -> Option<RaftId> {
         let leader = self.metrics.borrow_watched().current_leader;
         leader.filter(|id| *id != self.identity.raft_id() || !self.is_blocked())
+    }
+
+    /// Rereads this server's files at full speed, and replaces those that are damaged.
+    pub async fn verify_files(&self) -> FileState {
+        self.scrub.verify().await
+    }
+
+    /// What is known about this server's files.
+    pub fn file_state(&self) -> FileState {
+        self.scrub.state()
+    }
+
+    /// Watches the last repair of this server since its start.
+    pub fn watch_repairs(&self) -> watch::Receiver<Option<Repair>> {
+        self.scrub.watch_repairs()
+    }
+
+    /// Records a repair that preceded the start of Raft.
+    pub fn record_repair(&self, repair: Repair) {
+        self.scrub.record(repair);
     }
 
     /// Watches the disk space of the log.
@@ -591,19 +639,6 @@ impl Consensus {
             tracing::warn!(target: "raft", "raft did not stop cleanly: {error}");
         }
     }
-}
-
-/// Whether a log holds a vote or an entry, which other servers may know of.
-async fn has_vote_or_entries(log: &mut LogStore) -> Result<bool, StartError> {
-    let failed = |e: std::io::Error| StartError::Raft(e.to_string());
-    let state = log.get_log_state().await.map_err(failed)?;
-    let vote = log
-        .get_log_reader()
-        .await
-        .read_vote()
-        .await
-        .map_err(failed)?;
-    Ok(state.last_log_id.is_some() || vote.is_some())
 }
 
 fn config(options: Options, elect: bool) -> Config {

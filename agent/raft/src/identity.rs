@@ -3,6 +3,9 @@
 //! It is created and deleted with its folder, so that an id never returns with an empty log (`docs/reference/guarantees.md`,
 //! safety rule 7), and a folder that belongs to one cluster cannot join another (rule 3). Until the server promises
 //! or joins, each start takes a new id, so that copies of the folder in a machine image become distinct servers.
+//!
+//! Once the server belongs to a cluster, the file has a checksum in `identity.crc32c`. That is a file of its own, because
+//! releases up to 0.6.0 refuse an identity with a further field.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,9 +16,16 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::RaftId;
+use super::damage::{is_data_loss, newer_json_version, read_uncached};
 use agent_env::{Env, write_atomic};
 
 const FILE: &str = "identity.json";
+
+/// Extension of the file with the checksum.
+const CHECKSUM: &str = "crc32c";
+
+/// Version of the file's format.
+const VERSION: u32 = 1;
 
 /// Content of the file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,19 +54,25 @@ pub enum Error {
         source: io::Error,
     },
     /// The file is not valid.
-    #[error(
-        "{path} is not a raft identity of this version: {reason}; restore it from a backup, or move the whole raft directory aside so that this server rejoins without data"
-    )]
+    #[error("{path} is not a raft identity of this version: {reason}")]
     Malformed {
         /// The file.
         path: PathBuf,
         /// What is wrong with it.
         reason: String,
     },
-    /// There is Raft data but no identity.
+    /// A newer release has written the file.
     #[error(
-        "{0} is missing although there is raft data beside it; restore it from a backup, or move the whole raft directory aside so that this server rejoins without data"
+        "{path} is not a raft identity of this version: version {version} is newer than this binary"
     )]
+    Version {
+        /// The file.
+        path: PathBuf,
+        /// Its version.
+        version: u64,
+    },
+    /// There is Raft data but no identity.
+    #[error("{0} is missing although there is raft data beside it")]
     Missing(PathBuf),
     /// The folder belongs to another cluster.
     #[error("this server belongs to cluster {own}, not to {other}")]
@@ -66,6 +82,27 @@ pub enum Error {
         /// The cluster that was asked for.
         other: Uuid,
     },
+}
+
+impl Error {
+    /// Whether the file no longer has what was written to it. A file of a newer release is not damaged.
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            Self::Malformed { .. } | Self::Missing(_) => true,
+            Self::Disk { action, source, .. } => *action == "read" && is_data_loss(source),
+            Self::Version { .. } | Self::OtherCluster { .. } => false,
+        }
+    }
+}
+
+impl From<Error> for io::Error {
+    fn from(error: Error) -> Self {
+        let kind = match &error {
+            Error::Disk { source, .. } => source.kind(),
+            _ => io::ErrorKind::InvalidData,
+        };
+        Self::new(kind, error)
+    }
 }
 
 /// The Raft identity of a server. A change is on disk before it is visible.
@@ -84,11 +121,7 @@ impl Identity {
     pub fn open(env: &Env, folder: &Path, has_raft_data: bool) -> Result<Self, Error> {
         let path = folder.join(FILE);
         let content = if env.disk.exists(&path) {
-            let bytes = env.disk.read(&path).map_err(disk("read", &path))?;
-            let mut content = parse(&bytes).map_err(|reason| Error::Malformed {
-                path: path.clone(),
-                reason,
-            })?;
+            let mut content = load(env, &path, |path| env.disk.read(path))?;
             // A promised id stays: it may be one of the first voters, and nobody could replace it before an election.
             if !has_raft_data && content.promised_to.is_none() {
                 // The log was deleted, or a crash came before it was written. An id must not return with an empty log;
@@ -98,13 +131,15 @@ impl Identity {
                 }
                 content.raft_id = new_id(env);
                 save(env, &path, &content)?;
+            } else if !env.disk.exists(&path.with_extension(CHECKSUM)) {
+                save_checksum(env, &path, &content);
             }
             content
         } else if has_raft_data {
             return Err(Error::Missing(path));
         } else {
             let content = Content {
-                version: 1,
+                version: VERSION,
                 raft_id: new_id(env),
                 cluster_id: None,
                 promised_to: None,
@@ -112,10 +147,7 @@ impl Identity {
             save(env, &path, &content)?;
             content
         };
-        let raft_id = content.raft_id.parse().map_err(|_| Error::Malformed {
-            path: path.clone(),
-            reason: format!("raft_id {:?} is not a number", content.raft_id),
-        })?;
+        let raft_id = parse_raft_id(&content, &path)?;
         let cluster =
             watch::Sender::new(content.cluster_id.filter(|_| content.promised_to.is_none()));
         Ok(Self {
@@ -196,6 +228,23 @@ impl Identity {
         })
     }
 
+    /// Checks that a restart would read this identity. Blocks.
+    pub(crate) fn verify(&self) -> Result<(), Error> {
+        let _one = self.changing.lock();
+        let read = |path: &Path| read_uncached(&*self.env.disk, path);
+        if load(&self.env, &self.path, read)? != *self.lock() {
+            return Err(malformed(&self.path, "it has changed since it was written"));
+        }
+        Ok(())
+    }
+
+    /// Writes the file again.
+    pub(crate) fn rewrite(&self) -> Result<(), Error> {
+        let _one = self.changing.lock();
+        let content = self.lock().clone();
+        save(&self.env, &self.path, &content)
+    }
+
     /// Runs one of the changes above on another thread, so that the caller's does not wait for the disk.
     ///
     /// Not cancel safe: the change is made even if the future is dropped.
@@ -244,26 +293,97 @@ pub fn stored_cluster(env: &Env, folder: &Path) -> Option<Uuid> {
         .cluster_id
 }
 
+/// As [`stored_cluster`], but only if the file is not damaged and the cluster is more than a promise.
+pub fn verified_cluster(env: &Env, folder: &Path) -> Option<Uuid> {
+    let content = load(env, &folder.join(FILE), |path| env.disk.read(path)).ok()?;
+    content.cluster_id.filter(|_| content.promised_to.is_none())
+}
+
 fn new_id(env: &Env) -> String {
     // Zero is a valid id, but easily mistaken for "none" in logs.
     env.random.next_u64().max(1).to_string()
 }
 
-fn parse(bytes: &[u8]) -> Result<Content, String> {
-    let content: Content = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
-    if content.version != 1 {
-        return Err(format!(
-            "version {} is newer than this binary",
-            content.version
-        ));
+fn parse(bytes: &[u8]) -> serde_json::Result<Content> {
+    serde_json::from_slice(bytes)
+}
+
+/// Reads the identity at `path` with `read`, and verifies its checksum if it has one.
+fn load(
+    env: &Env,
+    path: &Path,
+    read: impl Fn(&Path) -> io::Result<Vec<u8>>,
+) -> Result<Content, Error> {
+    let bytes = read(path).map_err(disk("read", path))?;
+    if let Some(version) = newer_json_version(&bytes, VERSION) {
+        let path = path.to_owned();
+        return Err(Error::Version { path, version });
+    }
+    let content = parse(&bytes).map_err(|error| malformed(path, error))?;
+    parse_raft_id(&content, path)?;
+
+    let checksum_path = path.with_extension(CHECKSUM);
+    if env.disk.exists(&checksum_path) {
+        let stored = read(&checksum_path).map_err(disk("read", &checksum_path))?;
+        if stored.trim_ascii() != checksum(&content).as_bytes() {
+            let reason = format!("it does not match {}", checksum_path.display());
+            return Err(malformed(path, reason));
+        }
     }
     Ok(content)
 }
 
-fn save(env: &Env, path: &Path, content: &Content) -> Result<(), Error> {
+fn parse_raft_id(content: &Content, path: &Path) -> Result<RaftId, Error> {
+    let text = &content.raft_id;
+    text.parse()
+        .map_err(|_| malformed(path, format!("raft_id {text:?} is not a number")))
+}
+
+fn encode(content: &Content) -> Vec<u8> {
     let mut text = serde_json::to_vec_pretty(content).expect("text and ids always encode");
     text.push(b'\n');
-    write_atomic(&*env.disk, path, &text).map_err(disk("write", path))
+    text
+}
+
+fn checksum(content: &Content) -> String {
+    format!("{:08x}", crc32c::crc32c(&encode(content)))
+}
+
+fn save(env: &Env, path: &Path, content: &Content) -> Result<(), Error> {
+    // The old checksum goes first, so that no crash leaves it beside the new identity.
+    let checksum_path = path.with_extension(CHECKSUM);
+    if env.disk.exists(&checksum_path) {
+        let directory = path.parent().unwrap_or(path);
+        let removed = env.disk.remove_file(&checksum_path);
+        removed
+            .and_then(|()| env.disk.sync_dir(directory))
+            .map_err(disk("remove", &checksum_path))?;
+    }
+
+    write_atomic(&*env.disk, path, &encode(content)).map_err(disk("write", path))?;
+    save_checksum(env, path, content);
+    Ok(())
+}
+
+/// Writes the checksum of a server that belongs to a cluster. A full disk must not keep that server from starting, so
+/// after an error the next start tries again.
+fn save_checksum(env: &Env, path: &Path, content: &Content) {
+    if content.cluster_id.is_none() || content.promised_to.is_some() {
+        return;
+    }
+
+    let path = path.with_extension(CHECKSUM);
+    let text = format!("{}\n", checksum(content));
+    if let Err(error) = write_atomic(&*env.disk, &path, text.as_bytes()) {
+        tracing::warn!(target: "raft", "cannot write {}: {error}", path.display());
+    }
+}
+
+fn malformed(path: &Path, reason: impl ToString) -> Error {
+    Error::Malformed {
+        path: path.to_owned(),
+        reason: reason.to_string(),
+    }
 }
 
 fn disk(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {

@@ -11,8 +11,8 @@
 //!
 //! After a crash, some sectors of the last batch may be missing. The batch was not acknowledged, so the log is cut off
 //! at its first invalid record; valid records before it are kept. Batch numbers distinguish such a torn write from
-//! damage (`log/replay.rs`). A crash never shortens a segment, so a short one is damaged too. Damage is an error that
-//! names the file.
+//! damage (`log/replay.rs`). A crash never shortens a segment, so a short one is damaged too. A flag in the header of a
+//! complete segment shows that the next one must exist. Damage is an error that names the file.
 //!
 //! A failed sync is final: every later call fails, because the kernel may have dropped the data that it could not
 //! write, and a second sync would then succeed all the same. A failed write is final too, except in a shortage of
@@ -21,7 +21,7 @@
 
 use std::io;
 use std::ops::{Bound, RangeBounds, RangeInclusive};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -51,6 +51,7 @@ mod segment;
 mod shared;
 mod space;
 mod spares;
+mod verify;
 mod writer;
 
 pub(super) use changes::LogCursor;
@@ -156,11 +157,23 @@ impl Drop for Handle {
     }
 }
 
-impl LogStore {
-    /// Opens the log in `folder` and creates it if there is none.
-    ///
-    /// Reads all segments. Blocks. On a disk without threads, it must be called within a tokio runtime.
-    pub fn open(disk: Arc<dyn Disk>, folder: &Path, options: Options) -> Result<Self, Error> {
+/// A log that has been read and verified, and is not written to yet.
+pub(crate) struct FoundLog {
+    disk: Arc<dyn Disk>,
+    folder: PathBuf,
+    options: Options,
+    index: Index,
+    /// `None` if there is no segment.
+    end: Option<LogEnd>,
+}
+
+impl FoundLog {
+    /// Reads all segments in `folder`, and changes none. Blocks.
+    pub(crate) fn read(
+        disk: Arc<dyn Disk>,
+        folder: &Path,
+        options: Options,
+    ) -> Result<Self, Error> {
         let options = Options {
             segment_bytes: options.segment_bytes.clamp(1024, 1024 * 1024 * 1024),
             ..options
@@ -169,25 +182,60 @@ impl LogStore {
             path: folder.to_owned(),
             source,
         })?;
+
         let mut found = replay::read(&*disk, folder, options.cache_bytes)?;
         let end = found.as_mut().map(LogEnd::of);
         let index = found.map_or_else(
             || Index::new(segment::LogState::default(), options.cache_bytes),
             |found| found.index,
         );
+        Ok(Self {
+            disk,
+            folder: folder.to_owned(),
+            options,
+            index,
+            end,
+        })
+    }
+
+    /// Whether there is a segment.
+    pub(crate) fn exists(&self) -> bool {
+        self.end.is_some()
+    }
+
+    pub(crate) fn has_vote_or_entries(&self) -> bool {
+        let state = self.index.state();
+        state.vote.is_some() || state.last.is_some()
+    }
+
+    /// The last purged entry.
+    pub(crate) fn purged(&self) -> Option<LogId> {
+        self.index.state().purged
+    }
+
+    /// Starts the writer. On a disk without threads, it must be called within a tokio runtime.
+    pub(crate) fn start(self) -> Result<LogStore, Error> {
+        let Self {
+            disk,
+            folder,
+            options,
+            index,
+            end,
+        } = self;
         let spares = Spares::find(
             disk.clone(),
-            folder,
+            &folder,
             options.segment_bytes,
             options.spare_segments,
         )
         .map_err(|source| Error::ListFolder {
-            path: folder.to_owned(),
+            path: folder.clone(),
             source,
         })?;
+
         let shared = Arc::new(Shared::new(index, spares));
         let threaded = disk.wants_threads();
-        let writer = Writer::start(shared.clone(), disk, folder.to_owned(), options, end)?;
+        let writer = Writer::start(shared.clone(), disk, folder, options, end)?;
         let thread = if threaded {
             let thread = std::thread::Builder::new().name("wal".to_owned());
             let handle = thread
@@ -198,12 +246,30 @@ impl LogStore {
             tokio::spawn(writer.run());
             None
         };
-        Ok(Self {
+        Ok(LogStore {
             handle: Arc::new(Handle {
                 shared,
                 thread: Mutex::new(thread),
             }),
         })
+    }
+}
+
+/// Deletes the spare files of the log in a `raft/` directory that is not open. They only reserve space.
+///
+/// # Errors
+/// A file operation failed.
+pub fn remove_spares(disk: Arc<dyn Disk>, raft_directory: &Path) -> io::Result<()> {
+    let folder = raft_directory.join(crate::storage::LOG);
+    Spares::find(disk, &folder, 0, 0).map(drop)
+}
+
+impl LogStore {
+    /// Opens the log in `folder` and creates it if there is none.
+    ///
+    /// Reads all segments. Blocks. On a disk without threads, it must be called within a tokio runtime.
+    pub fn open(disk: Arc<dyn Disk>, folder: &Path, options: Options) -> Result<Self, Error> {
+        FoundLog::read(disk, folder, options)?.start()
     }
 
     /// A reader of this log.

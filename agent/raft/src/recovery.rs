@@ -211,6 +211,11 @@ pub fn write_peers(
     Ok(path)
 }
 
+/// Whether `directory` has a `peers.json`.
+pub(super) fn is_requested(env: &Env, directory: &Path) -> bool {
+    env.disk.exists(&directory.join(FILE))
+}
+
 /// The servers that a file of [`write_peers`] gives up. Empty without such a file.
 pub fn given_up_servers(env: &Env, directory: &Path) -> Vec<LostServer> {
     let read = || {

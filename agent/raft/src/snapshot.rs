@@ -20,8 +20,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use arc_swap::ArcSwapOption;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
 
 use super::codec::{self, WireLogId, WireStoredMembership};
 use super::log::Spares;
@@ -89,7 +89,7 @@ impl Meta {
 
 /// The name of a snapshot. The newest snapshot has the latest last entry; at the same entry, the one saved last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Name {
+pub(crate) struct Name {
     term: u64,
     index: u64,
     sequence: u64,
@@ -129,8 +129,10 @@ struct Inner {
     next_sequence: AtomicU64,
     /// Size of the newest snapshot opened or saved.
     latest_bytes: AtomicU64,
-    /// Why a snapshot could not be read since the last one was saved.
-    read_error: Arc<ArcSwapOption<String>>,
+    /// Notified when the sections of a snapshot cannot be read.
+    read_failure: Arc<Notify>,
+    /// The newest snapshot that was found or saved, even if its file has since disappeared.
+    newest: Mutex<Option<Name>>,
     /// Files that are removed when a snapshot lacks room.
     removable: OnceLock<Arc<Spares>>,
     /// Held while files are renamed or removed, so that two saves do not remove each other's files.
@@ -162,7 +164,8 @@ impl SnapshotStore {
             keep: keep.max(1),
             next_sequence: AtomicU64::new(1),
             latest_bytes: AtomicU64::new(0),
-            read_error: Arc::default(),
+            read_failure: Arc::default(),
+            newest: Mutex::default(),
             removable: OnceLock::new(),
             names: Mutex::new(()),
         };
@@ -171,7 +174,9 @@ impl SnapshotStore {
                 inner.remove(&inner.folder.join(name))?;
             }
         }
-        let last = inner.snapshots()?.iter().map(|name| name.sequence).max();
+        let snapshots = inner.snapshots()?;
+        *inner.lock_newest() = snapshots.last().copied();
+        let last = snapshots.iter().map(|name| name.sequence).max();
         inner.next_sequence.store(
             last.map_or(1, |last| last.saturating_add(1)),
             Ordering::Relaxed,
@@ -239,9 +244,28 @@ impl SnapshotStore {
         self.inner.latest_bytes.load(Ordering::Relaxed)
     }
 
-    /// Why the sections of a snapshot could not be read, if that has happened since the last call and the last save.
-    pub(crate) fn take_read_error(&self) -> Option<Arc<String>> {
-        self.inner.read_error.swap(None)
+    /// Waits until the sections of a snapshot could not be read. Cancel safe.
+    pub(crate) async fn read_failure(&self) {
+        self.inner.read_failure.notified().await;
+    }
+
+    /// The name of the newest snapshot. It changes with each snapshot that is saved at the last applied entry.
+    pub(crate) fn newest_name(&self) -> Option<Name> {
+        *self.inner.lock_newest()
+    }
+
+    /// Opens the newest snapshot so that it is read from the medium. Unlike [`Self::latest`], it fails if that file is
+    /// missing, and the reader's errors do not end [`Self::read_failure`].
+    pub(crate) fn reopen_newest(&self) -> Result<Option<SnapshotFile>, Error> {
+        let (path, file) = {
+            let _names = self.inner.lock_names();
+            match self.newest_name() {
+                Some(newest) => self.inner.open_file(newest)?,
+                None => return Ok(None),
+            }
+        };
+        file.evict_cache();
+        SnapshotFile::new(path, file).map(Some)
     }
 
     /// Whether file operations should run on threads of their own.
@@ -275,7 +299,7 @@ impl SnapshotStore {
                 meta: Arc::new(meta),
                 body_start,
                 len,
-                read_error: self.inner.read_error.clone(),
+                read_failure: self.inner.read_failure.clone(),
             })
         })
     }
@@ -285,6 +309,10 @@ impl Inner {
     fn lock_names(&self) -> std::sync::MutexGuard<'_, ()> {
         // Guards no data, so a panic leaves nothing half done.
         self.names.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn lock_newest(&self) -> std::sync::MutexGuard<'_, Option<Name>> {
+        self.newest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn list(&self) -> Result<Vec<std::ffi::OsString>, Error> {
@@ -356,7 +384,7 @@ pub struct SnapshotFile {
     body_start: u64,
     len: u64,
     /// That of its store.
-    read_error: Arc<ArcSwapOption<String>>,
+    read_failure: Arc<Notify>,
 }
 
 impl std::fmt::Debug for SnapshotFile {
@@ -381,7 +409,7 @@ impl SnapshotFile {
             meta: Arc::new(meta),
             body_start,
             len,
-            read_error: Arc::default(),
+            read_failure: Arc::default(),
         })
     }
 

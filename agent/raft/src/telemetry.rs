@@ -11,6 +11,7 @@ use super::types::Vote;
 use super::{RaftId, TypeConfig};
 use agent_env::Clock;
 use agent_metrics::{Counter, Metrics, Timer};
+use agent_types::repair::RepairKind;
 
 /// Records the events of one server.
 pub(super) struct Telemetry {
@@ -40,8 +41,17 @@ struct Roles {
     counted_without_quorum: Option<Instant>,
 }
 
+fn repairs(metrics: &Metrics, kind: RepairKind) -> Counter {
+    metrics.counter("raft.repairs", &[("kind", kind.name())])
+}
+
 impl Telemetry {
     pub(super) fn new(metrics: Arc<Metrics>, clock: Arc<dyn Clock>) -> Arc<Self> {
+        // Prometheus notices the first repair only if the counter was 0 before.
+        for kind in RepairKind::ALL {
+            repairs(&metrics, kind);
+        }
+
         Arc::new(Self {
             proposals: metrics.counter("raft.apply", &[]),
             commit_time: metrics.recent_timer("raft.commitTime", &[]),
@@ -54,6 +64,10 @@ impl Telemetry {
             metrics,
             clock,
         })
+    }
+
+    pub(super) fn record_repair(&self, kind: RepairKind) {
+        repairs(&self.metrics, kind).count();
     }
 
     /// Records a batch of proposals that are committed and applied.

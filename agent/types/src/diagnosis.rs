@@ -37,6 +37,8 @@ pub enum Kind {
     Shortage,
     /// The disk of this agent does not respond.
     DiskStalled,
+    /// The Raft data of a server is damaged, and has not been repaired.
+    DamagedData,
     /// A part of this agent makes no progress, although its disk responds.
     Stuck,
     /// Two servers have committed different entries.
@@ -106,6 +108,7 @@ impl Kind {
             Self::NoServers
             | Self::NoLeader
             | Self::QuorumLost
+            | Self::DamagedData
             | Self::DivergedHistory
             | Self::StateMismatch
             | Self::ServerDown

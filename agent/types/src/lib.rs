@@ -21,6 +21,7 @@ pub mod pem;
 pub mod percent;
 pub mod readiness;
 pub mod remote_exec;
+pub mod repair;
 mod reported_errors;
 mod secret;
 pub mod size;

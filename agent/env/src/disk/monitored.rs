@@ -226,6 +226,10 @@ impl File for MonitoredFile {
     fn len(&self) -> io::Result<u64> {
         self.record("lookup", || self.file.len())
     }
+
+    fn evict_cache(&self) {
+        self.file.evict_cache();
+    }
 }
 
 #[cfg(test)]

@@ -21,6 +21,8 @@ pub(super) struct Content {
     durable_len: u64,
     /// Pages that may differ between the two.
     dirty: BTreeSet<u64>,
+    /// Offset of a byte that the medium cannot read.
+    pub(super) unreadable: Option<u64>,
 }
 
 impl Content {
@@ -35,8 +37,13 @@ impl Content {
             live_len: self.live_len,
             durable: self.live.clone(),
             durable_len: self.live_len,
-            dirty: BTreeSet::new(),
+            ..Self::default()
         }
+    }
+
+    pub(super) fn has_unreadable_byte(&self, offset: u64, len: usize) -> bool {
+        let range = offset..offset + len as u64;
+        self.unreadable.is_some_and(|at| range.contains(&at))
     }
 
     #[cfg(test)]
@@ -63,6 +70,10 @@ impl Content {
     }
 
     pub(super) fn write(&mut self, data: &[u8], offset: u64) {
+        if self.has_unreadable_byte(offset, data.len()) {
+            self.unreadable = None;
+        }
+
         let mut done = 0;
         while done < data.len() {
             let (page, at, count) = locate(offset + done as u64, data.len() - done);

@@ -14,6 +14,9 @@ use openraft::{ChangeMembers, RaftNetworkFactory, RaftNetworkV2};
 use tokio::time::{sleep, timeout};
 
 use super::*;
+use crate::epochs::store::EpochStore;
+use crate::log::LogStore;
+use crate::snapshot::SnapshotStore;
 use crate::state_machine::{Content, Received, Snapshot};
 use crate::types::{Entry, LogId, SnapshotMeta, Vote};
 use agent_env::MemoryDisk;

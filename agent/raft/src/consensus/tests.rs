@@ -167,3 +167,22 @@ async fn only_the_first_heartbeat_of_a_leader_changes_the_roles() {
     }
     consensus.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn damage_is_repaired_after_a_day_without_a_request() {
+    const HOUR: Duration = Duration::from_secs(3600);
+    let disk = Arc::new(MemoryDisk::new());
+    let consensus = start(disk.clone(), Options::with_multiplier(5)).await;
+    let identity = Path::new("/raft/identity.json");
+    let intact = disk.read(identity).unwrap();
+    agent_env::write_atomic(&*disk, identity, b"{").unwrap();
+
+    let mut repairs = consensus.watch_repairs();
+    for (wait, is_repaired) in [(23 * HOUR, false), (HOUR, true)] {
+        tokio::time::advance(wait).await;
+        let repair = tokio::time::timeout(Duration::from_secs(60), repairs.changed());
+        assert_eq!(repair.await.is_ok(), is_repaired);
+    }
+    assert_eq!(disk.read(identity).unwrap(), intact);
+    consensus.shutdown().await;
+}

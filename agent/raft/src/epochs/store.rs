@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::Epochs;
 use crate::admission::Knowledge;
 use crate::blocking::run_blocking;
+use crate::damage::{is_data_loss, newer_json_version, read_uncached};
 use crate::types::LogId;
 use agent_env::{Disk, write_atomic};
 
@@ -30,6 +31,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 struct Content {
     version: u32,
     epochs: Epochs,
+    /// CRC32C of `epochs` as compact JSON. Releases up to 0.6.0 ignore and omit it.
+    checksum: Option<u32>,
 }
 
 /// The file cannot be read.
@@ -40,6 +43,19 @@ struct Content {
 pub struct Error {
     path: PathBuf,
     source: io::Error,
+}
+
+impl Error {
+    /// Whether the file no longer has what was written to it. A file of a newer release is not damaged.
+    pub(crate) fn is_damage(&self) -> bool {
+        self.source.kind() == io::ErrorKind::InvalidData || is_data_loss(&self.source)
+    }
+}
+
+impl From<Error> for io::Error {
+    fn from(error: Error) -> Self {
+        Self::new(error.source.kind(), error)
+    }
 }
 
 /// The epochs of this server, and the rest of its [`Knowledge`], which is not saved.
@@ -59,12 +75,14 @@ impl EpochStore {
         has_raft_data: bool,
     ) -> Result<Self, Error> {
         let path = folder.join(FILE);
-        let epochs = match has_raft_data && disk.exists(&path) {
-            true => read(&*disk, &path).map_err(|source| Error {
+        let epochs = if has_raft_data && disk.exists(&path) {
+            let read = disk.read(&path).and_then(|bytes| decode(&bytes));
+            read.map_err(|source| Error {
                 path: path.clone(),
                 source,
-            })?,
-            false => Epochs::default(),
+            })?
+        } else {
+            Epochs::default()
         };
         Ok(Self {
             disk,
@@ -113,11 +131,26 @@ impl EpochStore {
         });
     }
 
+    /// Checks that a restart could read the file. A start does not need it, so it may be missing. Blocks.
+    pub(crate) fn verify(&self) -> Result<(), Error> {
+        if !self.disk.exists(&self.path) {
+            return Ok(());
+        }
+
+        let read = read_uncached(&*self.disk, &self.path).and_then(|bytes| decode(&bytes));
+        read.map(drop).map_err(|source| Error {
+            path: self.path.clone(),
+            source,
+        })
+    }
+
     /// Writes the file.
     pub(crate) fn save(&self) -> io::Result<()> {
+        let epochs = self.read(Epochs::clone);
         let content = Content {
             version: VERSION,
-            epochs: self.read(Epochs::clone),
+            checksum: Some(checksum(&epochs)?),
+            epochs,
         };
         write_atomic(&*self.disk, &self.path, &serde_json::to_vec(&content)?)
     }
@@ -149,12 +182,21 @@ impl EpochStore {
     }
 }
 
-fn read(disk: &dyn Disk, path: &Path) -> io::Result<Epochs> {
-    let content: Content = serde_json::from_slice(&disk.read(path)?)?;
-    match content.version {
-        VERSION => Ok(content.epochs),
-        other => Err(io::Error::other(format!(
-            "version {other} is newer than this binary"
-        ))),
+fn checksum(epochs: &Epochs) -> io::Result<u32> {
+    Ok(crc32c::crc32c(&serde_json::to_vec(epochs)?))
+}
+
+fn decode(bytes: &[u8]) -> io::Result<Epochs> {
+    if let Some(version) = newer_json_version(bytes, VERSION) {
+        let text = format!("version {version} is newer than this binary");
+        return Err(io::Error::other(text));
     }
+
+    let content: Content = serde_json::from_slice(bytes)
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+    let actual = checksum(&content.epochs)?;
+    if content.checksum.is_some_and(|stored| stored != actual) {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "wrong checksum"));
+    }
+    Ok(content.epochs)
 }

@@ -221,12 +221,7 @@ impl SegmentAllocator {
             source,
         })?;
         self.disk.rename(&temporary, &path).map_err(failed)?;
-        Ok(Segment {
-            path,
-            file,
-            nonce: header.nonce,
-            number: header.number,
-        })
+        Ok(Segment::new(path, file, header.nonce, header.number))
     }
 
     /// Keeps the file of a purged segment as a spare one, or removes it. After an error, it is unchanged.
@@ -238,6 +233,10 @@ impl SegmentAllocator {
             path: segment.path.clone(),
             source,
         };
+        if !self.disk.exists(&segment.path) {
+            return self.discard(segment);
+        }
+
         let len = segment.file.len().map_err(failed)?;
         // A preparation that waits for room gets this file's.
         let is_wanted = self.preparing.is_some() && self.space.is_lacking();
@@ -250,6 +249,15 @@ impl SegmentAllocator {
                 Err(error) => return Err(failed(error)),
             }
         } else {
+            remove(&*self.disk, &segment.path)?;
+        }
+        self.has_unsynced_name = true;
+        Ok(())
+    }
+
+    /// As [`SegmentAllocator::recycle`], for a file that must not be reused, and may be missing.
+    pub(super) fn discard(&mut self, segment: &Segment) -> Result<(), Error> {
+        if self.disk.exists(&segment.path) {
             remove(&*self.disk, &segment.path)?;
         }
         self.has_unsynced_name = true;

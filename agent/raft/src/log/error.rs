@@ -3,6 +3,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::codec;
+use crate::damage::is_data_loss;
 
 /// Error of the log. Every error is fatal for a server: it must stop, not retry.
 ///
@@ -95,9 +96,19 @@ pub enum Error {
         /// What is wrong.
         reason: String,
     },
-    /// The last segment was cut short, and not by an interrupted write. Nothing was changed.
+    /// A record has its checksum, so it is not damaged, but it cannot be decoded. Nothing was changed.
+    #[error("corrupt log: {} at offset {offset}: valid checksum, but {source}", .path.display())]
+    Undecodable {
+        /// The segment's file.
+        path: PathBuf,
+        /// Offset in the file.
+        offset: u64,
+        /// What is wrong.
+        source: codec::Error,
+    },
+    /// A segment was cut short, and not by an interrupted write. Nothing was changed.
     #[error(
-        "corrupt log: {} has only {len} of its {expected} bytes and may lack acknowledged writes; if the other servers have a quorum, run `agent operator raft set-aside -data-dir=DIR` with this server's data directory, and start it again without -bootstrap; for a cluster's only server, see docs/operate/troubleshooting.md",
+        "corrupt log: {} has only {len} of its {expected} bytes and may lack acknowledged writes",
         .path.display()
     )]
     Shortened {
@@ -166,8 +177,23 @@ impl Error {
         }
     }
 
-    pub(super) fn undecodable(path: &Path, offset: u64, error: &codec::Error) -> Self {
-        Self::corrupt(path, offset, format!("valid checksum, but {error}"))
+    pub(super) fn undecodable(path: &Path, offset: u64, source: codec::Error) -> Self {
+        Self::Undecodable {
+            path: path.to_owned(),
+            offset,
+            source,
+        }
+    }
+
+    /// Whether a file no longer has what was written to it. Data of a newer release is not damaged.
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            Self::Corrupt { .. } | Self::Shortened { .. } | Self::MissingSegment { .. } => true,
+            Self::ListFolder { source, .. }
+            | Self::OpenSegment { source, .. }
+            | Self::ReadSegment { source, .. } => is_data_loss(source),
+            _ => false,
+        }
     }
 
     fn kind(&self) -> io::ErrorKind {
@@ -183,6 +209,7 @@ impl Error {
             | Self::RemoveSegment { source, .. }
             | Self::StartWriter { source } => source.kind(),
             Self::Corrupt { .. }
+            | Self::Undecodable { .. }
             | Self::Shortened { .. }
             | Self::MissingSegment { .. }
             | Self::Version { .. } => io::ErrorKind::InvalidData,

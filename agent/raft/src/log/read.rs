@@ -87,7 +87,7 @@ fn fetch_span(
         let entry = match Record::decode(&header, body) {
             Ok(Record::Entry(entry)) => entry,
             Ok(_) => return Err(bad("not an entry")),
-            Err(error) => return Err(Error::undecodable(&segment.path, offset, &error)),
+            Err(error) => return Err(Error::undecodable(&segment.path, offset, error)),
         };
         let expected = WireLogId {
             term: location.term,

@@ -59,18 +59,18 @@ pub(super) fn read(
     replay.finish(folder).map(Some)
 }
 
-fn open(disk: &dyn Disk, folder: &Path, number: u32) -> Result<(Segment, Header), Error> {
+/// Opens a segment, and verifies its header.
+pub(super) fn open(
+    disk: &dyn Disk,
+    folder: &Path,
+    number: u32,
+) -> Result<(Segment, Header), Error> {
     let path = segment::path(folder, number);
     let file = disk.open(&path).map_err(|source| Error::OpenSegment {
         path: path.clone(),
         source,
     })?;
-    let mut segment = Segment {
-        path,
-        file,
-        nonce: 0,
-        number,
-    };
+    let mut segment = Segment::new(path, file, 0, number);
     let mut bytes = vec![0; HEADER_BYTES as usize];
     let read = segment.read(&mut bytes, 0)?;
     let header = Header::decode(&bytes[..read], &segment.path)?;
@@ -134,7 +134,15 @@ impl Replay {
     }
 
     fn finish(mut self, folder: &Path) -> Result<RecoveredLog, Error> {
-        self.check_length()?;
+        if self.header.has_successor {
+            return Err(Error::MissingSegment {
+                path: segment::path(folder, self.header.number + 1),
+            });
+        }
+
+        // The remaining records cannot show that the last segment was cut short. The end of an earlier segment is in the
+        // header of the next one.
+        self.current.check_length(&self.header)?;
         let (end, max_index) = self.replay_current()?;
         let batch = self.check_tail(&end)?;
         self.segments.push_back(SegmentUse {
@@ -172,7 +180,7 @@ impl Replay {
                 break;
             }
             let offset = end.offset;
-            let bad = |e| Error::undecodable(&segment.path, offset, &e);
+            let bad = |e| Error::undecodable(&segment.path, offset, e);
             let record = Record::decode(&header, body).map_err(bad)?;
             let mut location = EntryLocation {
                 term: 0,
@@ -193,21 +201,8 @@ impl Replay {
                 complete: header.last_of_batch,
             };
         }
+        segment.set_durable_end(end.offset);
         Ok((end, max_index))
-    }
-
-    /// Checks that the last segment was not cut short. Its remaining records cannot show that, whereas the end of an
-    /// earlier segment is in the header of the next one.
-    fn check_length(&self) -> Result<(), Error> {
-        let len = self.current.len()?;
-        if self.header.has_full_length && len < self.header.limit {
-            return Err(Error::Shortened {
-                path: self.current.path.clone(),
-                len,
-                expected: self.header.limit,
-            });
-        }
-        Ok(())
     }
 
     /// Distinguishes a torn write from damage, and returns the highest batch number in use.

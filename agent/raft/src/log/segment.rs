@@ -7,6 +7,7 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +33,9 @@ const FLAGS_OFFSET: usize = 10;
 
 /// The flag for [`Header::has_full_length`].
 const FULL_LENGTH: u8 = 1;
+
+/// The flag for [`Header::has_successor`].
+const SUCCESSOR: u8 = 2;
 
 /// State of the log after some record, apart from the entries.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -83,6 +87,8 @@ pub(super) struct Header {
     /// Whether the file had at least `limit` bytes before this header was durable, so that no crash can leave it
     /// shorter. Releases up to 0.6.0 let the file grow on a file system that cannot reserve space.
     pub(super) has_full_length: bool,
+    /// Whether the next segment is known to exist, so that its loss can be noticed. Releases up to 0.6.0 never set this.
+    pub(super) has_successor: bool,
     /// Where the previous segment ended; `None` in the first one.
     pub(super) previous: Option<Previous>,
     /// State of the log before this segment.
@@ -118,6 +124,7 @@ impl Header {
             number,
             limit,
             has_full_length,
+            has_successor,
             previous,
             state,
         } = self;
@@ -136,7 +143,10 @@ impl Header {
         bytes.extend_from_slice(&u16::from(VERSION).to_le_bytes());
         bytes.resize(PREFIX_BYTES, 0);
         if *has_full_length {
-            bytes[FLAGS_OFFSET] = FULL_LENGTH;
+            bytes[FLAGS_OFFSET] |= FULL_LENGTH;
+        }
+        if *has_successor {
+            bytes[FLAGS_OFFSET] |= SUCCESSOR;
         }
         bytes = postcard::to_extend(&wire, bytes).expect("plain data always has a postcard form");
         let body =
@@ -156,7 +166,7 @@ impl Header {
             return Err(bad("not a log segment"));
         }
         let version = u16::from_le_bytes([prefix[8], prefix[9]]);
-        if version != u16::from(VERSION) {
+        if version > u16::from(VERSION) {
             return Err(Error::Version {
                 path: path.to_owned(),
                 found: version,
@@ -179,6 +189,7 @@ impl Header {
             number: wire.number,
             limit: wire.limit,
             has_full_length: prefix[FLAGS_OFFSET] & FULL_LENGTH != 0,
+            has_successor: prefix[FLAGS_OFFSET] & SUCCESSOR != 0,
             previous: wire.previous,
             state: LogState {
                 vote: wire.vote.map(Vote::from),
@@ -221,9 +232,42 @@ pub(super) struct Segment {
     pub(super) file: Arc<dyn File>,
     pub(super) nonce: u64,
     pub(super) number: u32,
+    /// Offset after the last synced record.
+    durable_end: AtomicU64,
 }
 
 impl Segment {
+    pub(super) fn new(path: PathBuf, file: Arc<dyn File>, nonce: u64, number: u32) -> Self {
+        Self {
+            path,
+            file,
+            nonce,
+            number,
+            durable_end: AtomicU64::new(HEADER_BYTES),
+        }
+    }
+
+    pub(super) fn durable_end(&self) -> u64 {
+        self.durable_end.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_durable_end(&self, offset: u64) {
+        self.durable_end.store(offset, Ordering::Release);
+    }
+
+    /// Checks that the file was not cut short. `header` is its own.
+    pub(super) fn check_length(&self, header: &Header) -> Result<(), Error> {
+        let len = self.len()?;
+        if header.has_full_length && len < header.limit {
+            return Err(Error::Shortened {
+                path: self.path.clone(),
+                len,
+                expected: header.limit,
+            });
+        }
+        Ok(())
+    }
+
     /// Position of the record at `offset`.
     pub(super) fn position(&self, offset: u64) -> Position {
         Position {
@@ -243,9 +287,7 @@ impl Segment {
     }
 
     /// Sets [`Header::has_full_length`] in a segment of an earlier release, whose header is `header`.
-    ///
-    /// The header is one sector, so a crash leaves the old or the new one.
-    pub(super) fn upgrade(&self, header: &Header) -> Result<(), Error> {
+    pub(super) fn upgrade(&self, header: &mut Header) -> Result<(), Error> {
         if self.len()? < header.limit {
             tracing::warn!(
                 target: "raft",
@@ -260,11 +302,13 @@ impl Segment {
         })?;
         self.sync()?;
 
-        let upgraded = Header {
-            has_full_length: true,
-            ..header.clone()
-        };
-        self.write(&upgraded.encode(), 0)?;
+        header.has_full_length = true;
+        self.replace_header(header)
+    }
+
+    /// Writes the header again. It is one sector, so a crash leaves the old or the new one.
+    pub(super) fn replace_header(&self, header: &Header) -> Result<(), Error> {
+        self.write(&header.encode(), 0)?;
         self.sync()
     }
 
@@ -403,6 +447,7 @@ mod tests {
             number: 3,
             limit: 1 << 24,
             has_full_length: true,
+            has_successor: true,
             previous: Some(Previous {
                 end: 700,
                 batch: 12,

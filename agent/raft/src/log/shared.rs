@@ -1,6 +1,7 @@
 //! State shared by the log store, its readers and the writer.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, watch};
@@ -24,6 +25,8 @@ pub(super) struct Shared {
     queue: Mutex<Queue>,
     index: Mutex<Index>,
     files: Mutex<BTreeMap<u32, Arc<Segment>>>,
+    /// Highest number of a segment that is known to be damaged; 0 for none.
+    damaged: AtomicU32,
     metrics: Mutex<Metrics>,
     /// Wakes the writer.
     wake: Notify,
@@ -62,6 +65,7 @@ impl Shared {
             queue: Mutex::default(),
             index: Mutex::new(index),
             files: Mutex::default(),
+            damaged: AtomicU32::new(0),
             metrics: Mutex::default(),
             wake: Notify::new(),
             queue_space: Notify::new(),
@@ -255,6 +259,19 @@ impl Shared {
 
     pub(super) fn remove_file(&self, number: u32) {
         lock(&self.files).remove(&number);
+    }
+
+    pub(super) fn mark_damaged(&self, number: u32) {
+        self.damaged.fetch_max(number, Ordering::Relaxed);
+    }
+
+    /// Whether this segment is damaged, or precedes one that is.
+    pub(super) fn is_given_up(&self, number: u32) -> bool {
+        number <= self.damaged.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn file_numbers(&self) -> Vec<u32> {
+        lock(&self.files).keys().copied().collect()
     }
 
     /// Number and size in bytes of each file, oldest first.

@@ -65,8 +65,8 @@ pub(super) struct Writer {
     /// Segments before the current one, oldest first.
     older: VecDeque<SegmentUse>,
     current: SegmentUse,
-    /// Offset at which a new segment is started.
-    limit: u64,
+    /// Header of the current segment.
+    header: Header,
     /// Offset of the next record.
     end: u64,
     /// Number of the next batch.
@@ -132,7 +132,7 @@ impl Writer {
             allocator,
             older: segments,
             current,
-            limit: found.header.limit,
+            header: found.header,
             end: found.previous.end,
             batch: found.previous.batch + 1,
             segment_batches: 0,
@@ -149,8 +149,8 @@ impl Writer {
             // Records that a killed process wrote without a sync count from here on, so they must be durable before a
             // new segment refers to the end of this one.
             writer.current.segment.sync()?;
-            if !found.header.has_full_length {
-                writer.current.segment.upgrade(&found.header)?;
+            if !writer.header.has_full_length {
+                writer.current.segment.upgrade(&mut writer.header)?;
             }
             writer.work.push_back(QueueItem::Record(Record::Mark));
             writer.step()?;
@@ -182,12 +182,12 @@ impl Writer {
             if closing {
                 return self.close();
             }
-            if self.end > self.limit / 2 {
+            if self.end > self.header.limit / 2 {
                 let allocation = Allocation::after(self.segment_batches, self.segment_batch_bytes);
                 self.allocator.prepare(allocation);
             }
             // On a full disk, the rest of the segment is needed for the record of the purge that makes room.
-            if self.end > self.limit / 4 * 3 {
+            if self.end > self.header.limit / 4 * 3 {
                 self.allocator.wait_for_reservation();
             }
         }
@@ -242,10 +242,7 @@ impl Writer {
         let batch = match self.unwritten.take() {
             Some(unwritten) => unwritten,
             None => {
-                if let Some(QueueItem::Record(record)) = self.work.front()
-                    && self.end > HEADER_BYTES
-                    && self.end + record.len_bound() as u64 > self.limit
-                {
+                if self.is_segment_full() || self.shared.is_given_up(self.header.number) {
                     self.roll()?;
                 }
                 self.encode_batch()
@@ -267,6 +264,7 @@ impl Writer {
                 self.blocked = false;
             }
             self.end += bytes;
+            segment.set_durable_end(self.end);
             self.batch += 1;
             self.segment_batches += 1;
             self.segment_batch_bytes += bytes;
@@ -288,6 +286,14 @@ impl Writer {
         Ok(())
     }
 
+    /// Whether the next record needs a new segment.
+    fn is_segment_full(&self) -> bool {
+        let Some(QueueItem::Record(record)) = self.work.front() else {
+            return false;
+        };
+        self.end > HEADER_BYTES && self.end + record.len_bound() as u64 > self.header.limit
+    }
+
     /// Encodes as many records as fit into one write.
     fn encode_batch(&mut self) -> Batch {
         let mut batch = Batch::default();
@@ -299,7 +305,7 @@ impl Writer {
                 Some(QueueItem::Record(record)) => {
                     let len = self.buffer.len() + record.len_bound();
                     batch.records == 0
-                        || (len <= BATCH_BYTES && self.end + len as u64 <= self.limit)
+                        || (len <= BATCH_BYTES && self.end + len as u64 <= self.header.limit)
                 }
             };
             let Some(item) = self.work.pop_front_if(|_| fits) else {
@@ -357,6 +363,7 @@ impl Writer {
             number,
             limit: self.options.segment_bytes,
             has_full_length: true,
+            has_successor: false,
             previous: Some(Previous {
                 end: self.end,
                 batch: self.batch - 1,
@@ -369,8 +376,14 @@ impl Writer {
             max_index: None,
         };
         let full = std::mem::replace(&mut self.current, next);
+        let mut full_header = std::mem::replace(&mut self.header, header);
+        full_header.has_successor = true;
+        if let Err(error) = full.segment.replace_header(&full_header) {
+            // All records of that segment are synced, and the log is complete without the flag.
+            tracing::warn!(target: "raft", %error, "cannot mark a log segment as complete");
+        }
+
         self.older.push_back(full);
-        self.limit = header.limit;
         self.end = HEADER_BYTES;
         self.segment_batches = 0;
         self.segment_batch_bytes = 0;
@@ -395,7 +408,11 @@ impl Writer {
         let is_purged = |used: &&SegmentUse| used.max_index.is_none_or(|max| max <= purged.index);
         while let Some(oldest) = self.older.front().filter(is_purged) {
             self.shared.remove_file(oldest.segment.number);
-            self.allocator.recycle(&oldest.segment)?;
+            if self.shared.is_given_up(oldest.segment.number) {
+                self.allocator.discard(&oldest.segment)?;
+            } else {
+                self.allocator.recycle(&oldest.segment)?;
+            }
             // Closed first, which frees a descriptor for the sync.
             self.older.pop_front();
             self.allocator.sync_names()?;
@@ -441,6 +458,7 @@ impl LogEnd {
             number: 1,
             limit: options.segment_bytes.min(allocator::INLINE_FILL_BYTES),
             has_full_length: true,
+            has_successor: false,
             previous: None,
             state: LogState::default(),
         };

@@ -1,6 +1,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::damage::is_data_loss;
 use crate::shortage;
 use agent_env::Shortage;
 
@@ -102,6 +103,14 @@ pub enum Error {
         /// What is wrong.
         reason: String,
     },
+    /// The header has its checksum, so it is not damaged, but it cannot be decoded.
+    #[error("corrupt snapshot: {} at offset 0: snapshot header: valid checksum, but {source}", .path.display())]
+    Undecodable {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong.
+        source: postcard::Error,
+    },
     /// The snapshot was written by a newer program.
     #[error("snapshot {} has format version {found}, this binary supports {}", .path.display(), super::VERSION)]
     Version {
@@ -118,6 +127,17 @@ impl Error {
             path: path.to_owned(),
             offset,
             reason: reason.into(),
+        }
+    }
+
+    /// Whether a file no longer has what was written to it. Data of a newer release is not damaged.
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            Self::Corrupt { .. } => true,
+            Self::ListFolder { source, .. }
+            | Self::Open { source, .. }
+            | Self::Read { source, .. } => is_data_loss(source),
+            _ => false,
         }
     }
 
@@ -142,7 +162,9 @@ impl Error {
             | Self::Rename { source, .. }
             | Self::Remove { source, .. } => source.kind(),
             Self::SectionTooLong { .. } => io::ErrorKind::InvalidInput,
-            Self::Corrupt { .. } | Self::Version { .. } => io::ErrorKind::InvalidData,
+            Self::Corrupt { .. } | Self::Undecodable { .. } | Self::Version { .. } => {
+                io::ErrorKind::InvalidData
+            }
         }
     }
 }

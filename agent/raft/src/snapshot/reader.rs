@@ -1,5 +1,4 @@
 use std::path::Path;
-use std::sync::Arc;
 
 use super::{
     Error, MAGIC, Meta, PREFIX_BYTES, SECTION_BYTES_MAX, SECTION_PREFIX_BYTES, SnapshotFile,
@@ -98,9 +97,8 @@ impl Iterator for SnapshotReader {
         }
         let section = self.section();
         self.ended = !matches!(section, Ok(Some(_)));
-        if let Err(error) = &section {
-            let why = Arc::new(error.to_string());
-            self.snapshot.read_error.store(Some(why));
+        if section.is_err() {
+            self.snapshot.read_failure.notify_one();
         }
         section.transpose()
     }
@@ -120,7 +118,7 @@ pub(super) fn check(path: &Path, file: &dyn File) -> Result<(Meta, u64, u64), Er
         return Err(bad("not a snapshot"));
     }
     let version = u16::from_le_bytes([header[8], header[9]]);
-    if version != u16::from(VERSION) {
+    if version > u16::from(VERSION) {
         return Err(Error::Version {
             path: path.to_owned(),
             found: version,
@@ -137,8 +135,11 @@ pub(super) fn check(path: &Path, file: &dyn File) -> Result<(Meta, u64, u64), Er
     if header_checksum(&header) != expected {
         return Err(bad("wrong checksum"));
     }
-    let meta = postcard::from_bytes(&header[PREFIX_BYTES..])
-        .map_err(|error| bad(&format!("valid checksum, but {error}")))?;
+    let meta = postcard::from_bytes(&header[PREFIX_BYTES..]);
+    let meta = meta.map_err(|source| Error::Undecodable {
+        path: path.to_owned(),
+        source,
+    })?;
     Ok((meta, body_start, len))
 }
 

@@ -180,14 +180,15 @@ impl Staged {
         store.remove_old()?;
         let latest = &writer.store.inner.latest_bytes;
         latest.store(writer.written, Ordering::Relaxed);
-        store.read_error.store(None);
+        let mut newest = store.lock_newest();
+        *newest = (*newest).max(Some(writer.name));
         Ok(SnapshotFile {
             path: writer.path.clone(),
             file: writer.file.clone(),
             meta: Arc::new(writer.meta.clone()),
             body_start: writer.body_start,
             len: writer.written,
-            read_error: store.read_error.clone(),
+            read_failure: store.read_failure.clone(),
         })
     }
 }

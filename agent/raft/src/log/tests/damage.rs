@@ -146,7 +146,7 @@ fn every_cut_is_reported_or_loses_nothing() {
 }
 
 #[test]
-fn shortened_segment_is_reported_with_its_length_and_a_remedy() {
+fn shortened_segment_is_reported_with_its_length() {
     run(async {
         let Log { disk, .. } = closed_log().await;
         disk.open(&segment_path(3)).unwrap().set_len(600).unwrap();
@@ -154,7 +154,7 @@ fn shortened_segment_is_reported_with_its_length_and_a_remedy() {
         let message = error.to_string();
         let expected = "corrupt log: /data/raft/wal/0000000003.wal has only 600 of its 1024 bytes";
         assert!(message.starts_with(expected), "{message}");
-        assert!(message.contains("operator raft set-aside"), "{message}");
+        assert!(error.is_damage());
     });
 }
 

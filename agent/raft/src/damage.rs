@@ -1,0 +1,32 @@
+//! Tells damage from other errors of the disk.
+
+use std::io;
+use std::path::Path;
+
+use agent_env::Disk;
+
+/// Linux's error numbers for data that cannot be read back: `EIO`, and `EBADMSG` and `EUCLEAN`, with which file systems
+/// report a wrong checksum or structure.
+const MEDIUM_ERRORS: [i32; 3] = [5, 74, 117];
+
+/// Whether an error in opening or reading an existing file shows that its data is lost. A missing permission or a
+/// shortage does not.
+pub(crate) fn is_data_loss(error: &io::Error) -> bool {
+    let is_medium_error = error
+        .raw_os_error()
+        .is_some_and(|number| MEDIUM_ERRORS.contains(&number));
+    is_medium_error || error.kind() == io::ErrorKind::NotFound
+}
+
+/// Reads a small file from the medium, and not from the page cache.
+pub(crate) fn read_uncached(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
+    disk.open(path)?.evict_cache();
+    disk.read(path)
+}
+
+/// The field `version` of a JSON file, if it is above `supported`. The other fields of such a file are unknown.
+pub(crate) fn newer_json_version(bytes: &[u8], supported: u32) -> Option<u64> {
+    let content: serde_json::Value = serde_json::from_slice(bytes).ok()?;
+    let version = content.get("version")?.as_u64()?;
+    (version > u64::from(supported)).then_some(version)
+}

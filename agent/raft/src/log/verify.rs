@@ -1,0 +1,64 @@
+//! Rereads the files of an open log, and gives up those that are damaged.
+
+use std::path::Path;
+
+use super::error::Error;
+use super::record::Record;
+use super::segment::{HEADER_BYTES, Window};
+use super::shared::Urgency;
+use super::{LogReader, replay};
+use agent_env::Disk;
+
+impl LogReader {
+    /// The numbers of the segments, oldest first.
+    pub(crate) fn segments(&self) -> Vec<u32> {
+        self.shared.file_numbers()
+    }
+
+    /// Reads a segment from the medium, as a restart would find it in `directory`. Returns the number of bytes read.
+    /// Blocks.
+    pub(crate) fn verify_segment(
+        &self,
+        disk: &dyn Disk,
+        directory: &Path,
+        number: u32,
+    ) -> Result<u64, Error> {
+        let attempt = || {
+            let Some(segment) = self.shared.file(number) else {
+                return Ok(0);
+            };
+            segment.file.evict_cache();
+            let end = segment.durable_end();
+            verify_records(disk, directory, number, end).map(|()| end)
+        };
+
+        // The writer takes no lock when it recycles a segment or rewrites its header.
+        attempt().or_else(|_| attempt())
+    }
+
+    /// Makes the writer leave this segment. It and the earlier ones are deleted once their entries are purged, and are
+    /// not reused.
+    pub(crate) fn give_up_segment(&self, number: u32) {
+        self.shared.mark_damaged(number);
+        // A record wakes the writer. If the log has failed, the server stops anyway.
+        let _ = self
+            .shared
+            .submit(|_| Ok(vec![Record::Mark]), None, Urgency::Now);
+    }
+}
+
+/// Checks the header, the length, and all records before the offset `end`.
+fn verify_records(disk: &dyn Disk, directory: &Path, number: u32, end: u64) -> Result<(), Error> {
+    let (segment, header) = replay::open(disk, directory, number)?;
+    segment.check_length(&header)?;
+
+    let mut window = Window::new(&segment)?;
+    let mut offset = HEADER_BYTES;
+    while offset < end {
+        let Some((record, _)) = window.record(offset)? else {
+            return Err(Error::corrupt(&segment.path, offset, "no valid record"));
+        };
+        offset += record.record_len() as u64;
+    }
+    Ok(())
+}

@@ -1,0 +1,389 @@
+//! Scrubbing: a running server rereads its files, and replaces damaged ones from the state in its memory (safety rule 26).
+//!
+//! | damaged | replaced by |
+//! | --- | --- |
+//! | the newest snapshot | a new snapshot |
+//! | a log segment | a new segment, whose header has the vote, and a snapshot that lets the log be purged |
+//! | identity or epochs | the same file, written again |
+
+use std::collections::VecDeque;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::Raft;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::TypeConfig;
+use super::blocking::run_blocking;
+use super::epochs::store::EpochStore;
+use super::identity::Identity;
+use super::log::{DiskSpace, LogReader};
+use super::snapshot::{self, SnapshotReader, SnapshotStore};
+use super::state_machine::StateMachine;
+use super::storage::{LOG, SNAPSHOTS};
+use super::telemetry::Telemetry;
+use agent_env::{Env, Shortage};
+use agent_types::repair::{Repair, RepairKind};
+
+/// Time between two periodic passes. The start counts as one, because it reads every file.
+const INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Average speed of a periodic pass: a gigabyte takes about four minutes.
+const BYTES_PER_SECOND: u64 = 4 << 20;
+
+/// Size of the steps in which a snapshot is read. A log segment is read in one step.
+const STEP_BYTES: u64 = 4 << 20;
+
+/// Maximum number of repairs within [`INTERVAL`]. More damage means that the disk cannot be trusted with new files either.
+const REPAIRS_MAX: usize = 3;
+
+/// Interval at which a repair checks whether Raft has taken the snapshot, or purged the log.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The state of a server's files. Sent between servers, so append only.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FileState {
+    /// The last pass found no damage.
+    #[default]
+    Intact,
+    /// The last pass found this damage, and has repaired it.
+    Repaired(String),
+    /// This damage is being repaired, which needs disk space and a leader.
+    Repairing(String),
+    /// This damage is not repaired, because the disk keeps failing.
+    Failing(String),
+    /// The files could not be read to their end, for this reason.
+    Unchecked(String),
+}
+
+/// The requests for passes, and their results.
+pub(super) struct Scrub {
+    /// Number of requests so far.
+    requests: watch::Sender<u64>,
+    /// Number of requests that have been served, and the present state.
+    progress: watch::Sender<(u64, FileState)>,
+    last_repair: watch::Sender<Option<Repair>>,
+    telemetry: Arc<Telemetry>,
+}
+
+impl Scrub {
+    pub(super) fn new(telemetry: Arc<Telemetry>) -> Self {
+        Self {
+            requests: watch::Sender::default(),
+            progress: watch::Sender::default(),
+            last_repair: watch::Sender::default(),
+            telemetry,
+        }
+    }
+
+    /// Requests a pass at full speed, and waits for its end.
+    pub(super) async fn verify(&self) -> FileState {
+        let mut request = 0;
+        self.requests.send_modify(|requests| {
+            *requests += 1;
+            request = *requests;
+        });
+
+        // `self` has the sender, so this cannot fail.
+        let mut progress = self.progress.subscribe();
+        let _ = progress.wait_for(|(served, _)| *served >= request).await;
+        self.state()
+    }
+
+    pub(super) fn state(&self) -> FileState {
+        self.progress.borrow().1.clone()
+    }
+
+    pub(super) fn watch_repairs(&self) -> watch::Receiver<Option<Repair>> {
+        self.last_repair.subscribe()
+    }
+
+    pub(super) fn record(&self, repair: Repair) {
+        self.telemetry.record_repair(repair.kind);
+        self.last_repair.send_replace(Some(repair));
+    }
+}
+
+/// A file of the Raft data.
+#[derive(Debug, Clone, Copy)]
+enum DataFile {
+    Snapshot,
+    Segment(u32),
+    Identity,
+    Epochs,
+}
+
+/// The damaged files that a pass has found, each with its error.
+#[derive(Default)]
+struct Findings(Vec<(DataFile, String)>);
+
+impl Findings {
+    /// Notes the error of reading a file as damage. Returns an error that says nothing about the file.
+    fn add(&mut self, file: DataFile, error: io::Error) -> io::Result<()> {
+        if Shortage::of(&error).is_some() || error.kind() == io::ErrorKind::PermissionDenied {
+            return Err(error);
+        }
+        self.0.push((file, error.to_string()));
+        Ok(())
+    }
+
+    /// The first damage, and the number of further files.
+    fn summary(&self) -> Option<String> {
+        let ((_, first), others) = self.0.split_first()?;
+        Some(match others.len() {
+            0 => first.clone(),
+            count => format!("{first} (and {count} more)"),
+        })
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Pace {
+    Slow,
+    Full,
+}
+
+impl Pace {
+    async fn pause_after(self, bytes: u64) {
+        if self == Pace::Slow {
+            sleep(Duration::from_millis(bytes * 1000 / BYTES_PER_SECOND)).await;
+        }
+    }
+}
+
+/// The task that scrubs.
+pub(super) struct Scrubber {
+    pub(super) env: Env,
+    /// The `raft/` directory.
+    pub(super) directory: PathBuf,
+    pub(super) raft: Raft<TypeConfig, StateMachine>,
+    pub(super) log: LogReader,
+    pub(super) disk_space: watch::Receiver<DiskSpace>,
+    pub(super) snapshots: Arc<SnapshotStore>,
+    pub(super) identity: Arc<Identity>,
+    pub(super) epochs: Arc<EpochStore>,
+    pub(super) scrub: Arc<Scrub>,
+}
+
+impl Scrubber {
+    /// Runs until it is aborted.
+    pub(super) async fn run(self) {
+        let mut requests = self.scrub.requests.subscribe();
+        let mut served = 0;
+        let mut recent_repairs = VecDeque::new();
+        loop {
+            let is_failing = matches!(self.scrub.state(), FileState::Failing(_));
+            let periodic = async {
+                sleep(INTERVAL).await;
+                self.find_damage(Pace::Slow).await
+            };
+            let urgent = async {
+                tokio::select! {
+                    biased;
+                    _ = requests.wait_for(|requests| *requests > served) => {}
+                    // A follower that needs the snapshot would never catch up.
+                    () = self.snapshots.read_failure(), if !is_failing => {}
+                }
+            };
+            let found = tokio::select! {
+                biased;
+                () = urgent => None,
+                found = periodic => Some(found),
+            };
+            let found = match found {
+                Some(found) => found,
+                None => {
+                    served = *requests.borrow();
+                    self.find_damage(Pace::Full).await
+                }
+            };
+
+            recent_repairs.retain(|at: &Instant| at.elapsed() < INTERVAL);
+            let state = match found {
+                Ok(findings) => self.handle(findings, &mut recent_repairs).await,
+                Err(error) => {
+                    tracing::warn!(target: "raft", "cannot verify the Raft files: {error}");
+                    FileState::Unchecked(error.to_string())
+                }
+            };
+            self.scrub.progress.send_replace((served, state));
+        }
+    }
+
+    async fn find_damage(&self, pace: Pace) -> io::Result<Findings> {
+        let mut findings = Findings::default();
+
+        // The snapshot comes first, because a repair of the log depends on it.
+        if let Err(error) = self.verify_snapshot(pace).await {
+            findings.add(DataFile::Snapshot, error)?;
+        }
+
+        for number in self.log.segments() {
+            let (log, disk) = (self.log.clone(), self.env.disk.clone());
+            let directory = self.directory.join(LOG);
+            let verify = move || Ok(log.verify_segment(&*disk, &directory, number)?);
+            match self.blocking(verify).await {
+                Ok(bytes) => pace.pause_after(bytes).await,
+                Err(error) => findings.add(DataFile::Segment(number), error)?,
+            }
+        }
+
+        let identity = self.identity.clone();
+        if let Err(error) = self.blocking(move || Ok(identity.verify()?)).await {
+            findings.add(DataFile::Identity, error)?;
+        }
+        let epochs = self.epochs.clone();
+        if let Err(error) = self.blocking(move || Ok(epochs.verify()?)).await {
+            findings.add(DataFile::Epochs, error)?;
+        }
+        Ok(findings)
+    }
+
+    async fn verify_snapshot(&self, pace: Pace) -> io::Result<()> {
+        let snapshots = self.snapshots.clone();
+        let file = self.blocking(move || Ok(snapshots.reopen_newest()?));
+        let mut reader = file.await?.map(|file| file.read());
+        while let Some(unfinished) = reader {
+            reader = self.blocking(move || Ok(read_step(unfinished)?)).await?;
+            pace.pause_after(STEP_BYTES).await;
+        }
+        Ok(())
+    }
+
+    /// Repairs the damage, unless there have been too many repairs.
+    async fn handle(
+        &self,
+        findings: Findings,
+        recent_repairs: &mut VecDeque<Instant>,
+    ) -> FileState {
+        let Some(damage) = findings.summary() else {
+            return FileState::Intact;
+        };
+        if recent_repairs.len() >= REPAIRS_MAX {
+            tracing::error!(
+                target: "raft",
+                "the disk keeps damaging files, so they are no longer repaired; replace the disk: {damage}"
+            );
+            return FileState::Failing(damage);
+        }
+
+        recent_repairs.push_back(Instant::now());
+        let repairing = FileState::Repairing(damage.clone());
+        let progress = &self.scrub.progress;
+        progress.send_modify(|(_, state)| *state = repairing);
+        for (file, error) in findings.0 {
+            let noun = match file {
+                DataFile::Snapshot => "snapshot",
+                DataFile::Segment(_) => "log segment",
+                DataFile::Identity | DataFile::Epochs => "file",
+            };
+            tracing::error!(target: "raft", "replacing a {noun} that cannot be read; check the disk: {error}");
+
+            if let Err(error) = self.replace(file).await {
+                tracing::error!(target: "raft", "cannot replace the damaged {noun}: {error}");
+                return FileState::Failing(damage);
+            }
+        }
+
+        let kind = RepairKind::Rewritten;
+        tracing::warn!(target: "raft", "repaired: this server has {}", kind.description());
+        self.scrub.record(Repair {
+            kind,
+            unix_ms: self.env.clock.unix_ms(),
+            damage: damage.clone(),
+        });
+        FileState::Repaired(damage)
+    }
+
+    async fn replace(&self, file: DataFile) -> io::Result<()> {
+        // On a full disk, the log needs the rest of its segment for votes and for the purge that frees space.
+        let mut disk_space = self.disk_space.clone();
+        let has_space = disk_space.wait_for(|space| space.lacking().is_none());
+        has_space.await.map_err(io::Error::other)?;
+
+        // A whole directory may be missing.
+        let disk = self.env.disk.clone();
+        let directories = [LOG, SNAPSHOTS].map(|name| self.directory.join(name));
+        let create = move || {
+            let mut directories = directories.iter();
+            directories.try_for_each(|path| agent_env::create_dir_durably(&*disk, path))
+        };
+        self.blocking(create).await?;
+
+        match file {
+            DataFile::Snapshot => self.take_snapshot().await,
+            DataFile::Segment(number) => self.discard_segment(number).await,
+            DataFile::Identity => {
+                let rewritten = self.identity.in_background(Identity::rewrite).await;
+                Ok(rewritten?)
+            }
+            DataFile::Epochs => {
+                self.epochs.change(|own| own.must_save = true);
+                Ok(())
+            }
+        }
+    }
+
+    /// Returns when a snapshot has been saved since the call.
+    async fn take_snapshot(&self) -> io::Result<()> {
+        let before = self.snapshots.newest_name();
+        // openraft ignores this while it takes a snapshot, which then serves as well.
+        let triggered = self.raft.trigger().snapshot().await;
+        triggered.map_err(io::Error::other)?;
+        while self.snapshots.newest_name() == before {
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Returns when the entries of this segment are in a snapshot, and its file is gone.
+    async fn discard_segment(&self, number: u32) -> io::Result<()> {
+        self.log.give_up_segment(number);
+
+        // One round is usually enough. An entry that is not committed yet needs another.
+        let metrics = self.raft.metrics();
+        let mut requested_purge = None;
+        while self.log.segments().contains(&number) {
+            let (applied, snapshot, purged) = {
+                let metrics = metrics.borrow_watched();
+                (metrics.last_applied, metrics.snapshot, metrics.purged)
+            };
+
+            let has_purged = requested_purge.is_some() && purged >= requested_purge;
+            if applied > snapshot && (requested_purge.is_none() || has_purged) {
+                self.take_snapshot().await?;
+                requested_purge = applied;
+            } else if let Some(upto) = snapshot {
+                let triggered = self.raft.trigger().purge_log(upto.index).await;
+                triggered.map_err(io::Error::other)?;
+                requested_purge = snapshot;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        run_blocking(self.env.disk.wants_threads(), work).await?
+    }
+}
+
+/// Verifies about [`STEP_BYTES`] of a snapshot. Returns the reader if there is more.
+fn read_step(mut reader: SnapshotReader) -> Result<Option<SnapshotReader>, snapshot::Error> {
+    let mut bytes = 0;
+    while bytes < STEP_BYTES {
+        match reader.next() {
+            Some(section) => bytes += section?.len() as u64,
+            None => return Ok(None),
+        }
+    }
+    Ok(Some(reader))
+}

@@ -1,0 +1,92 @@
+//! Repairs of a server's damaged Raft data (safety rule 26), as servers report them to the leader and the operator.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// Gossip tag of a server that has found damage at its start, and waits for a leader. It does not take part in Raft.
+pub const DAMAGED_TAG: &str = "damaged";
+
+/// Gossip tag of a server that has recently been repaired. See [`Repair::tag`].
+pub const REPAIR_TAG: &str = "repair";
+
+/// Block of `info` with the last repair of a server. See [`Repair::info`].
+pub const INFO_BLOCK: &str = "last_repair";
+
+/// How damage was repaired.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum RepairKind {
+    /// A starting server has set its data aside, and has rejoined under a new Raft ID.
+    Rejoined,
+    /// A running server has replaced a file from the state in its memory.
+    Rewritten,
+}
+
+/// One repair.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Repair {
+    /// What was done.
+    pub kind: RepairKind,
+    /// When it was done, by the server's clock, in milliseconds since the Unix epoch.
+    pub unix_ms: u64,
+    /// The damage, with the name of the file.
+    pub damage: String,
+}
+
+impl RepairKind {
+    /// All kinds.
+    pub const ALL: [Self; 2] = [Self::Rejoined, Self::Rewritten];
+
+    /// The name in metrics, gossip tags and `info`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Rejoined => "rejoined",
+            Self::Rewritten => "rewritten",
+        }
+    }
+
+    /// What the server has done, to follow its name in a sentence.
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::Rejoined => "set its damaged Raft data aside, and rejoined",
+            Self::Rewritten => "replaced a damaged file from the state in its memory",
+        }
+    }
+
+    fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.name() == name)
+    }
+}
+
+impl Repair {
+    /// The value of [`REPAIR_TAG`]. It omits the damage, because tags must be short.
+    pub fn tag(&self) -> String {
+        format!("{}:{}", self.kind.name(), self.unix_ms)
+    }
+
+    /// The kind and time in a value of [`REPAIR_TAG`].
+    pub fn parse_tag(value: &str) -> Option<(RepairKind, u64)> {
+        let (kind, unix_ms) = value.split_once(':')?;
+        Some((RepairKind::parse(kind)?, unix_ms.parse().ok()?))
+    }
+
+    /// The content of [`INFO_BLOCK`].
+    pub fn info(&self) -> BTreeMap<String, String> {
+        BTreeMap::from([
+            ("damage".to_owned(), self.damage.clone()),
+            ("kind".to_owned(), self.kind.name().to_owned()),
+            ("unix_ms".to_owned(), self.unix_ms.to_string()),
+        ])
+    }
+
+    /// The inverse of [`Repair::info`].
+    pub fn from_info(block: &BTreeMap<String, String>) -> Option<Self> {
+        Some(Self {
+            kind: RepairKind::parse(block.get("kind")?)?,
+            unix_ms: block.get("unix_ms")?.parse().ok()?,
+            damage: block.get("damage")?.clone(),
+        })
+    }
+}
