@@ -25,6 +25,9 @@ const WARNING: u8 = 3;
 /// Age of its last response to the leader from which an unhealthy server no longer counts as alive.
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
 
+/// Number of repairs that are shown, the latest first.
+const REPAIRS_MAX: usize = 3;
+
 /// What to do if a valid token is refused.
 const WITHOUT_SERVERS: &str = "Only a server with data can resolve a token. If this agent reaches none, run the command on such a server. If none is alive, use the token of acl.tokens.agent_recovery, which SIGHUP loads from the configuration.";
 
@@ -68,6 +71,15 @@ pub(super) struct Diagnosis {
     state: Option<StateUsage>,
     pub(super) problems: Vec<Problem>,
     pub(super) survivor: Option<Survivor>,
+    history: Vec<HistoryEntry>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct HistoryEntry {
+    at: String,
+    event: String,
+    text: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -267,6 +279,13 @@ impl Diagnosis {
         };
         facts.extend([row(["Services", &services]), row(["Nodes", &nodes])]);
         facts.extend(self.state.iter().flat_map(state_facts));
+        let repairs = self
+            .history
+            .iter()
+            .filter(|entry| entry.event == "repaired");
+        for repair in repairs.rev().take(REPAIRS_MAX) {
+            facts.push(row(["Repair", &format!("{}: {}", repair.at, repair.text)]));
+        }
         let mut text = table::print(&facts);
         if !self.servers.is_empty() {
             text.push('\n');

@@ -44,7 +44,7 @@ pub use call::with_causes;
 use call::{Call, reason};
 use outgoing::Target;
 pub use proxy::Proxy;
-pub use state_comparison::{ComparedServer, StateComparison, StateResult};
+pub use state_comparison::{ComparedServer, FileResult, StateComparison, StateResult};
 pub use stream::Stream;
 
 /// Connect timeout. A refused connection fails at once.

@@ -38,6 +38,27 @@ pub struct ComparedServer {
     pub reason: String,
     /// What to do about a difference; otherwise empty.
     pub remedy: String,
+    /// Whether its files are intact.
+    #[serde(default)]
+    pub files: FileResult,
+    /// The damage, or why the files were not checked; otherwise empty.
+    #[serde(default)]
+    pub files_detail: String,
+}
+
+/// What a server has found when it reread its files.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FileResult {
+    /// No file is damaged.
+    Intact,
+    /// It has replaced the damaged files.
+    Repaired,
+    /// A file is still damaged.
+    Damaged,
+    /// There is no result, as from releases before 0.7.0.
+    #[default]
+    NotChecked,
 }
 
 /// How the state of a server compares with the others.
@@ -55,7 +76,7 @@ pub enum StateResult {
 }
 
 impl Client {
-    /// Compares the state of all servers at one log index.
+    /// Compares the state of all servers at one log index, and has them verify and repair their files.
     ///
     /// # Errors
     /// Any [`Error`]. A difference is none.

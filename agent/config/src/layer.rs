@@ -152,6 +152,7 @@ layers! {
         primary_datacenter: Option<String>,
         quorum_recovery: QuorumRecoveryLayer,
         raft_clone: RaftCloneLayer,
+        raft_self_heal: Option<bool>,
         raft_set_aside: RaftSetAsideLayer,
         raft_snapshot_threshold: Option<Number>,
         raft_trailing_logs: Option<Number>,

@@ -354,6 +354,9 @@ pub struct RaftSettings {
     pub trailing_logs: u64,
     /// Whether `raft_trailing_logs` is set. The entries are then kept whatever their size is.
     pub trailing_logs_set: bool,
+    /// Whether a server that finds damage at its start sets its data aside and rejoins, if a leader commits without it.
+    /// Key `raft_self_heal`, not in Consul. Default true.
+    pub self_heal: bool,
 }
 
 /// Identifies the one log with which a server may continue alone: `cluster_id`, `raft_id`, `last_log_term` and

@@ -16,6 +16,7 @@ pub(super) fn check_raft(layer: &Layer) -> Result<RaftSettings, Error> {
             i64::MAX,
         )?,
         trailing_logs_set: layer.raft_trailing_logs.is_some(),
+        self_heal: layer.raft_self_heal.unwrap_or(true),
     })
 }
 

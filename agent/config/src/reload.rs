@@ -160,6 +160,7 @@ impl Diff {
             snapshot_threshold,
             trailing_logs,
             trailing_logs_set,
+            self_heal,
         } = old.raft;
         let without_tokens = |config: &Config| Acl {
             tokens: Tokens::default(),
@@ -232,6 +233,7 @@ impl Diff {
                     && trailing_logs_set == new.raft.trailing_logs_set,
                 "raft_trailing_logs",
             ),
+            (self_heal == new.raft.self_heal, "raft_self_heal"),
             (without_tokens(old) == without_tokens(new), "acl"),
             (
                 old.acl.tokens.initial_management == new.acl.tokens.initial_management,

@@ -2,6 +2,7 @@
 
 pub mod clone;
 pub mod consul_snapshot;
+pub mod damaged;
 mod lock;
 pub mod takeover;
 

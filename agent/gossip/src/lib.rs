@@ -85,7 +85,7 @@ pub use known_servers::KnownServer;
 pub use member_list::MemberList;
 pub use refusal::RefusalKind;
 pub use settings::Settings;
-pub use snapshot::address_of_lone_node;
+pub use snapshot::{RememberedPool, address_of_lone_node, remembered_pool};
 pub use start::start;
 pub use swim::interval_factor;
 pub use tags::Tags;

@@ -127,6 +127,24 @@ pub fn address_of_lone_node(env: &Env, path: &Path, id: Uuid) -> Option<SocketAd
     snapshot.address.filter(|_| is_alone)
 }
 
+/// What a stopped node remembers of its pool.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RememberedPool {
+    /// The cluster that it belongs to. None after a leave.
+    pub cluster: Option<Uuid>,
+    /// Whether it knows a member to contact.
+    pub has_members: bool,
+}
+
+/// What the snapshot at `path` says about the pool. Changes nothing.
+pub fn remembered_pool(env: &Env, path: &Path) -> RememberedPool {
+    let remembered = peek(env, path).map(|snapshot| RememberedPool {
+        cluster: snapshot.cluster,
+        has_members: !snapshot.members.is_empty() || !snapshot.servers.is_empty(),
+    });
+    remembered.unwrap_or_default()
+}
+
 /// Reads the snapshot at `path`. A missing or invalid file counts as a node that has never run.
 pub(crate) fn load(env: &Env, path: &Path) -> io::Result<Snapshot> {
     if !env.disk.exists(path) {

@@ -103,6 +103,7 @@ api_of_node! {
     async fn remove_peer(&self, peer: PeerRef) -> Result<(), NodeError>;
     async fn transfer_leader(&self, id: Option<Uuid>) -> Result<(), NodeError>;
     async fn verify_state(&self) -> Result<StateReport, NodeError>;
+    async fn verify_files(&self) -> Result<agent_rpc::FileReport, NodeError>;
     async fn renew_session(&self, id: Uuid) -> Result<Option<Arc<Session>>, NodeError>;
     async fn health(&self) -> Result<ClusterHealth, NodeError>;
     async fn observe_cluster(&self, permissions: &Permissions) -> Result<ClusterObservations, NodeError>;

@@ -14,9 +14,14 @@ use crate::bootstrap::{formation_order, raft_cluster_of};
 use agent_gossip::Member;
 use agent_raft::{PeerNode, RaftId, Status};
 use agent_state::{HistoryEntry, HistoryEvent, Query, Store};
+use agent_types::repair::{REPAIR_TAG, Repair};
 
 /// Most entries that wait to be written. Without older servers, one waits for a few milliseconds.
 const PENDING_MAX: usize = 100;
+
+/// Age up to which a repair is recorded. A server announces its last one until it restarts, and by then the history may
+/// have dropped the entry.
+const REPAIR_AGE_MAX_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// What the leader knows when it looks for new entries.
 pub(super) struct Observed<'a> {
@@ -121,6 +126,7 @@ impl HistoryRecorder {
             .or_else(|| observed.leadership(history))
             .or_else(|| self.departure(observed, &present))
             .or_else(|| observed.end_of_bootstrap(history))
+            .or_else(|| observed.repair(history))
     }
 
     /// A server that was added, or became a voter.
@@ -284,6 +290,27 @@ impl Observed<'_> {
         let text = format!("{name} became the leader");
         let evidence = format!("term {term}, last log index {last_index}");
         Some(self.entry(HistoryEvent::Leader, id, name, text, evidence))
+    }
+
+    /// A repair that a voter announces in gossip.
+    fn repair(&self, history: &[Arc<HistoryEntry>]) -> Option<HistoryEntry> {
+        self.members.iter().find_map(|member| {
+            let tag = member.tags.get(REPAIR_TAG)?;
+            let (kind, repaired_at_ms) = Repair::parse_tag(tag)?;
+            let id: RaftId = member.tags.get("raft_id")?.parse().ok()?;
+            let evidence = HistoryEntry::repair_evidence(tag);
+
+            let is_recent = self.unix_ms.saturating_sub(repaired_at_ms) < REPAIR_AGE_MAX_MS;
+            let is_recorded = history
+                .iter()
+                .any(|entry| entry.raft_id == id && entry.evidence == evidence);
+            if !is_recent || is_recorded || !self.status.voters.contains(&id) {
+                return None;
+            }
+
+            let text = format!("{} {}", member.name, kind.description());
+            Some(self.entry(HistoryEvent::Voter, id, &member.name, text, evidence))
+        })
     }
 
     /// The end of the manual bootstrap, if no server runs with `-bootstrap` any more.

@@ -29,6 +29,7 @@ macro_rules! for_the_leader {
             | Request::Oidc(_)
             | Request::Logout
             | Request::VerifyState
+            | Request::VerifyFiles
             | Request::StateUsage { .. }
             | Request::ReplicationProblems
             | Request::ReplicationStatus

@@ -3,6 +3,7 @@
 //! `docs/operate/status.md` lists the problems, and `tests/processes/diagnosis.rs` follows each remedy.
 
 mod alarms;
+mod damage;
 mod datacenters;
 mod local;
 mod members;
@@ -43,6 +44,7 @@ pub fn problems(
             .map(|why| shortage(&observed.node, why)),
     );
     found.extend(local::problems(observed));
+    found.extend(damage::own_files(observed));
     found.extend(sync::not_stored(observed));
     found.extend(sync::not_loaded(observed));
     found.extend(alarms::problems(observed));

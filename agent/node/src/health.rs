@@ -2,6 +2,7 @@
 
 pub(super) mod alarms;
 pub(super) mod disk_full;
+mod file_check;
 pub(super) mod leadership;
 pub(super) mod liveness;
 pub(super) mod observations;

@@ -60,6 +60,14 @@ impl Node {
         }
     }
 
+    /// Has all servers reread their files now, and repair them. A leader of a release before 0.7.0 refuses that.
+    pub async fn verify_files(&self) -> Result<agent_rpc::FileReport, Error> {
+        match self.route().call_leader(Request::VerifyFiles).await? {
+            Answer::FileReport(report) => Ok(report),
+            _ => Err(Error::Unknown),
+        }
+    }
+
     /// The size of the state and its quota, from the leader. Unless `is_detailed`, it has the largest parts only if the
     /// state is near its quota.
     ///

@@ -14,6 +14,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
+use self::healing::Healing;
+pub use self::healing::NotHealed;
 use super::events::user_events::follow_user_events;
 use super::health::disk_full::watch_disk;
 use super::health::leadership::watch_leadership;
@@ -47,6 +49,7 @@ use agent_rpc::Replicated;
 use agent_state::{Autopilot, Feature, Store};
 use agent_tls::Tls;
 
+mod healing;
 pub(crate) mod node_id;
 mod recovery;
 
@@ -102,6 +105,14 @@ pub enum StartError {
     /// Raft cannot start.
     #[error(transparent)]
     Raft(#[from] agent_raft::StartError),
+    /// The Raft data is damaged, and the server does not heal itself.
+    #[error("{damage}. {reason}")]
+    Damaged {
+        /// The damage, with the name of the file.
+        damage: String,
+        /// Why the server does not heal, and the remedy.
+        reason: NotHealed,
+    },
     /// A recovery that must not be applied cannot be withdrawn.
     #[error(transparent)]
     Recovery(#[from] agent_raft::recovery::Error),
@@ -205,15 +216,33 @@ async fn start_with<F: Future<Output = Result<(Gossip, Option<Wan>), agent_gossi
     let mut raft = None;
     if config.server {
         let shared = Arc::new(SharedStore::new(Store::default()));
-        let start = start_raft(
-            servers,
-            config.clone(),
-            addresses.clone(),
-            protocol.clone(),
-            shared.clone(),
-            metrics.clone(),
-        );
-        let (listener, consensus) = result_of(raft_runtime.spawn(start)).await?;
+        let start = || {
+            result_of(raft_runtime.spawn(start_raft(
+                servers.clone(),
+                config.clone(),
+                addresses.clone(),
+                protocol.clone(),
+                shared.clone(),
+                metrics.clone(),
+            )))
+        };
+        let (listener, consensus) = match start().await {
+            Err(StartError::Raft(damage)) if damage.is_damage() => {
+                let healing = Healing {
+                    env: &env,
+                    server_env: &servers,
+                    config: &config,
+                    node_id,
+                    tags: &tags,
+                    own_versions,
+                };
+                let repair = Box::pin(healing.run(damage)).await?;
+                let (listener, consensus) = start().await?;
+                consensus.record_repair(repair);
+                (listener, consensus)
+            }
+            started => started?,
+        };
         let identity = consensus.identity();
         tags.insert("raft_id".to_owned(), identity.raft_id().to_string());
         if let Some(cluster) = identity.cluster() {
@@ -459,6 +488,12 @@ async fn start_raft(
     metrics: Arc<Metrics>,
 ) -> Result<(Box<dyn agent_env::Listener>, Consensus), StartError> {
     let folder = config.data_dir.join("raft");
+    let finished = agent_data_dir::damaged::finish(&env, &config.data_dir);
+    finished.map_err(|source| StartError::DataDir {
+        action: "create",
+        path: folder.clone(),
+        source,
+    })?;
     recovery::withdraw_if_servers_are_back(&env, &folder, protocol.own()).await?;
 
     let address = config.rpc_bind();

@@ -27,7 +27,8 @@ pub use proxies::{ProxyList, ProxyRejection, ProxyState, ProxyStatus};
 pub use read::{Consistency, ReadOptions, Reply};
 pub use replication::{Replicated, ReplicationProblem, ReplicationProblems};
 pub use state_check::{
-    Finding, Findings, HashAnswer, ServerState, StateHash, StateReport, StateRequest, Verdict,
+    FileReport, Finding, Findings, HashAnswer, ServerState, StateHash, StateReport, StateRequest,
+    Verdict,
 };
 pub use usage::{ServerLimits, StateUsage, TrafficCounts, TrafficReport, TrafficRow};
 
@@ -37,6 +38,7 @@ use agent_acl::replication::ReplicationStatus;
 use agent_ca::{Signed, Update};
 use agent_client::archive::About;
 use agent_gossip::{KeyringOp, UserEvent};
+pub use agent_raft::FileState;
 use agent_raft::RaftId;
 use agent_raft::transport::{self, Pool};
 use agent_state::{Outcome, Query, Session};
@@ -193,6 +195,8 @@ pub enum Request {
     ReplicationProblems,
     /// Returns the servers that do not respond to Raft's messages. Answered by the leader.
     SilentServers,
+    /// Has all servers reread their files, and repair them. Answered by the leader.
+    VerifyFiles,
 }
 
 /// The promise that `-bootstrap-expect` requires of every server before one of them forms the cluster.
@@ -279,6 +283,10 @@ pub enum Answer {
     ReplicationProblems(ReplicationProblems),
     /// To [`Request::SilentServers`].
     SilentServers(Vec<SocketAddr>),
+    /// To [`Request::VerifyFiles`].
+    FileReport(FileReport),
+    /// To [`StateRequest::VerifyFiles`].
+    FileState(FileState),
 }
 
 /// The response to a [`Request`] on the wire.

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use agent_raft::RaftId;
+use agent_raft::{FileState, RaftId};
 
 /// A request of one server to another. Append only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,7 +18,12 @@ pub enum StateRequest {
     /// As [`StateRequest::Findings`], and tells the receiver to fetch those of the leader. It does not carry them,
     /// because any agent can send a request.
     Finished,
+    /// Rereads the receiver's files, and repairs them. Since 0.7.0.
+    VerifyFiles,
 }
+
+/// The state of the files of each server.
+pub type FileReport = BTreeMap<RaftId, FileState>;
 
 /// The answer to [`StateRequest::Hash`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,9 +5,11 @@ use clap::Parser;
 use crate::api::ApiFlags;
 use crate::table::{self, row};
 use crate::{CommandResult, Failure, Io, flags};
-use agent_client::{StateComparison, StateResult};
+use agent_client::{FileResult, StateComparison, StateResult};
+use agent_types::escape;
 
-/// Compares the state of all servers at one log index. Exits with code 2 if they differ.
+/// Compares the state of all servers at one log index. Each server also rereads its files, and replaces damaged ones. Exits
+/// with code 2 if the states differ, or a file stays damaged.
 #[derive(Parser)]
 struct Flags {
     #[command(flatten)]
@@ -27,9 +29,14 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     io.out
         .write_all(table::print(&rows(&comparison)).as_bytes())?;
     writeln!(io.out)?;
+    for line in file_lines(&comparison) {
+        writeln!(io.out, "{line}")?;
+    }
     if !comparison.mismatch {
         writeln!(io.out, "{}", summary(&comparison))?;
-        return Ok(0);
+        let mut servers = comparison.servers.iter();
+        let is_damaged = servers.any(|server| server.files == FileResult::Damaged);
+        return Ok(if is_damaged { 2 } else { 0 });
     }
     writeln!(io.out, "The servers differ at index {}.", comparison.index)?;
     let remedies = comparison.servers.iter().map(|server| &server.remedy);
@@ -58,6 +65,37 @@ fn rows(comparison: &StateComparison) -> Vec<Vec<String>> {
         rows.push(row([&server.node, &server.address, hash, &result]));
     }
     rows
+}
+
+/// The results of rereading the files.
+fn file_lines(comparison: &StateComparison) -> Vec<String> {
+    let servers = &comparison.servers;
+    if servers
+        .iter()
+        .all(|server| server.files == FileResult::Intact)
+    {
+        return vec!["All files are intact.".to_owned()];
+    }
+
+    let lines = servers.iter().map(|server| {
+        let node = &server.node;
+        let detail = match server.files_detail.as_str() {
+            "" => "this agent runs a release before 0.7.0",
+            detail => detail,
+        };
+        let line = match server.files {
+            FileResult::Intact => format!("The files of {node} are intact."),
+            FileResult::Repaired => {
+                format!("{node} has replaced a damaged file; check its disk: {detail}")
+            }
+            FileResult::Damaged => {
+                format!("{node} has a damaged file; run `agent status` there: {detail}")
+            }
+            FileResult::NotChecked => format!("The files of {node} were not checked: {detail}"),
+        };
+        escape::line(&line).into_owned()
+    });
+    lines.collect()
 }
 
 fn summary(comparison: &StateComparison) -> String {

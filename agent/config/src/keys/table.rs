@@ -30,7 +30,7 @@ const NO_CLOUD: &str = "use provider=aws, provider=azure or provider=gce in retr
 /// Key paths in the order of their bytes. A path includes everything below it.
 ///
 /// Source: Consul's documentation since 1.0, and what its parser accepts besides. `history`, `limits.state_quota`, `quorum_recovery`,
-/// `raft_clone` and `raft_set_aside` are this project's own.
+/// `raft_clone`, `raft_self_heal` and `raft_set_aside` are this project's own.
 #[rustfmt::skip]
 pub(super) const KEYS: &[(&str, Effect)] = &[
     ("acl.default_policy", Used),
@@ -272,6 +272,7 @@ pub(super) const KEYS: &[(&str, Effect)] = &[
     ("raft_logstore", Warned(OWN_LOG)),
     ("raft_prevote_disabled", Warned("Raft pre-vote is always enabled")),
     ("raft_protocol", Refused(NO_RAFT_2)),
+    ("raft_self_heal", Used),
     ("raft_set_aside.node_name", Used),
     ("raft_set_aside.token", Used),
     ("raft_snapshot_interval", Warned("a snapshot is taken as soon as raft_snapshot_threshold is reached")),

@@ -8,8 +8,9 @@ use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, empty};
 use crate::{Api, Server};
-use agent_client::{ComparedServer, StateComparison, StateResult};
+use agent_client::{ComparedServer, FileResult, StateComparison, StateResult};
 use agent_node::{PeerRef, RaftServer};
+use agent_rpc::FileState;
 use agent_rpc::{ServerState, Verdict};
 use hyper::StatusCode;
 
@@ -118,14 +119,25 @@ pub(crate) async fn transfer_leader<A: Api>(
     Ok(server.json(&request.params, &Transferred { success: true }))
 }
 
-/// `PUT /v1/operator/raft/verify`: compares the state of all servers.
+/// `PUT /v1/operator/raft/verify`: compares the state of all servers, and has them verify their files.
 pub(crate) async fn verify<A: Api>(
     server: &Server<A>,
     request: &Request,
 ) -> Result<Response, Error> {
     check_scope(server.settings(), &request.params)?;
     let report = server.api().verify_state().await?;
-    let servers: Vec<_> = report.servers.into_iter().map(compared).collect();
+
+    // The comparison is useful without this, for example with a leader of an earlier release.
+    let files = server.api().verify_files().await;
+    let with_files = |state: ServerState| {
+        let files = match &files {
+            Ok(files) => files.get(&state.raft_id).cloned(),
+            Err(error) => Some(FileState::Unchecked(error.to_string())),
+        };
+        let absent = || FileState::Unchecked("it was removed meanwhile".to_owned());
+        compared(state, files.unwrap_or_else(absent))
+    };
+    let servers: Vec<_> = report.servers.into_iter().map(with_files).collect();
     let differs =
         |one: &ComparedServer| matches!(one.result, StateResult::Differs | StateResult::NoMajority);
     let comparison = StateComparison {
@@ -136,7 +148,13 @@ pub(crate) async fn verify<A: Api>(
     Ok(server.json(&request.params, &comparison))
 }
 
-fn compared(server: ServerState) -> ComparedServer {
+fn compared(server: ServerState, files: FileState) -> ComparedServer {
+    let (files, files_detail) = match files {
+        FileState::Intact => (FileResult::Intact, String::new()),
+        FileState::Repaired(damage) => (FileResult::Repaired, damage),
+        FileState::Repairing(damage) | FileState::Failing(damage) => (FileResult::Damaged, damage),
+        FileState::Unchecked(reason) => (FileResult::NotChecked, reason),
+    };
     let remedy = server.verdict.remedy(&server.node).unwrap_or_default();
     let (result, tables, reason) = match server.verdict {
         Verdict::Agrees => (StateResult::Agrees, Vec::new(), String::new()),
@@ -153,5 +171,7 @@ fn compared(server: ServerState) -> ComparedServer {
         tables,
         reason,
         remedy,
+        files,
+        files_detail,
     }
 }

@@ -244,6 +244,10 @@ impl Api for Arc<FakeNode> {
         Ok(self.shared.load().session(&id))
     }
 
+    async fn verify_files(&self) -> Result<agent_rpc::FileReport, NodeError> {
+        Ok(agent_rpc::FileReport::new())
+    }
+
     async fn verify_state(&self) -> Result<agent_rpc::StateReport, NodeError> {
         self.call("verify".to_owned())?;
         Ok(agent_rpc::StateReport {

@@ -267,3 +267,20 @@ fn the_manual_bootstrap_has_not_ended_while_gossip_may_still_find_the_flag() {
     let last = leader.store.history().last();
     assert_eq!(last.unwrap().event, HistoryEvent::BootstrapEnded);
 }
+
+#[test]
+fn a_repair_is_recorded_once_when_its_server_votes() {
+    let mut leader = Leader::with_cluster_id(&[1], false);
+    leader.write();
+    leader.join(2);
+    let member = Arc::make_mut(leader.members.last_mut().unwrap());
+    member.tags.insert("raft_id", "2");
+    member.tags.insert(REPAIR_TAG, "rejoined:5");
+    assert_eq!(leader.write(), ["s2 joined"]);
+
+    leader.promote(2);
+    let repair = "s2 set its damaged Raft data aside, and rejoined";
+    assert_eq!(leader.write(), ["s2 became a voter", repair]);
+    leader.hand_over(2);
+    assert_eq!(leader.write(), ["s2 became the leader"]);
+}

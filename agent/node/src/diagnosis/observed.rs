@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use super::damage::is_damaged;
 use crate::{ClusterObservations, RaftServer};
 use agent_gossip::{Member, Status};
 use agent_leader::autopilot::ServerHealth;
@@ -40,6 +41,7 @@ fn unled(server: &RaftServer, observed: &ClusterObservations) -> ServerHealth {
         // An answer counts more than gossip. A server that has lost its Raft data cannot vote.
         healthy: match status {
             Some(status) => status.last_index > 0,
+            None if is_damaged(observed, server.id) => false,
             None => member.is_some_and(|member| member.status == Status::Alive),
         },
         voter: server.voter,

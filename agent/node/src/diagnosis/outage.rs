@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use uuid::Uuid;
 
+use super::damage::is_damaged;
 use super::list;
 use super::non_voters::renew_raft_id;
 use super::observed::{member, status};
@@ -178,6 +179,9 @@ fn bring_back(observed: &ClusterObservations, missing: &[&ServerHealth]) -> Vec<
     let (empty, down): (Vec<&ServerHealth>, Vec<&ServerHealth>) = missing
         .iter()
         .partition(|server| status(observed, server.id).is_some());
+    let (damaged, down): (Vec<&ServerHealth>, Vec<&ServerHealth>) = down
+        .iter()
+        .partition(|server| is_damaged(observed, server.id));
     let names = |servers: &[&ServerHealth]| {
         let names = servers
             .iter()
@@ -203,6 +207,12 @@ fn bring_back(observed: &ClusterObservations, missing: &[&ServerHealth]) -> Vec<
         steps.push(Step::manual(format!(
             "Start {} again with their data directories, or repair the network to them. The cluster then continues, and nothing is lost.",
             names(&down)
+        )));
+    }
+    if !damaged.is_empty() {
+        steps.push(Step::manual(format!(
+            "These servers have damaged Raft data, and cannot vote: {}. They heal themselves once the others have a leader.",
+            names(&damaged)
         )));
     }
     if !empty.is_empty() {

@@ -15,6 +15,7 @@ use agent_leader::autopilot::ServerHealth;
 use agent_leader::peers::server_addr;
 use agent_types::alarm::AlarmKind;
 use agent_types::diagnosis::Survivor;
+use agent_types::repair::DAMAGED_TAG;
 
 /// How many voters of one set take part in elections.
 #[derive(Debug, Clone, Copy)]
@@ -111,6 +112,7 @@ pub(super) fn silent(observed: &ClusterObservations) -> Vec<&str> {
     let silent = observed.members.iter().filter(|member| {
         member.status == Status::Alive
             && member.tags.contains_key(CLUSTER)
+            && !member.tags.contains_key(DAMAGED_TAG)
             && status(observed, member.id).is_none()
     });
     silent.map(|member| member.name.as_str()).collect()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::observed::{last_contact, member, quorum};
-use super::{force_leave, leave, list};
+use super::{damage, force_leave, leave, list};
 use crate::ClusterObservations;
 use agent_gossip::Status;
 use agent_leader::autopilot::{ClusterHealth, ServerHealth};
@@ -63,6 +63,10 @@ fn unhealthy_server(
     last_index: u64,
 ) -> Option<Problem> {
     let ServerHealth { name, address, .. } = server;
+    if damage::is_damaged(observed, server.id) {
+        return Some(damage::damaged_server(name));
+    }
+
     let start = Step::manual(format!(
         "Start the agent on {name} ({}) again, or repair the network to it.",
         address.ip()

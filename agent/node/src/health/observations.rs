@@ -91,6 +91,8 @@ pub struct ClusterObservations {
     pub automatic_certificate: Option<Validity>,
     /// Why this server's log cannot grow, if it cannot.
     pub shortage: Option<agent_env::ShortageError>,
+    /// The state of this server's Raft files.
+    pub files: agent_raft::FileState,
     /// The call that this agent's disk does not complete, if it is stalled.
     pub disk_stall: Option<PendingCall>,
     /// What this agent's watchdog has found stuck.
@@ -193,6 +195,7 @@ impl Node {
             if let Some(server) = &node.inner.server {
                 let space = server.consensus.disk_space();
                 observations.shortage = space.borrow().lacking().cloned();
+                observations.files = server.consensus.file_state();
             }
         }
         node.redact_members(&mut observations, permissions).await;

@@ -45,7 +45,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 const FINDINGS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Part of the time of a request that is left for passing on the findings and for the answer.
-const ANSWER_TIME: Duration = Duration::from_secs(3);
+pub(super) const ANSWER_TIME: Duration = Duration::from_secs(3);
 
 /// What a server knows about differences between the states of servers.
 #[derive(Default)]
@@ -117,6 +117,9 @@ impl Server {
         }
         match request {
             StateRequest::Hash(index) => return self.hash_at(index).await,
+            StateRequest::VerifyFiles => {
+                return Ok(Answer::FileState(self.consensus.verify_files().await));
+            }
             StateRequest::Finished => self.state_check.news.notify_one(),
             StateRequest::Findings => {}
         }
@@ -245,7 +248,12 @@ impl Server {
         }
     }
 
-    async fn ask_peer(
+    /// Whether this leader has heard from a server lately.
+    pub(super) fn is_reachable(&self, id: RaftId) -> bool {
+        reachable(&self.consensus.status()).any(|other| other == id)
+    }
+
+    pub(super) async fn ask_peer(
         &self,
         id: RaftId,
         request: StateRequest,

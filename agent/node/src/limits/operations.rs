@@ -144,7 +144,7 @@ impl Operation {
             Request::RaftConfiguration(_) => Self::RAFT_CONFIGURATION,
             Request::RemovePeer(_) => exempt("Operator.RaftRemovePeerByAddress"),
             Request::TransferLeader(_) => exempt("Operator.TransferLeader"),
-            Request::VerifyState => exempt("Operator.RaftVerify"),
+            Request::VerifyState | Request::VerifyFiles => exempt("Operator.RaftVerify"),
             Request::StateCheck { .. } => exempt("Internal.StateCheck"),
             Request::Status { .. } => exempt("Internal.ServerStatus"),
             Request::ReportProxies { .. } => exempt("Internal.ReportProxies"),

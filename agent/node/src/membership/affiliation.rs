@@ -14,6 +14,7 @@ use agent_gossip::affiliation::{
 use agent_gossip::{Gossip, Member, Status};
 use agent_leader::peers::server_addr;
 use agent_state::HistoryEvent;
+use agent_types::repair::{REPAIR_TAG, Repair};
 
 /// Lets gossip describe this server's cluster when it refuses to merge with another.
 pub(crate) fn offer_summary(server: &Server) {
@@ -39,13 +40,16 @@ pub(crate) fn offer_summary(server: &Server) {
     }
 }
 
-/// Publishes this server's cluster in its gossip tags, as soon as it belongs to one, and the restores of that cluster.
+/// Publishes this server's cluster in its gossip tags, as soon as it belongs to one, the restores of that cluster, and
+/// this server's last repair.
 pub(crate) async fn publish_cluster(server: Arc<Server>) {
     let (consensus, shared) = (&server.consensus, &server.shared);
     let mut cluster = consensus.identity().watch_cluster();
     let mut history = consensus.watch_history();
     let mut restores = shared.watch_restores();
+    let mut repairs = consensus.watch_repairs();
     loop {
+        let repair = repairs.borrow_and_update().as_ref().map(Repair::tag);
         let own = *cluster.borrow_and_update();
         let last_restore = *restores.borrow_and_update();
         if let Some(own) = own {
@@ -56,6 +60,9 @@ pub(crate) async fn publish_cluster(server: Arc<Server>) {
             tags.insert(CLUSTER, own.to_string());
             if last_restore > 0 {
                 tags.insert(LAST_RESTORE, last_restore.to_string());
+            }
+            if let Some(repair) = repair {
+                tags.insert(REPAIR_TAG, repair);
             }
             let source = consensus.restored_from();
             let announce_restore = |tags: &mut agent_gossip::Tags| {
@@ -78,6 +85,7 @@ pub(crate) async fn publish_cluster(server: Arc<Server>) {
             Ok(()) = cluster.changed() => {}
             Ok(()) = history.changed() => {}
             Ok(()) = restores.changed() => {}
+            Ok(()) = repairs.changed() => {}
             else => return,
         }
     }

@@ -244,6 +244,7 @@ pub(super) fn is_repeatable(request: &Request) -> bool {
         | Request::ReplicationProblems
         | Request::ReplicationStatus
         | Request::VerifyState
+        | Request::VerifyFiles
         | Request::Status { .. }
         | Request::Proxies { .. }
         | Request::ReportProxies { .. }

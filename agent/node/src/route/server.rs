@@ -440,6 +440,10 @@ impl Server {
             Request::VerifyState => Box::pin(self.compare_states(deadline))
                 .await
                 .map(Answer::StateReport),
+            Request::VerifyFiles => {
+                let report = Box::pin(self.verify_all_files(deadline)).await;
+                Ok(Answer::FileReport(report))
+            }
             Request::StateUsage { is_detailed } => {
                 let usage = self.quota.usage(&self.shared.load());
                 match *is_detailed || usage.is_near_quota() {

@@ -443,6 +443,7 @@ impl Server {
             Request::RemovePeer(_)
             | Request::TransferLeader(_)
             | Request::VerifyState
+            | Request::VerifyFiles
             | Request::SetCa(_)
             | Request::SignIntermediate(_) => need(Resource::Operator, "", Access::Write),
             // A snapshot contains all keys and tokens.

@@ -8,7 +8,7 @@ use agent_config::Bootstrap;
 use agent_config::service_definition::Kind;
 use agent_leader::peers::server_addr;
 use agent_rpc::formats;
-use agent_types::alarm;
+use agent_types::{alarm, repair};
 
 type Block = BTreeMap<String, String>;
 
@@ -68,6 +68,10 @@ pub(crate) fn info(node: &Node) -> BTreeMap<String, Block> {
             let mut raft = raft(server);
             raft.append(&mut crate::health::disk_full::info(server));
             blocks.insert("raft".to_owned(), raft);
+            if let Some(last) = &*server.consensus.watch_repairs().borrow() {
+                // Not in Consul. The operator makes an Event of it.
+                blocks.insert(repair::INFO_BLOCK.to_owned(), last.info());
+            }
             let formats = formats::in_use(&server.shared.load()).into_iter();
             let formats = formats.map(|(name, versions)| (name, versions.to_string()));
             // Not in Consul. The operator reads it before it gives the servers another image.

@@ -19,6 +19,10 @@ const LEADERS_MAX: usize = 50;
 /// Most characters of each text.
 const TEXT_CHARS_MAX: usize = 300;
 
+/// Start of the evidence of an entry about a repair. Agents up to release 0.6.0 could not decode another event, so a repair
+/// is stored as a repeated [`HistoryEvent::Voter`] with this mark.
+const REPAIR_MARK: &str = "repair ";
+
 /// What happened. Append only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HistoryEvent {
@@ -68,6 +72,18 @@ pub struct HistoryEntry {
     pub evidence: String,
     /// Log index that wrote it. Set by the state.
     pub index: u64,
+}
+
+impl HistoryEntry {
+    /// The evidence of the entry about a repair. `id` tells the repairs of one server apart.
+    pub fn repair_evidence(id: &str) -> String {
+        format!("{REPAIR_MARK}{id}")
+    }
+
+    /// Whether the entry is about a repair of a voter's Raft data.
+    pub fn is_repair(&self) -> bool {
+        self.event == HistoryEvent::Voter && self.evidence.starts_with(REPAIR_MARK)
+    }
 }
 
 /// The table of the history.

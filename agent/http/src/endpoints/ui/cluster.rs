@@ -165,6 +165,7 @@ impl<'a> HistoryView<'a> {
             event: match entry.event {
                 HistoryEvent::FormedAlone | HistoryEvent::FormedTogether => "formed",
                 HistoryEvent::Joined => "joined",
+                HistoryEvent::Voter if entry.is_repair() => "repaired",
                 HistoryEvent::Voter => "voter",
                 HistoryEvent::Left => "left",
                 HistoryEvent::Removed => "removed",
