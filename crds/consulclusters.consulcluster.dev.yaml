@@ -2193,6 +2193,17 @@ spec:
                       Move aside the data of a server that accidentally bootstrapped a separate cluster, so that
                       it can join this one. Default: true. No data is deleted.
                     type: boolean
+                  replaceLostServerAfterSeconds:
+                    description: |-
+                      How long the node of a server may be unreachable or gone. After that time, the operator gives the
+                      server a new pod on another node. If its volume cannot move, the operator deletes the claim, and
+                      the server gets the data from the leader. This happens only while all other servers are healthy.
+                      Choose more than a reboot takes. Default: a lost server is not replaced.
+                    format: uint32
+                    maximum: 604800.0
+                    minimum: 30.0
+                    nullable: true
+                    type: integer
                   survivor:
                     description: |-
                       Node name of the server whose data a quorum recovery must keep. If the condition `Stalled` proposes
@@ -3545,6 +3556,37 @@ spec:
                 maxLength: 36
                 nullable: true
                 type: string
+              replacedServers:
+                description: The last ten servers that the operator has replaced because their node was lost, oldest first.
+                items:
+                  description: A server that was replaced after `spec.recovery.replaceLostServerAfterSeconds`.
+                  properties:
+                    discardedVolume:
+                      description: |-
+                        The PersistentVolume whose claim was deleted. Its reclaim policy decides whether its data is kept.
+                        Absent if the server has kept its volume.
+                      nullable: true
+                      type: string
+                    node:
+                      description: The Kubernetes node that was lost.
+                      type: string
+                    podUID:
+                      description: UID of the pod that was deleted.
+                      type: string
+                    server:
+                      description: Consul node name of the server.
+                      type: string
+                    time:
+                      description: When the replacement began.
+                      format: date-time
+                      type: string
+                  required:
+                  - node
+                  - podUID
+                  - server
+                  - time
+                  type: object
+                type: array
               restored:
                 description: Progress of `spec.restoreFrom`.
                 nullable: true

@@ -25,6 +25,10 @@ replicas: 1
 # Namespace to watch, which must exist; the operator then only gets a Role in it. Default: all namespaces, with a ClusterRole.
 watchNamespace: ""
 
+# With watchNamespace, also let the operator read nodes and PersistentVolumes, with a ClusterRole. It needs that for
+# spec.recovery.replaceLostServerAfterSeconds. Without watchNamespace, it always may.
+readNodes: false
+
 crds:
   # Install the CustomResourceDefinitions. Only one release per Kubernetes cluster should do so; see the README.
   install: true

@@ -9,6 +9,8 @@ spec:
   clientDaemonSet: true
   networkPolicy: true
   deletionProtection: true
+  recovery:
+    replaceLostServerAfterSeconds: 600
   commonMetadata:
     labels: {example.com/cost-center: platform}
   tls:

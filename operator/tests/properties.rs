@@ -583,6 +583,7 @@ fn observed() -> impl Strategy<Value = Observed> {
             resize_refused: false,
             transfer_refused: false,
             expired: Vec::new(),
+            lost_nodes: Default::default(),
             foreign_volumes: None,
             safety_snapshot: None,
             clients_refused: false,

@@ -78,10 +78,10 @@
 - apiGroups: [""]
   resources: [pods/eviction]
   verbs: [create]
-# Never deleted.
+# Only deleted to replace a lost server, if the spec allows that.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
-  verbs: [get, list, watch, create, patch]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [get, list, watch, create, patch, delete]
@@ -110,3 +110,13 @@
   resources: [events]
   verbs: [create, patch]
 {{- end -}}
+
+{{- define "operator.nodeRules" -}}
+# Whether the node of a server is lost, and whether its volume can move.
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [get, list]
+- apiGroups: [""]
+  resources: [persistentvolumes]
+  verbs: [get]
+{{- end }}

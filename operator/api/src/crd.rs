@@ -75,7 +75,7 @@ pub use spec::{
 };
 pub use status::{
     Alarm, BootstrapRecord, ConsulClusterStatus, Copied, CopiedKind, Foreign, LastBackup,
-    MemberRole, MemberStatus, Phase, Remedy, Restored, Security, Stage, condition,
+    MemberRole, MemberStatus, Phase, Remedy, ReplacedServer, Restored, Security, Stage, condition,
 };
 pub use validate::{Invalid, Warning, validate, warnings, warnings_local};
 

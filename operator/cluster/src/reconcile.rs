@@ -177,7 +177,8 @@ fn report<'a>(
         {
             worker.publish_once(key, &reference, event).await;
         }
-        for event in driver.pod_warnings(driver.now()) {
+        let warnings = driver.pod_warnings(driver.now()).into_iter();
+        for event in warnings.chain(events::repairs(observed)) {
             if worker.cache.is_new_event(key, Repeat::Never, &event) {
                 worker.publish(&reference, &event).await;
             }

@@ -12,6 +12,7 @@ pub(super) mod federation;
 mod foreign_volumes;
 mod hibernation;
 mod initial_restore;
+mod lost_server;
 mod managed_fields;
 mod recovery;
 mod reload;
@@ -81,6 +82,13 @@ impl Kube {
                 self.set_aside(server, *cluster).await
             }
             Step::MoveAside { server, token } => self.move_aside(server, token).await,
+            Step::ReplaceLostServer {
+                server,
+                node,
+                discarded_volume,
+            } => {
+                Box::pin(self.replace_lost_server(server, node, discarded_volume.as_deref())).await
+            }
             Step::RecoverQuorum(alone) => self.recover(alone).await,
             Step::StopCopies { from: _ } => self.stop_copies().await,
             Step::CloneVolumes { from: _, voter } => self.clone_volumes(voter).await,

@@ -40,6 +40,7 @@ pub(crate) fn snapshot(cluster: ConsulCluster, objects: KubeObjects) -> Snapshot
         copy: Default::default(),
         safety_snapshot: SafetySnapshotLookup::Skipped,
         federation: Default::default(),
+        nodes: Default::default(),
     }
 }
 

@@ -7,6 +7,7 @@ pub(super) mod external_access;
 mod federation;
 pub(super) mod foreign_volumes;
 mod job_result;
+pub(super) mod lost_nodes;
 mod rollout;
 pub(super) mod safety_snapshot;
 
@@ -136,6 +137,7 @@ pub fn observe(snapshot: &Snapshot) -> Result<Observation, Error> {
         } else {
             Vec::new()
         },
+        lost_nodes: lost_nodes::observe(snapshot, &desired),
         federation: federation::observe(snapshot),
         rollout: RolloutInput {
             workloads,
@@ -208,6 +210,7 @@ fn servers(
             {
                 running.start_problem = format!("{why} ({})", running.start_problem);
             }
+            lost_nodes::explain_refusal(snapshot, running);
             // Kubernetes deletes pods that are no replicas any more in a moment.
             running.stopping |= is_hibernated && number >= objects.replicas(Mode::Server);
             if addresses.lost.contains(&slot.name) {

@@ -101,8 +101,8 @@ pub fn rules() -> Vec<PolicyRule> {
         rule("", &["pods/log"], &["get"]),
         rule("", &["pods/resize"], &["patch"]),
         rule("", &["pods/eviction"], &["create"]),
-        // Volume claims are created, enlarged and annotated, never deleted.
-        rule("", &["persistentvolumeclaims"], &with(&["create", "patch"])),
+        // A volume claim is only deleted to replace a lost server, if the spec allows that.
+        rule("", &["persistentvolumeclaims"], &MANAGE),
         rule("", &["configmaps"], &MANAGE),
         // Secrets of the clusters, and those that a spec refers to. They are never listed, watched
         // or deleted. OpenShift's API server lets only those change an owner who may delete the object.
@@ -159,6 +159,9 @@ pub fn cluster_role(proxy: bool) -> ClusterRole {
     let mut rules = namespaced_rules(proxy);
     // Namespaces ask for a CA ConfigMap with a label.
     rules.push(rule("", &["namespaces"], &["list", "watch"]));
+    // Whether the node of a server is lost, and whether its volume can move.
+    rules.push(rule("", &["nodes"], &["get", "list"]));
+    rules.push(rule("", &["persistentvolumes"], &["get"]));
     ClusterRole {
         metadata: metadata(NAME, None),
         rules: Some(rules),

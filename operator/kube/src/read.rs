@@ -2,6 +2,7 @@
 
 mod backups;
 pub(super) mod federation;
+mod lost_nodes;
 mod rollout;
 pub(super) mod secrets;
 
@@ -109,12 +110,14 @@ impl<'a> Reader<'a> {
             copy,
             safety_snapshot: SafetySnapshotLookup::Skipped,
             federation: FederationAnswers::default(),
+            nodes: Default::default(),
         };
 
         // The rest is only read if the part above shows a need for it.
         if self.cluster.spec.hibernate || foreign_volumes::observe(&snapshot).is_some() {
             snapshot.objects.client_agents = self.daemon_pods().await?;
         }
+        snapshot.nodes = self.node_report(&snapshot).boxed().await?;
         snapshot.safety_snapshot = self.safety_snapshot(&snapshot).boxed().await;
         snapshot.federation = self.federation(&snapshot).boxed().await?;
         Ok(snapshot)

@@ -53,6 +53,7 @@ pub struct Snapshot {
     pub(super) copy: CopyObjects,
     pub(super) safety_snapshot: SafetySnapshotLookup,
     pub(super) federation: FederationAnswers,
+    pub(super) nodes: crate::observe::lost_nodes::NodeReport,
 }
 
 /// The objects of one cluster in the API server, and the messages of the Events about them.

@@ -12,9 +12,11 @@ impl Kube {
     pub fn status(&self, observed: &Observed, step: &Step, now: Timestamp) -> ConsulClusterStatus {
         let mut status =
             operator_plan::status::status(&self.cluster, &self.desired, observed, step, now);
-        // Only steps write this record, and the observation is older than the step.
+        // Only steps write these records, and the observation is older than the step.
         let written = self.cluster.status.as_ref();
         status.bootstrap_server = written.and_then(|status| status.bootstrap_server.clone());
+        status.replaced_servers =
+            written.map_or(Vec::new(), |status| status.replaced_servers.clone());
         let set = names::server(&self.name);
         for member in &mut status.members {
             let number = self.slot_number(&member.name);

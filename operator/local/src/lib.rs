@@ -390,12 +390,13 @@ impl Local {
     /// The step, or a part of it, was not carried out.
     pub async fn apply(&mut self, step: &Step) -> Result<(), Error> {
         match step {
-            // Local agents have neither an image nor resources of their own, and `operator local up`
+            // Local agents have no image, resources or node of their own, and `operator local up`
             // refuses spec.bootstrap.from.
             Step::CheckImage { .. }
             | Step::CheckConfig { .. }
             | Step::CheckRollback { .. }
             | Step::Resize { .. }
+            | Step::ReplaceLostServer { .. }
             | Step::StartCopy { .. } => {}
             // Local clusters have no schedules.
             Step::TakeSnapshot { .. } => {}

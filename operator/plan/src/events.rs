@@ -1,5 +1,7 @@
 //! The Events of a cluster, which document the manual bootstrap in order. Pure.
 
+use k8s_openapi::jiff::Timestamp;
+
 use crate::observe::{Agent, Observed, RaftData};
 use crate::plan::{ClusterState, Desired, FEDERATED, Step};
 use crate::problem::Problem;
@@ -211,6 +213,23 @@ pub fn problems(before: Option<&ConsulClusterStatus>, problems: &[Problem]) -> V
         .collect()
 }
 
+/// An Event for each server that has repaired its data lately. Kubernetes keeps Events for an hour, so a new operator
+/// repeats none that has expired.
+pub fn repairs(observed: &Observed) -> Vec<ClusterEvent> {
+    let event = |(server, agent): (&String, &Agent)| {
+        let repair = agent.answers.as_ref()?.last_repair.as_ref()?;
+        let at = Timestamp::from_millisecond(repair.unix_ms.try_into().ok()?).ok()?;
+        if observed.now.duration_since(at).as_hours() >= 1 {
+            return None;
+        }
+
+        let (what, damage) = (repair.kind.description(), &repair.damage);
+        let note = format!("{server} {what} at {at:.0}; check its disk: {damage}");
+        Some(warning("DataRepaired", note))
+    };
+    observed.servers.iter().filter_map(event).collect()
+}
+
 /// The Event of a step, if it changes something or the operator is stalled.
 pub fn step(step: &Step, observed: &Observed) -> Option<ClusterEvent> {
     let reason = match step {
@@ -231,6 +250,9 @@ pub fn step(step: &Step, observed: &Observed) -> Option<ClusterEvent> {
         Step::StopUnformed { .. } => "StopUnformed",
         Step::RepairSecondBootstrap { .. } => "RepairSecondBootstrap",
         Step::MoveAside { .. } => "MoveAside",
+        Step::ReplaceLostServer { .. } => {
+            return Some(warning("ReplaceLostServer", step.to_string()));
+        }
         Step::RecoverQuorum(_) => "RecoverQuorum",
         Step::StopCopies { .. } => "StopCopies",
         Step::CloneVolumes { .. } => "CloneVolumes",

@@ -4,6 +4,7 @@
 mod addresses;
 mod answers;
 mod federation;
+mod lost_node;
 mod not_ready;
 mod process;
 mod safety_snapshot;
@@ -20,6 +21,7 @@ pub use addresses::Addresses;
 pub use answers::live_settings;
 pub use answers::{Unreadable, answers, tls_files};
 pub use federation::{Datacenter, Federation, Replication};
+pub use lost_node::LostNode;
 pub use not_ready::NotReady;
 pub(crate) use process::SILENCE_MAX;
 pub use process::{Crash, Exited, Process, Resize, Running, Start};
@@ -75,6 +77,9 @@ pub struct Observed {
     /// with a valid one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub expired: Vec<String>,
+    /// The lost nodes of servers, by the server's node name. Only observed if the spec allows to replace such servers.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub lost_nodes: BTreeMap<String, LostNode>,
     /// The other datacenters. Of no meaning without `spec.federation`.
     #[serde(skip_serializing_if = "Federation::is_empty")]
     pub federation: Federation,
@@ -283,6 +288,9 @@ pub struct Answers {
     /// clients, and for servers of release 0.1.0.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub formats: Formats,
+    /// The last repair of its Raft data since it started, from `info`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_repair: Option<agent_types::repair::Repair>,
     /// Autopilot's `MinQuorum`. Only known for the leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_quorum: Option<u32>,

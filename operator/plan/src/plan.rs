@@ -18,6 +18,7 @@ mod heal;
 mod health;
 mod healthy;
 mod hibernation;
+mod lost_server;
 mod overdue;
 mod reconfigure;
 mod recovery;
@@ -106,6 +107,8 @@ fn choose_step(desired: &Desired, observed: &Observed, rollouts: &Rollouts) -> S
     };
     let step = form(&state)
         .or_else(|| repair(&state))
+        // The other servers are healthy then, so this wait hides no problem.
+        .or_else(|| lost_server::next(&state))
         .or_else(|| heal::report_unrepairable(&state))
         .unwrap_or_else(|| match Healthy::prove(&state) {
             Ok(healthy) => change(&healthy)
@@ -138,6 +141,8 @@ fn repair(state: &ClusterState<'_>) -> Option<Step> {
         // Starts come before restarts, because they can only strengthen the quorum.
         .or_else(|| heal::restart_dead(state))
         .or_else(|| bootstrap::start_other_servers(state))
+        // Before the checks, which may wait for the lost node.
+        .or_else(|| lost_server::replace(state))
         .or_else(|| check::start(state))
         .or_else(|| rollout::report::start_rollback_check(state))
         .or_else(|| heal::restart_expired(state))

@@ -94,6 +94,7 @@ impl Blocks {
             | Step::StopUnformed { .. }
             | Step::RepairSecondBootstrap { .. }
             | Step::MoveAside { .. }
+            | Step::ReplaceLostServer { .. }
             | Step::RecoverQuorum(_)
             | Step::CloneVolumes { .. }
             | Step::MoveVolumes { .. }

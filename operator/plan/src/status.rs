@@ -237,7 +237,7 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
         Step::StopCopies { .. } | Step::CloneVolumes { .. } | Step::MoveVolumes { .. } => {
             Phase::Adopting
         }
-        Step::RecoverQuorum(_) => Phase::Healing,
+        Step::RecoverQuorum(_) | Step::ReplaceLostServer { .. } => Phase::Healing,
         Step::TakeSnapshot { .. } | Step::Wait(Waiting::Snapshot { .. }) => Phase::Updating,
         Step::StartServers(_) | Step::RemoveServer { .. } | Step::ForgetServer { .. } => {
             Phase::Scaling
@@ -275,6 +275,7 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
             Waiting::Address(_) if forming => Phase::Preparing,
             Waiting::Address(_) => Phase::Updating,
             Waiting::Death(_) => Phase::Scaling,
+            Waiting::Replacement { .. } => Phase::Healing,
             Waiting::Backup(_) | Waiting::Hibernation(_) => Phase::Hibernating,
             Waiting::Unsafe(_) if !flagged => Phase::Updating,
             Waiting::ImageCheck(_)

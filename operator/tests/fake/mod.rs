@@ -512,7 +512,10 @@ impl Fake {
             }
             Step::RepairSecondBootstrap { server, cluster } => self.repair(server, *cluster),
             Step::MoveAside { server, token } => self.move_aside_on(server, token),
-            Step::StopCopies { .. } | Step::CloneVolumes { .. } | Step::MoveVolumes { .. } => {
+            Step::StopCopies { .. }
+            | Step::CloneVolumes { .. }
+            | Step::MoveVolumes { .. }
+            | Step::ReplaceLostServer { .. } => {
                 panic!("these agents have no volumes")
             }
             Step::RecoverQuorum(alone) => {
@@ -689,6 +692,11 @@ impl Fake {
         );
         let voters = self.clusters[&cluster].config.len();
         assert_eq!(voters, 1, "a cluster of {voters} moved aside");
+        self.move_aside(name);
+    }
+
+    /// Sets a damaged server's data aside, as the agent does by itself.
+    pub(crate) fn heal(&mut self, name: &str) {
         self.move_aside(name);
     }
 

@@ -202,6 +202,9 @@ impl World {
         if path == "/apis/consulcluster.dev/v1alpha1" {
             return self.discovery();
         }
+        if let Some(answer) = self.read_nodes(&path, &query) {
+            return answer;
+        }
         match path.as_str() {
             "/api/v1/namespaces" if self.forbidden == "namespaces" => {
                 return refuse(StatusCode::FORBIDDEN, "Forbidden");
@@ -400,6 +403,9 @@ impl World {
         if super::jobs::is_check(&object) {
             object["metadata"]["creationTimestamp"] = json!(self.now);
         }
+        if plural == "persistentvolumeclaims" && object["spec"]["volumeName"].is_null() {
+            object["spec"]["volumeName"] = json!(format!("pv-{name}"));
+        }
         let metadata = &mut object["metadata"];
         metadata["uid"] = json!(format!("{0:08}-0000-0000-0000-{0:012}", self.made));
         metadata["resourceVersion"] = json!(self.version.to_string());
@@ -596,10 +602,6 @@ impl World {
         let Some(object) = self.get(plural, name).cloned() else {
             return refuse(StatusCode::NOT_FOUND, "NotFound");
         };
-        assert!(
-            plural != "persistentvolumeclaims" || self.plugin_runs,
-            "the operator deletes no volumes"
-        );
         if name == self.kept {
             return refuse(
                 StatusCode::FORBIDDEN,
@@ -613,6 +615,10 @@ impl World {
             }
         }
         match plural {
+            "pods" if body["gracePeriodSeconds"] == 0 => {
+                self.check_replacement(name);
+                self.remove_lost_pod(name);
+            }
             // Deletions need a precondition where a running server could be hit.
             "pods" => {
                 let as_seen = !body["preconditions"]["resourceVersion"].is_null();
@@ -623,6 +629,10 @@ impl World {
                 );
             }
             "persistentvolumeclaims" => {
+                if !self.plugin_runs {
+                    assert!(!self.nodes.volumes_move, "{name} could move");
+                    self.check_replacement(name.trim_start_matches("data-"));
+                }
                 self.edit(plural, name)["metadata"]["deletionTimestamp"] =
                     json!(controllers::START);
             }

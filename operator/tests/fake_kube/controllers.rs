@@ -242,7 +242,7 @@ impl World {
     }
 
     /// Deletes claims that no pod uses, and their disks.
-    fn turn_claims(&mut self) {
+    pub(super) fn turn_claims(&mut self) {
         let gone = |claim: &&Value| !claim["metadata"]["deletionTimestamp"].is_null();
         let names: Vec<_> = self
             .list("persistentvolumeclaims")

@@ -13,7 +13,7 @@ use super::controllers::name;
 use super::flaws::{Flaw, LAST_WORDS};
 
 /// Time after which the node controller marks the pods of a silent node as not ready.
-const NODE_GRACE_SECONDS: i64 = 40;
+pub(super) const NODE_GRACE_SECONDS: i64 = 40;
 
 /// The kubelet's record of a pod.
 #[derive(Clone, Default)]
@@ -163,8 +163,7 @@ impl World {
             .get(&pod)
             .map(|_| "0/3 nodes are available: 1 node(s) had untolerated taint(s).");
         let Some(why) = self.scheduling_refusal(object).or(lost) else {
-            self.edit("pods", &pod)["spec"]["nodeName"] =
-                json!(format!("node-{}", pod.trim_start_matches("demo-")));
+            self.edit("pods", &pod)["spec"]["nodeName"] = json!(super::nodes::node_name(&pod));
             return true;
         };
 

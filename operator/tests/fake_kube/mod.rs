@@ -12,6 +12,7 @@ mod faults;
 mod flaws;
 mod jobs;
 mod kubelet;
+mod nodes;
 mod outages;
 mod resize;
 mod revisions;
@@ -71,6 +72,7 @@ pub(crate) struct World {
     sandboxes: BTreeMap<String, kubelet::Sandbox>,
     /// Since when a node is lost, by the name of its pod.
     lost_nodes: BTreeMap<String, Timestamp>,
+    pub(crate) nodes: nodes::Nodes,
     /// `FailedCreate` Events, by the UID of the workload and their message.
     failed_creates: BTreeMap<(String, String), Value>,
     /// When each outage ends.
@@ -198,6 +200,7 @@ impl FakeKube {
             now: controllers::START.parse().unwrap(),
             sandboxes: BTreeMap::new(),
             lost_nodes: BTreeMap::new(),
+            nodes: nodes::Nodes::default(),
             failed_creates: BTreeMap::new(),
             outages: BTreeMap::new(),
             fails_next_transfer: false,

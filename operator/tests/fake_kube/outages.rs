@@ -76,7 +76,7 @@ impl World {
         true
     }
 
-    fn can_spare_server(&self) -> bool {
+    pub(crate) fn can_spare_server(&self) -> bool {
         let voters = self.agents.voters_anywhere();
         let is_ready = |ordinal: usize| {
             let pod = self.get("pods", &format!("demo-server-{ordinal}"));

@@ -22,6 +22,7 @@ mod defaults;
 mod foreign_volumes;
 mod hibernation;
 mod image_check;
+mod lost_servers;
 mod node_agents;
 mod ordinary_days;
 mod perturbation;

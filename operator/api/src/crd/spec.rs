@@ -346,6 +346,13 @@ pub struct Recovery {
     /// Move aside the data of a server that accidentally bootstrapped a separate cluster, so that
     /// it can join this one. Default: true. No data is deleted.
     pub move_aside_second_bootstrap: bool,
+    /// How long the node of a server may be unreachable or gone. After that time, the operator gives the
+    /// server a new pod on another node. If its volume cannot move, the operator deletes the claim, and
+    /// the server gets the data from the leader. This happens only while all other servers are healthy.
+    /// Choose more than a reboot takes. Default: a lost server is not replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 30, max = 604_800))]
+    pub replace_lost_server_after_seconds: Option<u32>,
 }
 
 impl Default for Recovery {
@@ -355,6 +362,7 @@ impl Default for Recovery {
             survivor: None,
             move_aside: None,
             move_aside_second_bootstrap: true,
+            replace_lost_server_after_seconds: None,
         }
     }
 }

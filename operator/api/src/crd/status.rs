@@ -189,6 +189,9 @@ pub struct ConsulClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub remedies: Vec<Remedy>,
+    /// The last ten servers that the operator has replaced because their node was lost, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaced_servers: Vec<ReplacedServer>,
     /// Latest verified snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<LastBackup>,
@@ -376,6 +379,25 @@ pub struct Alarm {
     /// What was found, and what to do. It may change while the alarm lasts.
     #[schemars(length(max = 2048))]
     pub message: String,
+}
+
+/// A server that was replaced after `spec.recovery.replaceLostServerAfterSeconds`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ReplacedServer {
+    /// Consul node name of the server.
+    pub server: String,
+    /// The Kubernetes node that was lost.
+    pub node: String,
+    /// UID of the pod that was deleted.
+    #[serde(rename = "podUID")]
+    pub pod_uid: String,
+    /// The PersistentVolume whose claim was deleted. Its reclaim policy decides whether its data is kept.
+    /// Absent if the server has kept its volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub discarded_volume: Option<String>,
+    /// When the replacement began.
+    pub time: Time,
 }
 
 /// A change of `spec.recovery` that ends a stall or an alarm.

@@ -349,9 +349,9 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
         acl,
         restore_from,
         catalog_sync,
+        recovery,
         // Refused instead.
         bootstrap: _,
-        recovery: _,
     } = spec;
     let pods = "it only applies to Kubernetes";
     let gossip_on = gossip.as_ref().is_some_and(|gossip| gossip.enabled);
@@ -377,6 +377,11 @@ pub fn warnings_local(spec: &ConsulClusterSpec) -> Vec<Warning> {
     let fields = [
         ("spec.clientDaemonSet", *client_daemon_set, pods),
         ("spec.networkPolicy", *network_policy, pods),
+        (
+            "spec.recovery.replaceLostServerAfterSeconds",
+            recovery.replace_lost_server_after_seconds.is_some(),
+            pods,
+        ),
         ("spec.disruptionBudget", disruption_budget.is_some(), pods),
         ("spec.openshift", *openshift, pods),
         ("spec.service", service.is_some(), pods),

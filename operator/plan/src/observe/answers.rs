@@ -2,6 +2,7 @@
 
 use agent_types::alarm;
 use agent_types::formats::Formats;
+use agent_types::repair::{self, Repair};
 use operator_api::agent::Address;
 use serde::Deserialize;
 use serde_json::Value;
@@ -75,6 +76,11 @@ struct Server {
     voter: bool,
 }
 
+fn last_repair(own: &Value) -> Option<Repair> {
+    let block = Deserialize::deserialize(&own["Stats"][repair::INFO_BLOCK]).ok()?;
+    Repair::from_info(&block)
+}
+
 /// Parses the responses to `/v1/agent/self`, `/v1/agent/members` and
 /// `/v1/operator/raft/configuration`. The last one is absent for a client, or if the server knows
 /// no configuration.
@@ -108,6 +114,7 @@ pub fn answers(
             None
         },
         members: all.into_iter().map(seen).collect(),
+        last_repair: last_repair(own),
         peers: servers.into_iter().map(peer).collect(),
         tls_files: tls_files(own),
         live_settings: live_settings(own),

@@ -291,6 +291,7 @@ fn limit(step: &Step, progress_deadline: Duration) -> Option<Duration> {
         | Waiting::Trial { .. }
         | Waiting::RollbackCheck(_)
         | Waiting::Retry(_)
+        | Waiting::Replacement { .. }
         | Waiting::ConfigCheck => None,
         Waiting::Snapshot { problem, .. } if problem.is_empty() => None,
         // Kubernetes has named a cause.

@@ -122,6 +122,15 @@ pub enum Step {
         /// Token of the request.
         token: String,
     },
+    /// Delete the pod of a server whose node is lost, without waiting for that node.
+    ReplaceLostServer {
+        /// Node name.
+        server: String,
+        /// The platform's node.
+        node: String,
+        /// The volume that cannot move, and is given up.
+        discarded_volume: Option<String>,
+    },
     /// Recover the quorum with one server, as `spec.recovery` confirms.
     RecoverQuorum(QuorumRecovery),
     /// Stop all agents, because the volumes have the data of another ConsulCluster.
@@ -365,6 +374,17 @@ pub enum Waiting {
         updated: i32,
         /// Number of ready pods.
         ready: i32,
+    },
+    /// The node of a server is lost, and may still return.
+    Replacement {
+        /// Node name.
+        server: String,
+        /// The platform's node.
+        node: String,
+        /// When the server is replaced.
+        at: k8s_openapi::jiff::Timestamp,
+        /// The time until then, rounded up.
+        minutes_left: u64,
     },
     /// A running server does not have its changed resources yet.
     Resize {

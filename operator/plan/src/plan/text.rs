@@ -73,6 +73,17 @@ impl Display for Step {
                     "stop {server} and move its raft/ aside, as spec.recovery.moveAside ({token}) requests"
                 )
             }
+            Step::ReplaceLostServer {
+                server,
+                node,
+                discarded_volume,
+            } => {
+                write!(f, "replace {server}, whose node {node} is lost")?;
+                match discarded_volume {
+                    Some(volume) => write!(f, ", and discard its local volume {volume}"),
+                    None => Ok(()),
+                }
+            }
             Step::RecoverQuorum(alone) => write!(
                 f,
                 "recover the quorum: {} continues as the only voter, with its log up to {}-{}",

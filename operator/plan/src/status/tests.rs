@@ -420,3 +420,21 @@ fn a_refused_contact_is_one_warning_and_the_cluster_stays_ready() {
     assert_eq!(events, [("ForeignCluster", "other: Once.", true)]);
     assert_eq!(status_changes(Some(&first), &later), []);
 }
+
+#[test]
+fn a_repair_is_an_event_for_an_hour() {
+    use agent_types::repair::{Repair, RepairKind};
+    let mut observed = healthy();
+    answers(&mut observed, 1).last_repair = Some(Repair {
+        kind: RepairKind::Rejoined,
+        unix_ms: 0,
+        damage: "corrupt log".to_owned(),
+    });
+
+    for (minutes, expected) in [(59, &["DataRepaired"][..]), (60, &[])] {
+        observed.now = Timestamp::from_second(minutes * 60).unwrap();
+        let events = crate::events::repairs(&observed);
+        let reasons: Vec<_> = events.iter().map(|event| event.reason).collect();
+        assert_eq!(reasons, expected);
+    }
+}

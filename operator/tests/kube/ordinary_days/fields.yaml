@@ -103,6 +103,7 @@ ConsulCluster:
     podMetadata.labels: [{tier: data}]
     podSecurityContext: [{fsGroup: 2000}]
     priorityClassName: [missing]
+    recovery.replaceLostServerAfterSeconds: [45]
     resources:
       - {requests: {cpu: 500m, memory: 512Mi}}
       - {requests: {cpu: "1", memory: 1Gi}, limits: {memory: 1Gi}}
@@ -179,7 +180,10 @@ ConsulCluster:
     ephemeral: Immutable
     federation.secretName: SecondDatacenter
     nodePrefix: Immutable
-    recovery: Recovery
+    recovery.moveAside: Recovery
+    recovery.moveAsideSecondBootstrap: Recovery
+    recovery.survivor: Recovery
+    recovery.token: Recovery
     restoreFrom: Immutable
     storage.storageClassName: Immutable
 

@@ -39,6 +39,7 @@ const HISTORIC: &[&str] = &[
     // Kubernetes counts the changes of a DaemonSet's template.
     "deprecated.daemonset.template.generation",
     // The operator's records of earlier revisions, restarts and security features.
+    "consulcluster.dev/ca-changed",
     "consulcluster.dev/checked",
     "consulcluster.dev/reload",
     "consulcluster.dev/resizable-revisions",

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::chart::Resource;
 use super::fields::admit;
-use super::script::{Action, DISTURBED_SECONDS_MAX, Day};
+use super::script::{Action, DISTURBED_SECONDS_MAX, Day, Mishap};
 use crate::fake_kube::{Cut, FakeKube, Looked, Objects, Outage, PLACE};
 
 /// Time without any progress after the last disturbance. It allows for one automatic retry after two minutes.
@@ -56,6 +56,8 @@ pub(super) struct Runner {
     last_progress: i64,
     /// Pods that a drain has yet to evict, and by how many seconds their next nodes are late.
     drains: BTreeMap<String, i64>,
+    /// Failures that wait until the cluster can spare a server, each with the choice of that server.
+    mishaps: Vec<(usize, Mishap)>,
     /// By name, with the time of the next reconcile.
     resources: BTreeMap<&'static str, (Resource, Timestamp)>,
     quorum: Quorum,
@@ -164,6 +166,7 @@ impl Runner {
             disturbed_until: 0,
             last_progress: 0,
             drains: BTreeMap::new(),
+            mishaps: Vec::new(),
             resources: BTreeMap::new(),
             quorum: Quorum::Awaited,
             story: Vec::new(),
@@ -186,6 +189,7 @@ impl Runner {
         while !self.is_day_over() {
             self.act();
             self.drain();
+            self.strike();
             self.reconcile_resources().await;
             if self.starts_reconcile() {
                 self.reconcile_cluster().await;
@@ -249,6 +253,7 @@ impl Runner {
         actions.sort_by_key(|(second, _)| *second);
         self.disturbed_until = actions.last().map_or(0, |(second, _)| *second);
 
+        self.mishaps.clear();
         self.last_progress = 0;
         self.quorum = Quorum::Awaited;
         self.check_quorum();
@@ -316,6 +321,7 @@ impl Runner {
                 self.operator.wake();
             }
             Action::FailNextTransfer => self.platform.world().fails_next_transfer = true,
+            Action::Mishap { choice, mishap } => self.mishaps.push((choice, mishap)),
         }
     }
 
@@ -356,6 +362,38 @@ impl Runner {
                 self.disturbed_until = self.disturbed_until.max(self.second());
             }
         }
+    }
+
+    /// Lets one server fail, unless another one is down or about to stop: two failures would cost the quorum.
+    fn strike(&mut self) {
+        if self.mishaps.is_empty() || self.second() >= DISTURBED_SECONDS_MAX {
+            return;
+        }
+        let mut world = self.platform.world();
+        let is_stopping = |pod: &Value| !pod["metadata"]["deletionTimestamp"].is_null();
+        let is_formed = condition(world.cluster(), "Bootstrapped")["status"] == "True";
+        if !is_formed || !world.can_spare_server() || world.list("pods").any(is_stopping) {
+            return;
+        }
+
+        let (choice, mishap) = self.mishaps.remove(0);
+        let server = format!("demo-server-{}", choice % world.agents.voters_anywhere());
+        match mishap {
+            Mishap::UnreachableNode { volumes_move } => {
+                world.nodes.volumes_move = volumes_move;
+                world.lose_node(&server);
+            }
+            Mishap::DeletedNode { volumes_move } => {
+                world.nodes.volumes_move = volumes_move;
+                world.delete_node(&server);
+            }
+            Mishap::DamagedVolume => world.agents.heal(&server),
+        }
+        drop(world);
+
+        self.note(&format!("{server}: {mishap:?}"));
+        self.disturbed_until = self.disturbed_until.max(self.second());
+        self.operator.wake();
     }
 
     /// Whether the operator reconciles the cluster in this second. If so, schedules the next reconcile.

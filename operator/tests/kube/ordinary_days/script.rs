@@ -43,9 +43,12 @@ pub(super) enum Feature {
     FailedTransfers,
     /// Months pass after the last edit.
     Aging,
+    /// The node of a server is lost for good. The spec allows to replace the server.
+    LostNodes,
+    DamagedVolumes,
 }
 
-const FEATURES: [Feature; 12] = [
+const FEATURES: [Feature; 14] = [
     Feature::Installation,
     Feature::ConsulObjects,
     Feature::LateDependencies,
@@ -58,6 +61,8 @@ const FEATURES: [Feature; 12] = [
     Feature::OperatorRestarts,
     Feature::FailedTransfers,
     Feature::Aging,
+    Feature::LostNodes,
+    Feature::DamagedVolumes,
 ];
 
 #[derive(Debug, Clone)]
@@ -81,6 +86,19 @@ pub(super) enum Action {
         down_seconds: i64,
     },
     FailNextTransfer,
+    /// Happens to the server that `choice` selects, as soon as the cluster can spare one.
+    Mishap {
+        choice: usize,
+        mishap: Mishap,
+    },
+}
+
+/// A failure of one server that needs no person.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Mishap {
+    UnreachableNode { volumes_move: bool },
+    DeletedNode { volumes_move: bool },
+    DamagedVolume,
 }
 
 /// What happens between two times at which everything is at rest.
@@ -132,7 +150,10 @@ impl Script {
         let mut random = Random(seed);
         let mut features = FEATURES.to_vec();
         features.retain(|_| random.below(4) == 0);
-        let spec = draw_shape(&mut random);
+        let mut spec = draw_shape(&mut random);
+        if features.contains(&Feature::LostNodes) {
+            spec["recovery"] = json!({"replaceLostServerAfterSeconds": 30});
+        }
 
         let mut author = Author {
             random,
@@ -363,6 +384,19 @@ impl Author {
                 down_seconds: seconds.min(60),
             },
             Feature::FailedTransfers => Action::FailNextTransfer,
+            Feature::LostNodes => {
+                let volumes_move = self.random.below(3) == 0;
+                let mishap = self.random.pick(&[
+                    Mishap::UnreachableNode { volumes_move },
+                    Mishap::DeletedNode { volumes_move },
+                ]);
+                let choice = self.random.below(1000);
+                Action::Mishap { choice, mishap }
+            }
+            Feature::DamagedVolumes => Action::Mishap {
+                choice: self.random.below(1000),
+                mishap: Mishap::DamagedVolume,
+            },
             Feature::Installation
             | Feature::ConsulObjects
             | Feature::LateDependencies

@@ -37,6 +37,9 @@ pub fn explain(step: &Step) -> &'static str {
         Step::MoveAside { .. } => {
             "spec.recovery.moveAside requests it, and the server does not start, or its data differs from that of the others; no data is deleted"
         }
+        Step::ReplaceLostServer { .. } => {
+            "spec.recovery.replaceLostServerAfterSeconds have passed, and all other servers are healthy voters with all data"
+        }
         Step::RecoverQuorum(_) => {
             "too few voters are left to elect a leader, and spec.recovery confirms this survivor"
         }
@@ -141,6 +144,7 @@ fn wait(waiting: &Waiting) -> &'static str {
             "the servers match the spec, but it asks for more"
         }
         Waiting::ImageCheck(_) => "the servers keep running their current image meanwhile",
+        Waiting::Replacement { .. } => "the node may only be rebooting",
         Waiting::Resize { .. } => {
             "servers are resized one at a time, and restart if that takes too long"
         }

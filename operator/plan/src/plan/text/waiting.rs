@@ -57,6 +57,7 @@ impl Waiting {
             | Waiting::Blocked(_)
             | Waiting::Paused
             | Waiting::PausedBefore(_)
+            | Waiting::Replacement { .. }
             | Waiting::Backup(_)
             | Waiting::Copy { .. }
             | Waiting::ImageCheck(_)
@@ -141,6 +142,15 @@ impl Display for Waiting {
                 NextTry(failure)
             ),
             Waiting::NodeAgents(text) | Waiting::DaemonSet { text, .. } => f.write_str(text),
+            Waiting::Replacement {
+                server,
+                node,
+                at,
+                minutes_left,
+            } => write!(
+                f,
+                "{server} has lost its node {node}; unless that returns, the server is replaced within {minutes_left} min, at {at}"
+            ),
             Waiting::Resize { server, reason } => {
                 write!(f, "{server} is not resized yet: {reason}")
             }

@@ -1,0 +1,213 @@
+//! Which servers have lost their node, and whether their volumes can move. Pure.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{
+    Node, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, PersistentVolumeClaim, Pod,
+};
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+
+use crate::pod_status;
+use crate::snapshot::Snapshot;
+use operator_plan::observe::{LostNode, Running};
+use operator_plan::plan::Desired;
+
+const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+
+/// Annotation of a claim with the node for which its volume was provisioned.
+const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+
+/// What was read about nodes. Empty unless a server may have lost its node.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NodeReport {
+    /// By the ordinal of the server.
+    pub placements: BTreeMap<usize, Placement>,
+    /// Only read if a replacement is due.
+    pub are_most_nodes_lost: bool,
+    /// Why the operator may not read nodes or PersistentVolumes.
+    pub refusal: Option<String>,
+}
+
+/// The node that a server's pod runs on, or that its volume needs.
+#[derive(Debug, Clone)]
+pub(crate) struct Placement {
+    pub node_name: String,
+    /// Empty if the node was deleted. Several nodes may have the label that a volume selects.
+    pub nodes: Vec<Node>,
+    /// Name of the PersistentVolume, if it cannot move.
+    pub local_volume: Option<String>,
+}
+
+/// How a pod or a volume names one node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum NodeReference {
+    Name(String),
+    Label { key: String, value: String },
+}
+
+/// The pods of servers whose kubelet no longer reports, or that find no node, by ordinal. None without the field.
+pub(crate) fn suspects(snapshot: &Snapshot) -> Vec<(usize, &Pod)> {
+    if after_seconds(snapshot).is_none() {
+        return Vec::new();
+    }
+
+    let is_suspect = |pod: &Pod| {
+        let running = pod_status::running(pod, snapshot.now);
+        let has_node = pod.spec.iter().any(|spec| spec.node_name.is_some());
+        let is_unschedulable = !has_node && !running.start_problem.is_empty();
+        !running.lost.is_empty() || is_unschedulable
+    };
+    let pods = snapshot.objects.server_pods(&snapshot.name);
+    pods.filter(|(_, pod)| is_suspect(pod)).collect()
+}
+
+/// Whether the time of any replacement has come.
+pub(crate) fn is_any_due(snapshot: &Snapshot, report: &NodeReport) -> bool {
+    let Some(seconds) = after_seconds(snapshot) else {
+        return false;
+    };
+    lost_by_ordinal(snapshot, report)
+        .any(|(_, lost)| lost.replacement_time(seconds) <= snapshot.now)
+}
+
+/// The lost nodes, by the node name of their server in Consul.
+pub(super) fn observe(snapshot: &Snapshot, desired: &Desired) -> BTreeMap<String, LostNode> {
+    lost_by_ordinal(snapshot, &snapshot.nodes)
+        .filter_map(|(ordinal, lost)| Some((desired.server_slots.get(ordinal)?.name.clone(), lost)))
+        .collect()
+}
+
+/// Adds to the problem of a server that the operator cannot tell whether its node is lost.
+pub(super) fn explain_refusal(snapshot: &Snapshot, running: &mut Running) {
+    let Some(refusal) = &snapshot.nodes.refusal else {
+        return;
+    };
+    for problem in [&mut running.lost, &mut running.start_problem] {
+        if !problem.is_empty() {
+            *problem = format!(
+                "the operator replaces no lost server until it may read nodes and PersistentVolumes, which the chart's value readNodes allows ({refusal}); {problem}"
+            );
+        }
+    }
+}
+
+fn after_seconds(snapshot: &Snapshot) -> Option<u32> {
+    let recovery = &snapshot.cluster.spec.recovery;
+    recovery.replace_lost_server_after_seconds
+}
+
+fn lost_by_ordinal(
+    snapshot: &Snapshot,
+    report: &NodeReport,
+) -> impl Iterator<Item = (usize, LostNode)> {
+    let pods = snapshot.objects.server_pods(&snapshot.name);
+    pods.filter_map(|(ordinal, pod)| {
+        let placement = report.placements.get(&ordinal)?;
+
+        // A deleted node leaves no time behind. Kubernetes then replaces its pods, so the age of the new pod counts.
+        let mut since = pod.metadata.creation_timestamp.as_ref()?.0;
+        for node in &placement.nodes {
+            since = since.max(unready_since(node)?);
+        }
+
+        let lost = LostNode {
+            node: placement.node_name.clone(),
+            since,
+            local_volume: placement.local_volume.clone(),
+            are_most_nodes_lost: report.are_most_nodes_lost,
+        };
+        Some((ordinal, lost))
+    })
+}
+
+/// None if the node is ready, or has not said yet.
+pub(crate) fn unready_since(node: &Node) -> Option<Timestamp> {
+    let conditions = node.status.as_ref()?.conditions.as_ref()?;
+    let ready = conditions.iter().find(|found| found.type_ == "Ready")?;
+    if ready.status == "True" {
+        return None;
+    }
+    Some(ready.last_transition_time.as_ref()?.0)
+}
+
+/// The only node that can ever have this volume. None in any doubt, because the volume would be discarded: that of a zone
+/// can move, even while the zone has no other node.
+pub(crate) fn only_node(
+    claim: &PersistentVolumeClaim,
+    volume: &PersistentVolume,
+) -> Option<NodeReference> {
+    let affinity = volume.spec.as_ref()?.node_affinity.as_ref()?;
+    let terms = &affinity.required.as_ref()?.node_selector_terms;
+    let selected_node = claim.annotations().get(SELECTED_NODE);
+
+    // A node must match one of the terms, so all of them have to name the same node.
+    let mut nodes = terms.iter().map(|term| node_of_term(term, selected_node));
+    let first = nodes.next()??;
+    let is_only = nodes.all(|other| other.as_ref() == Some(&first));
+    is_only.then_some(first)
+}
+
+fn node_of_term(term: &NodeSelectorTerm, selected_node: Option<&String>) -> Option<NodeReference> {
+    let mut fields = term.match_fields.iter().flatten().filter_map(only_value);
+    if let Some((_, name)) = fields.find(|(key, _)| *key == "metadata.name") {
+        return Some(NodeReference::Name(name.clone()));
+    }
+
+    // CSI drivers for local disks have labels of their own, whose value is the name of the node.
+    let labels = term.match_expressions.iter().flatten();
+    let (key, value) = labels
+        .filter_map(only_value)
+        .find(|(key, value)| *key == HOSTNAME_LABEL || Some(*value) == selected_node)?;
+    Some(NodeReference::Label {
+        key: key.clone(),
+        value: value.clone(),
+    })
+}
+
+/// The key and the value of a requirement that accepts only one value.
+fn only_value(requirement: &NodeSelectorRequirement) -> Option<(&String, &String)> {
+    match requirement.values.as_deref()? {
+        [value] if requirement.operator == "In" => Some((&requirement.key, value)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+
+    fn term(key: &str, operator: &str, values: &[&str]) -> Value {
+        json!({"matchExpressions": [{"key": key, "operator": operator, "values": values}]})
+    }
+
+    #[test]
+    fn a_volume_is_local_only_if_its_affinity_names_one_node() {
+        let host = |name| term(HOSTNAME_LABEL, "In", &[name]);
+        let by_name = json!({"key": "metadata.name", "operator": "In", "values": ["a"]});
+        let zone = term("topology.kubernetes.io/zone", "In", &["west"]);
+        for (terms, is_local) in [
+            (json!([host("a")]), true),
+            (
+                json!([term("topology.topolvm.io/node", "In", &["a"])]),
+                true,
+            ),
+            (json!([{"matchFields": [by_name]}]), true),
+            (json!([zone]), false),
+            (json!([host("a"), zone]), false),
+            (json!([host("a"), host("b")]), false),
+            (json!([term(HOSTNAME_LABEL, "In", &["a", "b"])]), false),
+            (json!([term(HOSTNAME_LABEL, "NotIn", &["a"])]), false),
+            (json!([]), false),
+        ] {
+            let claim = from_value(json!({"metadata": {"annotations": {SELECTED_NODE: "a"}}}));
+            let affinity = json!({"required": {"nodeSelectorTerms": terms}});
+            let volume = from_value(json!({"spec": {"nodeAffinity": affinity}}));
+
+            let node = only_node(&claim.unwrap(), &volume.unwrap());
+            assert_eq!(node.is_some(), is_local, "{terms}");
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Replaces a server whose node is lost, after `spec.recovery.replaceLostServerAfterSeconds`.
+
+use k8s_openapi::jiff::SignedDuration;
+
+use super::cluster_state::ClusterState;
+use super::safety::{StopMode, may_stop};
+use super::{Slot, Stall, Step, Waiting};
+use crate::observe::LostNode;
+
+/// The step that replaces the lost server, if it is due.
+pub(super) fn replace(state: &ClusterState<'_>) -> Option<Step> {
+    next(state).filter(|step| matches!(step, Step::ReplaceLostServer { .. }))
+}
+
+/// The replacement of the lost server, or what delays it. None if the operator will not replace any server.
+pub(super) fn next(state: &ClusterState<'_>) -> Option<Step> {
+    let after_seconds = state.desired.recovery.replace_lost_server_after_seconds?;
+    let (slot, lost) = state.slots().iter().find_map(|slot| {
+        let lost = state.observed.lost_nodes.get(&slot.name)?;
+        can_replace(state, slot).then_some((slot, lost))
+    })?;
+
+    let server = slot.name.clone();
+    let due_at = lost.replacement_time(after_seconds);
+    let time_left = due_at.duration_since(state.observed.now);
+    if time_left > SignedDuration::ZERO {
+        return Some(Step::Wait(Waiting::Replacement {
+            server,
+            node: lost.node.clone(),
+            at: due_at,
+            minutes_left: time_left.unsigned_abs().as_secs().div_ceil(60).max(1),
+        }));
+    }
+
+    if lost.are_most_nodes_lost {
+        return Some(Step::blocked(widespread_loss(server, lost)));
+    }
+    Some(Step::ReplaceLostServer {
+        server,
+        node: lost.node.clone(),
+        discarded_volume: lost.local_volume.clone(),
+    })
+}
+
+/// Whether the other servers have all data, and agree that this one is gone. So at most one server is replaced at a time.
+fn can_replace(state: &ClusterState<'_>, slot: &Slot) -> bool {
+    // A node may have lost only its connection to the API server.
+    let is_alive = state.server(slot).answers.is_some()
+        || state
+            .responses()
+            .any(|answers| answers.sees_alive(&slot.name));
+
+    let takes_part = |other: &&Slot| state.desired.wanted().contains(other) || state.votes(other);
+    let others = state.slots().iter().filter(|other| *other != slot);
+    let are_others_healthy = others
+        .filter(takes_part)
+        .all(|other| state.caught_up(other));
+
+    !is_alive
+        && are_others_healthy
+        && state.flagged().is_none()
+        && may_stop(state, slot, StopMode::Stop).is_ok()
+}
+
+/// The fault is then more likely that of the network or the control plane, and all volumes may return.
+fn widespread_loss(server: String, lost: &LostNode) -> Stall {
+    let node = &lost.node;
+    Stall::NodeLost {
+        server,
+        remedy: format!(
+            "its node {node} is unreachable, and it is not replaced while most nodes are; bring the nodes back, or delete those that are gone"
+        ),
+    }
+}
