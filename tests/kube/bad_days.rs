@@ -225,6 +225,29 @@ impl Drop for Disconnected {
     }
 }
 
+/// A server of the cluster `c` and its node, which runs no other server, no operator and no control plane.
+pub(crate) fn server_alone_on_its_node(env: &TestEnv) -> (String, String) {
+    let node_of = |pod: &Value| pod["spec"]["nodeName"].as_str().expect("a node").to_owned();
+    let control_plane =
+        env.kube.get("/api/v1/nodes").expect("nodes")["items"][0]["metadata"]["name"].clone();
+    let servers = env.servers("c");
+    let others: Vec<_> = servers
+        .iter()
+        .chain(&env.operators())
+        .map(node_of)
+        .collect();
+    let is_alone = |node: String| {
+        control_plane != node && others.iter().filter(|other| **other == node).count() == 1
+    };
+
+    let server = servers
+        .iter()
+        .find(|pod| is_alone(node_of(pod)))
+        .expect("three nodes, with a server on each");
+    let name = server["metadata"]["name"].as_str().expect("a name");
+    (name.to_owned(), node_of(server))
+}
+
 #[test]
 #[ignore = "make test-all"]
 fn a_server_on_a_dead_node_is_named_and_replaced_as_the_page_says() {
@@ -237,26 +260,8 @@ fn a_server_on_a_dead_node_is_named_and_replaced_as_the_page_says() {
     env.wait_ready("c");
     env.wait_pods_ready("c", 3);
     put(&env, "c-server-0", "before");
-    let node_of = |pod: &Value| pod["spec"]["nodeName"].as_str().expect("a node").to_owned();
-    let control_plane =
-        env.kube.get("/api/v1/nodes").expect("nodes")["items"][0]["metadata"]["name"].clone();
-    let servers = env.servers("c");
-    let others: Vec<_> = servers
-        .iter()
-        .chain(&env.operators())
-        .map(node_of)
-        .collect();
-    let is_alone = |node: String| {
-        control_plane != node && others.iter().filter(|one| **one == node).count() == 1
-    };
-    let victim = servers
-        .iter()
-        .find(|pod| is_alone(node_of(pod)))
-        .expect("three nodes, with a server on each");
-    let (server, node) = (
-        victim["metadata"]["name"].as_str().expect("a name"),
-        node_of(victim),
-    );
+    let (server, node) = server_alone_on_its_node(&env);
+    let server = server.as_str();
     let follow = |heading: &str| {
         let commands =
             block("docs/kubernetes/recovery.md", heading).replace("three-servers-server-2", server);

@@ -16,6 +16,7 @@ mod drain;
 mod external;
 mod faults;
 mod from_chart;
+mod healing;
 mod helm_wait;
 mod interference;
 mod lifecycle;

@@ -76,7 +76,7 @@ fn the_tasks_of_the_manual_work_as_printed() {
         load.wait_for_progress(5);
     }
     let before = env.server_uids(NAME);
-    let replace = "Replace a server that lost its volume";
+    let replace = "Replace a faulty volume";
     follow(&env, "docs/kubernetes/recovery.md", replace);
     env.wait_one_replaced(NAME, &before);
     load.check(&env.kube, "three-servers-server-2");

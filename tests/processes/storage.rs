@@ -1,5 +1,6 @@
-//! What is on disk: crashes, shortages, rollbacks, recovery and snapshots.
+//! What is on disk: crashes, damage, shortages, rollbacks, recovery and snapshots.
 
+mod damage;
 mod full_disk;
 mod kill9;
 mod raft_recovery;

@@ -17,7 +17,7 @@
 //! Where a fork cannot be prevented, each side is checked by itself, and nothing may pass between them
 //! (`cluster/timelines.rs`).
 //!
-//! The scenarios `swarm` and `services` have other clients and checks, which their files describe.
+//! The scenarios `swarm`, `damage` and `services` have other clients and checks, which their files describe.
 //!
 //! # Old bugs
 //! `bugs/run`, a part of `make soak`, tests the simulation itself. It builds a copy of the sources with the patches in
@@ -147,6 +147,7 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ),
     ("follower_disk_stalls", swarm::follower_disk_stalls),
     ("swarm", swarm::swarm),
+    ("damage", swarm::damage),
     ("services", services::services),
 ];
 

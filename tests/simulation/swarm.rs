@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | `plan.rs`, `topology.rs`, `draw.rs` | the plan as data, and how a seed draws it |
 //! | `formation.rs`, `actions.rs`, `accidents.rs`, `snapshots.rs`, `faults.rs` | carry it out |
+//! | `damage.rs` | damages files, in the scenario `damage` |
 //! | `manual_bootstrap.rs` | forms the cluster by hand, and follows the advice of the logs meanwhile |
 //! | `services.rs` | starts stopped agents again, as a service manager does |
 //! | `probes.rs` | writes and reads through every agent |
@@ -28,6 +29,7 @@ use agent_raft::RaftId;
 use serde::Serialize;
 use uuid::Uuid;
 
+use self::damage::Damages;
 use self::faults::Faults;
 use self::losses::Losses;
 use self::plan::{Action, Plan};
@@ -39,6 +41,7 @@ use crate::cluster::{Backup, Cluster, Runtime};
 
 mod accidents;
 mod actions;
+mod damage;
 mod draw;
 mod ending;
 mod faults;
@@ -125,6 +128,7 @@ struct Swarm {
     probes: Probes,
     progress: Progress,
     losses: Losses,
+    damages: Damages,
     next_check: Duration,
     /// What has happened, for the message of a failure.
     journal: Vec<String>,
@@ -141,6 +145,16 @@ struct Leader {
 pub(crate) fn swarm(seed: u64) -> u64 {
     print_plan(seed);
     run_plan(seed, &plan_of(seed))
+}
+
+/// As [`swarm`], and files are damaged as well.
+pub(crate) fn damage(seed: u64) -> u64 {
+    let plan = match std::env::var(PLAN) {
+        Ok(_) => plan_of(seed),
+        Err(_) => draw::plan_with_damage(seed),
+    };
+    println!("damage: seed {seed}: {plan}");
+    run_plan(seed, &plan)
 }
 
 /// Two rolled-back servers elect a leader, and the intact one continues before the first commit. Few drawn plans hit
@@ -209,6 +223,7 @@ impl Swarm {
             probes: Probes::default(),
             progress: Progress::default(),
             losses: Losses::default(),
+            damages: Damages::default(),
             next_check: Duration::ZERO,
             journal: Vec::new(),
         }
@@ -222,6 +237,7 @@ impl Swarm {
         if self.faults.expire(self.now()) {
             self.faults.apply(&self.cluster);
         }
+        self.watch_damage();
         self.manage_services();
         self.watch_exposure();
         self.send_probes();

@@ -134,7 +134,7 @@ fn raft_set_aside_moves_a_corrupt_folder_and_the_server_joins_again() {
     cluster["C"].kill();
     let raft = cluster["C"].data.join("raft");
     fs::write(raft.join("identity.json"), "{").expect("C has a raft folder");
-    cluster["C"].start(&["-server"]);
+    cluster["C"].start(&["-server", "-hcl=raft_self_heal=false"]);
     let (code, log) = cluster["C"].wait_for_exit();
     assert_eq!(code, Some(1), "{}", log.stderr());
     assert!(log.stderr().contains("identity.json"), "{}", log.stderr());

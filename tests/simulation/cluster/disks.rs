@@ -109,6 +109,11 @@ impl Cluster {
         self.replace_disk(number, MemoryDisk::new());
     }
 
+    /// Makes the checks forget what they know about the disk of a stopped host, because it is damaged.
+    pub(crate) fn distrust_disk(&mut self, number: u8) {
+        self.replace_disk(number, self.disk(number));
+    }
+
     fn replace_disk(&mut self, number: u8, disk: MemoryDisk) {
         let host = &self.hosts[&number];
         assert!(!host.running.get());

@@ -73,6 +73,11 @@ impl Cluster {
         self.send_request(number, Request::Stop);
     }
 
+    /// Number of processes that a host has started.
+    pub(crate) fn starts(&self, number: u8) -> u64 {
+        self.hosts[&number].starts.get()
+    }
+
     /// Whether a host has a process, which may still be starting or exiting.
     pub(crate) fn has_process(&self, number: u8) -> bool {
         self.hosts[&number].runtime.borrow().is_some()

@@ -28,6 +28,8 @@ impl Swarm {
             Action::Copy => self.start_copy(first, lasts),
             Action::Undo => self.delete_and_undo().unwrap_or_default(),
             Action::Leak => self.leak(),
+            Action::DamageRunning => hosts.iter().for_each(|host| self.damage_running(*host)),
+            Action::Verify => self.verify(first),
             Action::Save => self.save(),
             Action::Restore => self.restore(),
             Action::Drill => self.start_drill(lasts),
@@ -85,6 +87,7 @@ impl Swarm {
             Action::Restart => self.terminate(host),
             Action::Leave => return self.leave(host),
             Action::Wipe => return self.wipe(host),
+            Action::Damage => return self.damage_stopped(host),
             Action::RollBack | Action::RollBackFiles => return self.roll_back(action, host),
             Action::Move => {
                 self.kill(host);
@@ -112,12 +115,8 @@ impl Swarm {
 
     /// The last disk with the data stays: losing that, too, is a rebuild.
     fn wipe(&mut self, host: u8) -> bool {
-        let has_data = |other: u8| {
-            let raft = self.cluster.raft(other);
-            other != host && raft.is_some_and(|raft| raft.committed > 0)
-        };
-        let servers = self.topology.servers();
-        if is_remote(host) || (servers.contains(&host) && !servers.into_iter().any(has_data)) {
+        let is_server = self.topology.servers().contains(&host);
+        if is_remote(host) || (is_server && !self.has_other_intact_copy(host)) {
             return false;
         }
         self.kill(host);
@@ -128,7 +127,9 @@ impl Swarm {
 
     pub(super) fn back_up(&mut self, host: u8) {
         let raft = self.cluster.raft(host).filter(|raft| raft.committed > 0);
-        if let Some(raft) = raft.filter(|_| self.cluster.is_up(host)) {
+        if let Some(raft) = raft.filter(|_| self.cluster.is_up(host))
+            && !self.damages.is_open(host)
+        {
             let backup = self.cluster.back_up(host);
             self.backups.insert(host, (backup, raft.committed));
         }
@@ -138,7 +139,9 @@ impl Swarm {
         let Some((backup, committed)) = self.backups.get(&host) else {
             return false;
         };
-        let is_by_file = action == Action::RollBackFiles && self.cluster.is_up(host);
+        let is_by_file = action == Action::RollBackFiles
+            && self.cluster.is_up(host)
+            && !self.damages.is_open(host);
         let later = is_by_file.then(|| self.cluster.back_up(host));
         let mixed = later.and_then(|later| backup.with_json_files_of(&later));
         self.cluster.crash(host, Keep::Everything);
@@ -149,7 +152,9 @@ impl Swarm {
 
     fn start_copy(&mut self, original: u8, lasts: Duration) {
         let raft = self.cluster.raft(original);
-        let is_possible = self.cluster.is_up(original) && !self.cluster.has_process(COPY);
+        let is_possible = self.cluster.is_up(original)
+            && !self.cluster.has_process(COPY)
+            && !self.damages.is_open(original);
         let Some(raft) = raft.filter(|_| is_possible) else {
             return;
         };

@@ -109,6 +109,23 @@ pub(super) fn plan(seed: u64) -> Plan {
     Plan { topology, events }
 }
 
+/// The plan of a seed, with one or two episodes of damage. A server that is damaged more often stops healing.
+pub(super) fn plan_with_damage(seed: u64) -> Plan {
+    let Plan { topology, events } = plan(seed);
+    let mut draw = Draw {
+        random: SeededRandom::new(SeededRandom::new(!seed).next_u64()),
+        topology,
+        events,
+    };
+    for _ in 0..draw.between(1, 2) {
+        draw.damage(draw.next_start());
+    }
+
+    let mut events = draw.events;
+    events.sort_by_key(|event| event.at);
+    Plan { topology, events }
+}
+
 fn topology(random: &SeededRandom) -> Topology {
     let pick = |choices: &[u8]| choices[random.below(choices.len() as u64) as usize];
     let servers = pick(&[1, 3, 3, 3, 3, 3, 3, 5]);
@@ -148,6 +165,33 @@ impl Draw {
                 self.add(at, kind, server, self.duration());
             }
             _ => self.add(at, kind, self.target(), self.duration()),
+        }
+    }
+
+    /// Files of one or several servers are damaged. A running server finds that when it verifies them, or restarts.
+    fn damage(&mut self, at: u64) {
+        let servers = self.topology.servers;
+        let count = self.pick(&[1, 1, 1, servers / 2, servers / 2 + 1]).max(1);
+        let target = match self.between(0, 2) {
+            0 => Target::Leader,
+            _ => Target::Hosts(self.servers(count).0),
+        };
+
+        match self.between(0, 5) {
+            0 | 1 => self.add(at, Action::Damage, target, self.duration()),
+            2 => {
+                self.add(at, Action::Restart, target.clone(), 2000);
+                self.add(at + 1500, Action::Damage, target, self.duration());
+            }
+            choice => {
+                self.add(at, Action::DamageRunning, target.clone(), 0);
+                let later = at + self.between(0, 3000);
+                if choice > 3 {
+                    self.add(later, Action::Verify, target.clone(), 0);
+                }
+                let stop = self.pick(&[Action::Crash, Action::PowerLoss, Action::Restart]);
+                self.add(later + 1, stop, target, self.between(0, 2000));
+            }
         }
     }
 

@@ -83,6 +83,7 @@ impl Swarm {
             self.fail(Broken::FalseProblem, print(&reports));
         }
         self.check_kept_writes();
+        self.check_repairs();
     }
 
     /// Whether too few voters still have their Raft data, of the last leader's configuration, or of that of every server

@@ -56,10 +56,11 @@ impl Faults {
     /// Whether the agent of a host must not be started yet.
     pub(super) fn keeps_stopped(&self, host: u8) -> bool {
         use Action::{
-            Crash, Leave, Move, PowerLoss, Rebuild, Restart, RollBack, RollBackFiles, Wipe,
+            Crash, Damage, Leave, Move, PowerLoss, Rebuild, Restart, RollBack, RollBackFiles, Wipe,
         };
         [
             Crash,
+            Damage,
             PowerLoss,
             Restart,
             Leave,

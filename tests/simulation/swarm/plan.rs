@@ -85,6 +85,12 @@ pub(super) enum Action {
     Drill,
     /// `agent operator raft recover` and a restart, whether or not the other servers are really lost.
     Recover,
+    /// The servers are killed, and a file of each is damaged.
+    Damage,
+    /// A file is damaged while its server runs.
+    DamageRunning,
+    /// `agent operator raft verify`.
+    Verify,
     /// A prefix is deleted, and that is undone.
     Undo,
     /// Keys are written up to the quota, and deleted.

@@ -120,6 +120,27 @@ impl Swarm {
         }
     }
 
+    /// A server that has left has forgotten its cluster and its members, so it may be unable to heal. The person follows
+    /// its last message once the others have a leader.
+    pub(super) fn follow_exit_message(&mut self, host: u8, message: &str) {
+        if !self.losses.unbound_clients.contains(&host) {
+            self.fail(Broken::NotBack, format!("n{host} does not heal: {message}"));
+        }
+
+        self.losses.needs_person = true;
+        let has_leader = self
+            .topology
+            .servers()
+            .into_iter()
+            .any(|other| self.is_ready(other));
+        if has_leader && self.cluster.has_raft_folder(host) {
+            self.note(format!(
+                "the person sets the data of n{host} aside: {message}"
+            ));
+            self.cluster.move_raft_folder_aside(host);
+        }
+    }
+
     pub(super) fn host_named(&self, node: &str) -> Option<u8> {
         let mut hosts = self.topology.agents().into_iter();
         hosts.find(|host| name(*host) == node)

@@ -78,7 +78,11 @@ impl Swarm {
     fn may_start(&mut self, host: u8) -> bool {
         let now = self.now();
         if let Some(why) = self.cluster.failure(host) {
-            if !(self.losses.has_copied && why.contains("copy")) {
+            let is_damaged = self.damages.is_open(host) && why.contains("Nothing was changed");
+            let is_copy = self.losses.has_copied && why.contains("copy");
+            if is_damaged && why.contains("set-aside") {
+                self.follow_exit_message(host, &why);
+            } else if !is_damaged && !is_copy {
                 self.fail(Broken::Exit, format!("n{host} exits: {why}"));
             }
             if now

@@ -123,8 +123,8 @@ fn a_lost_quorum_is_recovered_with_the_token_of_the_condition() {
 
 #[test]
 #[ignore = "make test-all"]
-fn unreadable_data_is_moved_aside_only_on_request() {
-    let cluster = LocalCluster::new("{servers: 3}");
+fn without_self_healing_unreadable_data_is_moved_aside_only_on_request() {
+    let cluster = LocalCluster::new("{servers: 3, config: {raft_self_heal: false}}");
     let mut up = cluster.up();
     cluster.wait_until_steady(3);
     put(&cluster.server(0), "before", "1");
@@ -137,7 +137,9 @@ fn unreadable_data_is_moved_aside_only_on_request() {
     assert!(output.contains("demo-server-2 exited 3 times"), "{output}");
     assert!(output.contains("identity.json"), "{output}");
     assert!(raft.exists());
-    cluster.write("{servers: 3, recovery: {moveAside: {server: demo-server-2, token: first}}}");
+    cluster.write(
+        "{servers: 3, config: {raft_self_heal: false}, recovery: {moveAside: {server: demo-server-2, token: first}}}",
+    );
     let _up = cluster.up();
     cluster.wait_until_steady(3);
     check(&cluster.server(2), "before", "1");
