@@ -10,6 +10,7 @@ spec:
   networkPolicy: true
   deletionProtection: true
   recovery:
+    # The new pod needs a further node, such as one that an autoscaler adds.
     replaceLostServerAfterSeconds: 600
   commonMetadata:
     labels: {example.com/cost-center: platform}

@@ -75,7 +75,8 @@ pub use spec::{
 };
 pub use status::{
     Alarm, BootstrapRecord, ConsulClusterStatus, Copied, CopiedKind, Foreign, LastBackup,
-    MemberRole, MemberStatus, Phase, Remedy, ReplacedServer, Restored, Security, Stage, condition,
+    LostServer, MemberRole, MemberStatus, Phase, Remedy, ReplacedServer, Restored, Security, Stage,
+    condition,
 };
 pub use validate::{Invalid, Warning, validate, warnings, warnings_local};
 

@@ -213,7 +213,8 @@ fn servers(
             lost_nodes::explain_refusal(snapshot, running);
             // Kubernetes deletes pods that are no replicas any more in a moment.
             running.stopping |= is_hibernated && number >= objects.replicas(Mode::Server);
-            if addresses.lost.contains(&slot.name) {
+            let is_replaced = pod.is_some_and(|pod| lost_nodes::is_replaced(snapshot, pod));
+            if is_replaced || addresses.lost.contains(&slot.name) {
                 running.is_stale = true;
                 running.resize = None;
             }

@@ -10,7 +10,7 @@ use super::slots;
 use operator_plan::plan::{Desired, Slot};
 
 /// Log lines that the manual refers to, and warnings.
-const LINES: [&str; 8] = [
+const LINES: [&str; 9] = [
     "cluster leadership acquired",
     "EnableSingleNode disabled, and no known peers. Aborting election.",
     "Added peer ",
@@ -19,6 +19,7 @@ const LINES: [&str; 8] = [
     "belongs to another cluster, not adding Raft peer",
     "bootstrap mode is set, but cluster",
     "Raft data found, disabling bootstrap mode",
+    "raft: repaired: ",
 ];
 
 /// Size in bytes at which a log is rotated before the agent starts. One older log is kept.

@@ -3,13 +3,14 @@
 pub mod alarms;
 mod conditions;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::observe::{Answers, BootstrapState, GossipStatus, Observed, RaftRole};
 use crate::plan::{ClusterState, Desired, Slot, Stall, Step, Waiting};
 use operator_api::crd::{
-    BootstrapRecord, ConsulCluster, ConsulClusterStatus, Copied, Foreign, JobPhase, MemberRole,
-    MemberStatus, Phase,
+    BootstrapRecord, ConsulCluster, ConsulClusterStatus, Copied, Foreign, JobPhase, LostServer,
+    MemberRole, MemberStatus, Phase,
 };
 use operator_api::k8s::non_empty;
 
@@ -77,9 +78,21 @@ pub fn status(
         foreign: foreign(&state),
         alarms,
         remedies,
+        lost_servers: lost_servers(observed),
         conditions,
         ..before
     }
+}
+
+fn lost_servers(observed: &Observed) -> Vec<LostServer> {
+    let lost_nodes = observed.lost_nodes.iter();
+    lost_nodes
+        .map(|(server, lost)| LostServer {
+            server: server.clone(),
+            node: lost.node.clone(),
+            since: Time(lost.since),
+        })
+        .collect()
 }
 
 fn count(number: usize) -> i32 {

@@ -617,6 +617,9 @@ impl World {
         match plural {
             "pods" if body["gracePeriodSeconds"] == 0 => {
                 self.check_replacement(name);
+                if self.nodes.refuses_forced_deletions {
+                    return refuse(StatusCode::FORBIDDEN, "Forbidden");
+                }
                 self.remove_lost_pod(name);
             }
             // Deletions need a precondition where a running server could be hit.

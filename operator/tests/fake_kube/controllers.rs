@@ -68,6 +68,7 @@ impl World {
     pub(crate) fn turn(&mut self) {
         self.now += SignedDuration::from_secs(1);
         self.remember();
+        self.turn_orphaned_pods();
         for set in ["demo-server", "demo-client"] {
             self.turn_set(set);
         }

@@ -147,6 +147,11 @@ impl World {
         self.lost_nodes.insert(pod.to_owned(), self.now);
     }
 
+    /// The lost node of this pod boots again.
+    pub(crate) fn restore_node(&mut self, pod: &str) {
+        self.lost_nodes.remove(pod);
+    }
+
     /// All lost nodes boot again.
     pub(crate) fn restore_nodes(&mut self) {
         self.lost_nodes.clear();

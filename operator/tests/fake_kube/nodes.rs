@@ -17,6 +17,8 @@ pub(crate) struct Nodes {
     pub(crate) volumes_move: bool,
     /// Number of further nodes that are unreachable, and have no agent.
     pub(crate) other_lost: usize,
+    /// Whether the deletion of a pod without a grace period fails.
+    pub(crate) refuses_forced_deletions: bool,
     /// Pods whose lost node has been deleted.
     deleted: Vec<String>,
 }
@@ -27,11 +29,20 @@ pub(super) fn node_name(pod: &str) -> String {
 }
 
 impl World {
-    /// The node of this pod is lost, and its Node object is deleted. Kubernetes then deletes the pod.
+    /// The node of this pod is lost, and its Node object is deleted. Kubernetes deletes the pod a minute later.
     pub(crate) fn delete_node(&mut self, pod: &str) {
         self.lose_node(pod);
         self.nodes.deleted.push(pod.to_owned());
-        self.remove_lost_pod(pod);
+    }
+
+    /// The garbage collector of pods whose node does not exist.
+    pub(super) fn turn_orphaned_pods(&mut self) {
+        for pod in self.nodes.deleted.clone() {
+            let lost_at = self.lost_nodes.get(&pod);
+            if lost_at.is_some_and(|at| self.now.duration_since(*at).as_secs() == 60) {
+                self.remove_lost_pod(&pod);
+            }
+        }
     }
 
     /// Answers a request for Nodes or PersistentVolumes. None if it is about something else.

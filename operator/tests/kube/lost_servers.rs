@@ -100,10 +100,44 @@ async fn volume_that_can_move_is_kept() {
 }
 
 #[tokio::test]
-async fn server_of_a_deleted_node_is_replaced() {
+async fn server_of_a_deleted_node_is_replaced_only_after_the_wait() {
     let platform = cluster(3).await;
+    platform.world().skip(300);
     platform.world().delete_node(LOST);
+
+    Timeline::new(&platform)
+        .during("the wait", 59, |world| records(world).is_null())
+        .await;
     await_replacement(&platform).await;
+}
+
+#[tokio::test]
+async fn wait_begins_again_when_the_other_servers_return_from_an_outage() {
+    let platform = cluster(3).await;
+    for pod in ["demo-server-0", LOST, "demo-server-2"] {
+        platform.world().lose_node(pod);
+    }
+    platform.world().skip(300);
+    platform.world().restore_node("demo-server-0");
+    platform.world().restore_node("demo-server-2");
+
+    let mut timeline = Timeline::new(&platform);
+    timeline
+        .during("the wait", 59, |world| records(world).is_null())
+        .await;
+    timeline
+        .until("the replacement", 200, |world| !records(world).is_null())
+        .await;
+}
+
+#[tokio::test]
+async fn scale_up_does_not_block_the_replacement() {
+    let platform = cluster(3).await;
+    platform.world().lose_node(LOST);
+    platform.world().change("servers", json!(5));
+    Timeline::new(&platform)
+        .until("the replacement", 200, |world| !records(world).is_null())
+        .await;
 }
 
 #[tokio::test]
@@ -166,6 +200,25 @@ async fn missing_permission_is_reported_and_not_taken_for_a_deleted_node() {
         platform.world().lose_node(LOST);
         assert!(await_stall(&platform).await.contains("readNodes"));
     }
+}
+
+#[tokio::test]
+async fn interrupted_replacement_is_completed_if_the_node_returns() {
+    let platform = cluster(3).await;
+    let before = claim_uid(&platform.world());
+    platform.world().lose_node(LOST);
+    platform.world().nodes.refuses_forced_deletions = true;
+    let mut timeline = Timeline::new(&platform);
+    timeline
+        .until("the record", 200, |world| !records(world).is_null())
+        .await;
+
+    platform.world().restore_nodes();
+    let has_new_volume = |world: &World| {
+        ![&before, &Value::Null].contains(&&claim_uid(world))
+            && world.condition("Ready").starts_with("True")
+    };
+    timeline.until("the new volume", 300, has_new_volume).await;
 }
 
 #[tokio::test]

@@ -189,6 +189,9 @@ pub struct ConsulClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub remedies: Vec<Remedy>,
+    /// The servers whose node is unreachable or gone. Only with `spec.recovery.replaceLostServerAfterSeconds`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_servers: Vec<LostServer>,
     /// The last ten servers that the operator has replaced because their node was lost, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaced_servers: Vec<ReplacedServer>,
@@ -379,6 +382,18 @@ pub struct Alarm {
     /// What was found, and what to do. It may change while the alarm lasts.
     #[schemars(length(max = 2048))]
     pub message: String,
+}
+
+/// A server whose node is unreachable or gone.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct LostServer {
+    /// Consul node name of the server.
+    pub server: String,
+    /// The Kubernetes node.
+    pub node: String,
+    /// When the node became unreachable, or the operator found that it was deleted.
+    pub since: Time,
 }
 
 /// A server that was replaced after `spec.recovery.replaceLostServerAfterSeconds`.

@@ -46,29 +46,30 @@ pub(crate) enum NodeReference {
     Label { key: String, value: String },
 }
 
-/// The pods of servers whose kubelet no longer reports, or that find no node, by ordinal. None without the field.
+/// The pods of servers that are not ready, by ordinal. None without the field.
 pub(crate) fn suspects(snapshot: &Snapshot) -> Vec<(usize, &Pod)> {
     if after_seconds(snapshot).is_none() {
         return Vec::new();
     }
 
-    let is_suspect = |pod: &Pod| {
-        let running = pod_status::running(pod, snapshot.now);
-        let has_node = pod.spec.iter().any(|spec| spec.node_name.is_some());
-        let is_unschedulable = !has_node && !running.start_problem.is_empty();
-        !running.lost.is_empty() || is_unschedulable
-    };
     let pods = snapshot.objects.server_pods(&snapshot.name);
-    pods.filter(|(_, pod)| is_suspect(pod)).collect()
+    pods.filter(|(_, pod)| !pod_status::is_ready(pod)).collect()
 }
 
-/// Whether the time of any replacement has come.
+/// Whether any node has been lost for long enough to replace its server.
 pub(crate) fn is_any_due(snapshot: &Snapshot, report: &NodeReport) -> bool {
     let Some(seconds) = after_seconds(snapshot) else {
         return false;
     };
     lost_by_ordinal(snapshot, report)
-        .any(|(_, lost)| lost.replacement_time(seconds) <= snapshot.now)
+        .any(|(_, lost)| snapshot.now.duration_since(lost.since).as_secs() >= seconds.into())
+}
+
+/// Whether a replacement of this pod was recorded, and then interrupted. Its claim may be waiting for the pod's end.
+pub(super) fn is_replaced(snapshot: &Snapshot, pod: &Pod) -> bool {
+    let statuses = snapshot.cluster.status.iter();
+    let mut records = statuses.flat_map(|status| &status.replaced_servers);
+    records.any(|record| pod.metadata.uid.as_ref() == Some(&record.pod_uid))
 }
 
 /// The lost nodes, by the node name of their server in Consul.
@@ -105,10 +106,10 @@ fn lost_by_ordinal(
     pods.filter_map(|(ordinal, pod)| {
         let placement = report.placements.get(&ordinal)?;
 
-        // A deleted node leaves no time behind. Kubernetes then replaces its pods, so the age of the new pod counts.
-        let mut since = pod.metadata.creation_timestamp.as_ref()?.0;
-        for node in &placement.nodes {
-            since = since.max(unready_since(node)?);
+        let mut since = node_lost_since(snapshot, placement)?;
+        // A pod that tolerates the taints of a lost node can be scheduled there again.
+        if pod.spec.iter().any(|spec| spec.node_name.is_some()) {
+            since = since.max(pod.metadata.creation_timestamp.as_ref()?.0);
         }
 
         let lost = LostNode {
@@ -119,6 +120,22 @@ fn lost_by_ordinal(
         };
         Some((ordinal, lost))
     })
+}
+
+/// None unless the node is lost. A deleted node leaves no time behind, so the status keeps one.
+fn node_lost_since(snapshot: &Snapshot, placement: &Placement) -> Option<Timestamp> {
+    if !placement.nodes.is_empty() {
+        let times: Option<Vec<_>> = placement.nodes.iter().map(unready_since).collect();
+        return times?.into_iter().max();
+    }
+
+    let statuses = snapshot.cluster.status.iter();
+    let mut records = statuses.flat_map(|status| &status.lost_servers);
+    match records.find(|record| record.node == placement.node_name) {
+        Some(record) => Some(record.since.0),
+        // The status has whole seconds.
+        None => Timestamp::from_second(snapshot.now.as_second()).ok(),
+    }
 }
 
 /// None if the node is ready, or has not said yet.

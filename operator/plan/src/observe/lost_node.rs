@@ -1,6 +1,6 @@
 //! The node of a server, when the platform has lost it.
 
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// A node that is unreachable or gone, and that a server's pod runs on or needs for its volume.
@@ -9,18 +9,10 @@ use serde::{Deserialize, Serialize};
 pub struct LostNode {
     /// Name of the node.
     pub node: String,
-    /// Since when the server's present pod has been without this node.
+    /// Since when the server has been without this node.
     pub since: Timestamp,
     /// Name of the server's PersistentVolume, if it cannot move to another node.
     pub local_volume: Option<String>,
-    /// Whether more than half of all nodes are unreachable. Only known once the replacement is due.
+    /// Whether more than half of all nodes are unreachable. Only known once the node has been lost for long enough.
     pub are_most_nodes_lost: bool,
-}
-
-impl LostNode {
-    /// When the server is due for its replacement.
-    pub fn replacement_time(&self, after_seconds: u32) -> Timestamp {
-        let wait = SignedDuration::from_secs(after_seconds.into());
-        self.since.checked_add(wait).unwrap_or(Timestamp::MAX)
-    }
 }

@@ -181,7 +181,12 @@ pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
 /// A server on a machine that does not report. Nothing replaces it until somebody says that the machine is off.
 fn node_lost(state: &ClusterState<'_>) -> Option<Step> {
     state.slots().iter().find_map(|slot| {
-        let remedy = state.server(slot).lost()?.to_owned();
+        let mut remedy = state.server(slot).lost()?.to_owned();
+        if state.observed.lost_nodes.contains_key(&slot.name) {
+            remedy = format!(
+                "it is only replaced once the other servers are healthy, have a quorum, and have lost contact with it; {remedy}"
+            );
+        }
         let server = slot.name.clone();
         Some(Step::Stalled(Stall::NodeLost { server, remedy }))
     })

@@ -1,6 +1,6 @@
 //! Replaces a server whose node is lost, after `spec.recovery.replaceLostServerAfterSeconds`.
 
-use k8s_openapi::jiff::SignedDuration;
+use k8s_openapi::jiff::{SignedDuration, Timestamp, Unit};
 
 use super::cluster_state::ClusterState;
 use super::safety::{StopMode, may_stop};
@@ -21,7 +21,7 @@ pub(super) fn next(state: &ClusterState<'_>) -> Option<Step> {
     })?;
 
     let server = slot.name.clone();
-    let due_at = lost.replacement_time(after_seconds);
+    let due_at = due_time(state, slot, lost, after_seconds);
     let time_left = due_at.duration_since(state.observed.now);
     if time_left > SignedDuration::ZERO {
         return Some(Step::Wait(Waiting::Replacement {
@@ -42,6 +42,27 @@ pub(super) fn next(state: &ClusterState<'_>) -> Option<Step> {
     })
 }
 
+/// After an outage that has also hit other servers, this node may only be the last one to boot. So the time counts from
+/// their start at the earliest.
+fn due_time(
+    state: &ClusterState<'_>,
+    slot: &Slot,
+    lost: &LostNode,
+    after_seconds: u32,
+) -> Timestamp {
+    let others = state.slots().iter().filter(|other| *other != slot);
+    let starts = others.filter_map(|other| {
+        let uptime = state.server(other).running()?.uptime();
+        let start = state.observed.now.checked_sub(uptime).ok()?;
+        // The status must not change with each reconcile.
+        start.round(Unit::Second).ok()
+    });
+
+    let wait = SignedDuration::from_secs(after_seconds.into());
+    let since = starts.fold(lost.since, Timestamp::max);
+    since.checked_add(wait).unwrap_or(Timestamp::MAX)
+}
+
 /// Whether the other servers have all data, and agree that this one is gone. So at most one server is replaced at a time.
 fn can_replace(state: &ClusterState<'_>, slot: &Slot) -> bool {
     // A node may have lost only its connection to the API server.
@@ -50,7 +71,8 @@ fn can_replace(state: &ClusterState<'_>, slot: &Slot) -> bool {
             .responses()
             .any(|answers| answers.sees_alive(&slot.name));
 
-    let takes_part = |other: &&Slot| state.desired.wanted().contains(other) || state.votes(other);
+    // The servers of a scale-up are not started before the cluster is healthy.
+    let takes_part = |other: &&Slot| state.server(other).running().is_some() || state.votes(other);
     let others = state.slots().iter().filter(|other| *other != slot);
     let are_others_healthy = others
         .filter(takes_part)
