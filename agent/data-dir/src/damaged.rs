@@ -12,20 +12,30 @@ use super::clone::rename;
 use agent_env::Env;
 use agent_raft::{clone::write_empty, identity, log};
 
-/// Prefix of the name of damaged Raft data that a server has set aside by itself.
-pub const ASIDE: &str = "raft.aside-damaged-";
+/// Follows the name of the Raft directory in that of a damaged copy.
+const ASIDE: &str = ".aside-damaged-";
 
-/// The directory that is about to become `raft/`.
-const REPLACEMENT: &str = "raft.new";
+/// Follows the name of the Raft directory in that of the directory which is about to replace it.
+const REPLACEMENT: &str = ".healing-tmp";
 
 /// The directories with damaged data that was set aside earlier.
 ///
 /// # Errors
-/// The data directory cannot be listed.
+/// The directory that contains the Raft data cannot be listed.
 pub fn copies(env: &Env, data_dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let names = env.disk.read_dir(data_dir)?.into_iter();
-    let copies = names.filter(|name| name.to_string_lossy().starts_with(ASIDE));
-    Ok(copies.map(|name| data_dir.join(name)).collect())
+    let raft = location(env, data_dir);
+    let parent = raft.parent().unwrap_or(data_dir);
+    let prefix = beside(&raft, ASIDE).into_os_string();
+
+    let names = env.disk.read_dir(parent)?.into_iter();
+    let is_copy = |path: &PathBuf| {
+        let path = path.as_os_str().as_encoded_bytes();
+        path.starts_with(prefix.as_encoded_bytes())
+    };
+    Ok(names
+        .map(|name| parent.join(name))
+        .filter(is_copy)
+        .collect())
 }
 
 /// Sets `raft/` aside, and returns its new path.
@@ -33,16 +43,16 @@ pub fn copies(env: &Env, data_dir: &Path) -> io::Result<Vec<PathBuf>> {
 /// # Errors
 /// A file operation failed.
 pub fn set_aside(env: &Env, data_dir: &Path, cluster: Uuid) -> io::Result<PathBuf> {
-    let raft = data_dir.join(RAFT);
+    let raft = location(env, data_dir);
     // They hold no data, and the new log needs their space. A damaged directory may not be listable.
     let _ = log::remove_spares(env.disk.clone(), &raft);
 
-    let replacement = data_dir.join(REPLACEMENT);
+    let replacement = beside(&raft, REPLACEMENT);
     clear(env, &replacement)?;
     write_empty(env, &replacement, cluster)?;
-    env.disk.sync_dir(data_dir)?;
+    env.disk.sync_dir(raft.parent().unwrap_or(data_dir))?;
 
-    let aside = data_dir.join(format!("{ASIDE}{}", env.clock.unix_ms()));
+    let aside = beside(&raft, &format!("{ASIDE}{}", env.clock.unix_ms()));
     rename(env, &raft, &aside)?;
     rename(env, &replacement, &raft)?;
     Ok(aside)
@@ -53,12 +63,25 @@ pub fn set_aside(env: &Env, data_dir: &Path, cluster: Uuid) -> io::Result<PathBu
 /// # Errors
 /// A file operation failed.
 pub fn finish(env: &Env, data_dir: &Path) -> io::Result<()> {
-    let raft = data_dir.join(RAFT);
-    let replacement = data_dir.join(REPLACEMENT);
+    let raft = location(env, data_dir);
+    let replacement = beside(&raft, REPLACEMENT);
     if !env.disk.exists(&raft) && identity::stored_cluster(env, &replacement).is_some() {
         return rename(env, &replacement, &raft);
     }
     clear(env, &replacement)
+}
+
+/// The Raft directory itself. `raft/` may be a link to another disk, and must stay one.
+fn location(env: &Env, data_dir: &Path) -> PathBuf {
+    let raft = data_dir.join(RAFT);
+    let target = env.disk.read_link(&raft);
+    target.map_or(raft, |target| data_dir.join(target))
+}
+
+fn beside(directory: &Path, suffix: &str) -> PathBuf {
+    let mut name = directory.file_name().unwrap_or_default().to_owned();
+    name.push(suffix);
+    directory.with_file_name(name)
 }
 
 /// Removes the files of a replacement that was never used.

@@ -2,7 +2,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +24,10 @@ pub trait Disk: Send + Sync {
     fn read_dir(&self, path: &Path) -> io::Result<Vec<OsString>>;
     /// Whether `path` exists, as a file or a folder.
     fn exists(&self, path: &Path) -> bool;
+    /// The target of a symbolic link. None if `path` is no link.
+    fn read_link(&self, _path: &Path) -> Option<PathBuf> {
+        None
+    }
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>>;
     /// Creates a file, or truncates an existing one.
@@ -162,6 +166,10 @@ impl Disk for RealDisk {
 
     fn exists(&self, path: &Path) -> bool {
         path.exists()
+    }
+
+    fn read_link(&self, path: &Path) -> Option<PathBuf> {
+        fs::read_link(path).ok()
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {

@@ -390,6 +390,11 @@ impl Consensus {
         self.scrub.verify().await
     }
 
+    /// As [`Self::verify_files`], without waiting for the result.
+    pub fn begin_to_verify_files(&self) {
+        self.scrub.request();
+    }
+
     /// What is known about this server's files.
     pub fn file_state(&self) -> FileState {
         self.scrub.state()

@@ -542,7 +542,16 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let entries = self.read(start, end, READ_BYTES)?;
+        self.shared.check()?;
+        let entries = match read::entries(&self.shared, start, end, READ_BYTES) {
+            // An error would stop this server, whose state in memory is intact. The follower gets a snapshot instead.
+            Err(error) if error.is_damage() => {
+                self.record_failed_read(start);
+                Vec::new()
+            }
+            result => result?,
+        };
+
         // After a follower's log has gone back, openraft may purge what a stream still reads. It copes with no entries,
         // but would send later ones as if they followed `start`.
         let has_start = entries.first().is_some_and(|of| of.log_id.index == start);

@@ -20,7 +20,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::InstantOf;
-use openraft::{Instant as _, RaftNetworkFactory, RaftNetworkV2};
+use openraft::{Instant as _, LogIdOptionExt as _, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncWriteExt as _, BufReader, ReadHalf, WriteHalf};
@@ -37,6 +37,7 @@ use super::gate::Gate;
 use super::greeting::Greeting;
 use super::identity::Identity;
 use super::lease::Lease;
+use super::log::LogReader;
 use super::progress::Freshness;
 use super::state_machine::{Content, Snapshot};
 use super::telemetry::Telemetry;
@@ -318,7 +319,7 @@ impl OtherServer {
 
     async fn send_snapshot(&self, vote: &Vote, snapshot: &Snapshot) -> RpcResult<WireVote> {
         let Content::Saved(file) = &snapshot.content else {
-            return Err(refused("a snapshot that is not saved yet cannot be sent"));
+            return Err(refused("there is no intact, saved snapshot to send"));
         };
         let mut stream = self.open(Purpose::Snapshot).await?.stream;
         let head = WireSnapshotHead {
@@ -463,18 +464,31 @@ struct SentAppend {
     at: InstantOf<TypeConfig>,
 }
 
-/// Writes requests as they come. Returns the connection when there are no more.
+/// Why requests are no longer written to a connection.
+enum WriterEnd {
+    /// There are no more, and the connection can be used again.
+    Finished(WriteHalf<agent_env::BoxStream>),
+    /// The entries that the follower needs are damaged.
+    Unreadable,
+}
+
+/// Writes requests as they come.
 async fn write_appends<S>(
     input: S,
     mut write: WriteHalf<agent_env::BoxStream>,
     sent: mpsc::Sender<SentAppend>,
-) -> io::Result<WriteHalf<agent_env::BoxStream>>
+    log: LogReader,
+) -> io::Result<WriterEnd>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin,
 {
     let mut frame = Vec::new();
     let mut input = coalesce_commits(input);
     while let Some(request) = input.next().await {
+        if request.entries.is_empty() && log.take_failed_read(request.prev_log_id.next_index()) {
+            return Ok(WriterEnd::Unreadable);
+        }
+
         let term = request.vote.leader_id.term;
         let rest = put_append(request, &mut frame)?;
         // Recorded before it is written, so that the reader waits for the response or notices that the connection
@@ -489,7 +503,7 @@ where
         write.flush().await?;
         buffer::empty(&mut frame, KEPT_FRAME_BYTES);
     }
-    Ok(write)
+    Ok(WriterEnd::Finished(write))
 }
 
 /// Reads one response for each request that [`write_appends`] has recorded.
@@ -497,7 +511,7 @@ struct AppendResponses<'s> {
     peer: &'s mut Peer,
     read: BufReader<ReadHalf<agent_env::BoxStream>>,
     sent: mpsc::Receiver<SentAppend>,
-    writer: AbortOnDropHandle<io::Result<WriteHalf<agent_env::BoxStream>>>,
+    writer: AbortOnDropHandle<io::Result<WriterEnd>>,
     replaced: Arc<CancellationToken>,
 }
 
@@ -505,13 +519,20 @@ impl<'s> AppendResponses<'s> {
     /// Returns the next response and, unless it was the last, the rest of the stream.
     async fn next(mut self) -> Option<(RpcResult<AppendResult<TypeConfig>>, Option<Self>)> {
         let Some(sent) = self.sent.recv().await else {
-            // Every request was answered: the connection can be used again.
-            if let Ok(Ok(write)) = self.writer.await {
-                self.peer.append = Some(AppendConnection {
-                    read: self.read,
-                    write,
-                    replaced: self.replaced,
-                });
+            // Every request was answered.
+            match self.writer.await {
+                Ok(Ok(WriterEnd::Finished(write))) => {
+                    self.peer.append = Some(AppendConnection {
+                        read: self.read,
+                        write,
+                        replaced: self.replaced,
+                    });
+                }
+                // Until replication fails, openraft does not purge the entries that it wants to send.
+                Ok(Ok(WriterEnd::Unreadable)) => {
+                    return Some((Err(refused("the entries to send are damaged")), None));
+                }
+                Ok(Err(_)) | Err(_) => {}
             }
             return None;
         };
@@ -572,8 +593,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let must_end = CancellationToken::clone(&replaced).cancelled_owned();
             let input = input.take_until(must_end.boxed());
             let (announce, sent) = mpsc::channel(PIPELINE);
-            let writer =
-                AbortOnDropHandle::new(tokio::spawn(write_appends(input, write, announce)));
+            let log = self.server.shared.gate.log.clone();
+            let writer = write_appends(input, write, announce, log);
+            let writer = AbortOnDropHandle::new(tokio::spawn(writer));
             let answers = AppendResponses {
                 peer: self,
                 read,

@@ -42,6 +42,9 @@ const STEP_BYTES: u64 = 4 << 20;
 /// Maximum number of repairs within [`INTERVAL`]. More damage means that the disk cannot be trusted with new files either.
 const REPAIRS_MAX: usize = 3;
 
+/// Minimum time between two repairs for a follower, on a disk that keeps failing.
+const FAILING_DISK_PAUSE: Duration = Duration::from_secs(60);
+
 /// Interval at which a repair checks whether Raft has taken the snapshot, or purged the log.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -55,7 +58,7 @@ pub enum FileState {
     Repaired(String),
     /// This damage is being repaired, which needs disk space and a leader.
     Repairing(String),
-    /// This damage is not repaired, because the disk keeps failing.
+    /// The disk keeps failing, so damage such as this is no longer repaired.
     Failing(String),
     /// The files could not be read to their end, for this reason.
     Unchecked(String),
@@ -81,13 +84,19 @@ impl Scrub {
         }
     }
 
-    /// Requests a pass at full speed, and waits for its end.
-    pub(super) async fn verify(&self) -> FileState {
+    /// Requests a pass at full speed. Returns the number of the request.
+    pub(super) fn request(&self) -> u64 {
         let mut request = 0;
         self.requests.send_modify(|requests| {
             *requests += 1;
             request = *requests;
         });
+        request
+    }
+
+    /// Requests a pass at full speed, and waits for its end.
+    pub(super) async fn verify(&self) -> FileState {
+        let request = self.request();
 
         // `self` has the sender, so this cannot fail.
         let mut progress = self.progress.subscribe();
@@ -142,6 +151,15 @@ impl Findings {
     }
 }
 
+/// Why a pass runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    /// It is due, or was requested.
+    Check,
+    /// A file could not be read for a follower.
+    Follower,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Pace {
     Slow,
@@ -182,18 +200,11 @@ impl Scrubber {
                 sleep(INTERVAL).await;
                 self.find_damage(Pace::Slow).await
             };
-            let urgent = async {
-                tokio::select! {
-                    biased;
-                    _ = requests.wait_for(|requests| *requests > served) => {}
-                    // A follower that needs the snapshot would never catch up.
-                    () = self.snapshots.read_failure(), if !is_failing => {}
-                }
-            };
-            let found = tokio::select! {
+            let (cause, found) = tokio::select! {
                 biased;
-                () = urgent => None,
-                found = periodic => Some(found),
+                _ = requests.wait_for(|requests| *requests > served) => (Cause::Check, None),
+                () = self.read_failure(is_failing) => (Cause::Follower, None),
+                found = periodic => (Cause::Check, Some(found)),
             };
             let found = match found {
                 Some(found) => found,
@@ -205,13 +216,25 @@ impl Scrubber {
 
             recent_repairs.retain(|at: &Instant| at.elapsed() < INTERVAL);
             let state = match found {
-                Ok(findings) => self.handle(findings, &mut recent_repairs).await,
+                Ok(findings) => self.handle(findings, cause, &mut recent_repairs).await,
                 Err(error) => {
                     tracing::warn!(target: "raft", "cannot verify the Raft files: {error}");
                     FileState::Unchecked(error.to_string())
                 }
             };
             self.scrub.progress.send_replace((served, state));
+        }
+    }
+
+    /// Waits until a file that a follower needs could not be read.
+    async fn read_failure(&self, is_failing: bool) {
+        if is_failing {
+            sleep(FAILING_DISK_PAUSE).await;
+        }
+        tokio::select! {
+            biased;
+            () = self.snapshots.read_failure() => {}
+            () = self.log.read_failure() => {}
         }
     }
 
@@ -255,21 +278,22 @@ impl Scrubber {
         Ok(())
     }
 
-    /// Repairs the damage, unless there have been too many repairs.
+    /// Repairs the damage. After too many repairs, it does so only for a follower, which would otherwise never catch up.
     async fn handle(
         &self,
         findings: Findings,
+        cause: Cause,
         recent_repairs: &mut VecDeque<Instant>,
     ) -> FileState {
         let Some(damage) = findings.summary() else {
             return FileState::Intact;
         };
-        if recent_repairs.len() >= REPAIRS_MAX {
-            tracing::error!(
-                target: "raft",
-                "the disk keeps damaging files, so they are no longer repaired; replace the disk: {damage}"
-            );
-            return FileState::Failing(damage);
+        let is_failing = recent_repairs.len() >= REPAIRS_MAX;
+        if is_failing {
+            tracing::error!(target: "raft", "the disk keeps damaging files; replace the disk: {damage}");
+            if cause == Cause::Check {
+                return FileState::Failing(damage);
+            }
         }
 
         recent_repairs.push_back(Instant::now());
@@ -297,7 +321,11 @@ impl Scrubber {
             unix_ms: self.env.clock.unix_ms(),
             damage: damage.clone(),
         });
-        FileState::Repaired(damage)
+        if is_failing {
+            FileState::Failing(damage)
+        } else {
+            FileState::Repaired(damage)
+        }
     }
 
     async fn replace(&self, file: DataFile) -> io::Result<()> {

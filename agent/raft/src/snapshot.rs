@@ -244,7 +244,12 @@ impl SnapshotStore {
         self.inner.latest_bytes.load(Ordering::Relaxed)
     }
 
-    /// Waits until the sections of a snapshot could not be read. Cancel safe.
+    /// Ends [`Self::read_failure`].
+    pub(crate) fn record_read_failure(&self) {
+        self.inner.read_failure.notify_one();
+    }
+
+    /// Waits until a snapshot could not be read. Cancel safe.
     pub(crate) async fn read_failure(&self) {
         self.inner.read_failure.notified().await;
     }
@@ -254,8 +259,8 @@ impl SnapshotStore {
         *self.inner.lock_newest()
     }
 
-    /// Opens the newest snapshot so that it is read from the medium. Unlike [`Self::latest`], it fails if that file is
-    /// missing, and the reader's errors do not end [`Self::read_failure`].
+    /// Opens the newest snapshot so that it is read from the medium. Unlike with [`Self::latest`], the reader's errors do
+    /// not end [`Self::read_failure`].
     pub(crate) fn reopen_newest(&self) -> Result<Option<SnapshotFile>, Error> {
         let (path, file) = {
             let _names = self.inner.lock_names();
@@ -281,14 +286,14 @@ impl SnapshotStore {
     /// The newest snapshot. Its header is verified here, and its sections while they are read.
     ///
     /// # Errors
-    /// A file operation failed, or the newest snapshot is damaged or was written by a newer program.
+    /// A file operation failed, or the newest snapshot is missing, is damaged or was written by a newer program.
     pub fn latest(&self) -> Result<Option<SnapshotFile>, Error> {
         let newest = {
-            // A file must not be removed between being listed and being opened.
+            // The file must not be removed before it is open.
             let _names = self.inner.lock_names();
-            match self.inner.snapshots()?.last() {
+            match self.newest_name() {
                 None => return Ok(None),
-                Some(newest) => self.inner.open_file(*newest)?,
+                Some(newest) => self.inner.open_file(newest)?,
             }
         };
         reader::check(&newest.0, &*newest.1).map(|(meta, body_start, len)| {

@@ -40,6 +40,8 @@ pub(super) enum Content {
     Saved(SnapshotFile),
     /// Received and verified, but not yet published as one of this server's snapshots.
     Received(Box<Received>),
+    /// This server's newest snapshot is damaged, and is about to be replaced.
+    Unreadable,
 }
 
 /// See [`Content::Received`].
@@ -205,6 +207,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 None,
                 run_blocking(threads, move || load(&file, threads)).await??,
             ),
+            Content::Unreadable => return Err(io::ErrorKind::InvalidData.into()),
         };
         if let Some(staged) = staged {
             self.snapshots.simulate_sync_delay().await;
@@ -226,8 +229,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_current_snapshot(
         &mut self,
     ) -> io::Result<Option<SnapshotOf<TypeConfig, Snapshot>>> {
-        let Some(file) = shortage::latest(&self.snapshots).await? else {
-            return Ok(None);
+        let file = match shortage::latest(&self.snapshots).await {
+            Ok(Some(file)) => file,
+            Ok(None) => return Ok(None),
+            // An error would stop this server, whose state in memory is intact. The follower waits for the repair.
+            Err(_) if self.applied.last.is_some() => return Ok(Some(self.unreadable_snapshot())),
+            Err(error) => return Err(error),
         };
         let meta = file.meta().to_raft().map_err(io::Error::other)?;
         let snapshot = Snapshot {
@@ -235,6 +242,22 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             content: Content::Saved(file),
         };
         Ok(Some(SnapshotOf::<TypeConfig, Snapshot> { meta, snapshot }))
+    }
+}
+
+impl StateMachine {
+    /// A snapshot that cannot be sent, so that openraft asks again later.
+    fn unreadable_snapshot(&self) -> SnapshotOf<TypeConfig, Snapshot> {
+        self.snapshots.record_read_failure();
+        let meta = SnapshotMeta {
+            last_log_id: self.applied.last,
+            last_membership: self.applied.membership.clone(),
+        };
+        let snapshot = Snapshot {
+            meta: WireSnapshotMeta::from(&meta),
+            content: Content::Unreadable,
+        };
+        SnapshotOf::<TypeConfig, Snapshot> { meta, snapshot }
     }
 }
 

@@ -238,3 +238,85 @@ fn the_only_server_changes_nothing_and_can_continue_from_its_snapshot() {
     assert_eq!(value.as_deref(), Some("value-of-early"));
     cluster["A"].put("/v1/kv/after", "1");
 }
+
+#[test]
+#[ignore = "make test-all"]
+fn a_leader_that_cannot_read_its_log_sends_a_snapshot_also_on_a_failing_disk() {
+    let mut cluster = three_servers();
+    cluster["C"].kill();
+    for _ in 0..3 {
+        let file = cluster["A"].data.join("raft/identity.crc32c");
+        fs::write(file, "0").expect("a writable file");
+        cluster["A"].cli(&VERIFY).success();
+    }
+    write(&cluster, &["A", "B"], "key");
+    // More than the cache of the log holds.
+    for _ in 0..10 {
+        cluster["A"].put("/v1/kv/large", &"x".repeat(400_000));
+    }
+    damage_value(&cluster["A"], "key");
+
+    cluster["B"].kill();
+    cluster["C"].start(&["-server"]);
+    cluster["A"].wait_for_line("replacing a log segment");
+    cluster.wait_until_equal(&["A", "C"]);
+    let value = cluster["C"].value("key", "stale");
+    assert_eq!(value.as_deref(), Some("value-of-key"));
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn a_leader_replaces_a_lost_snapshot_that_a_follower_needs() {
+    let mut cluster = three_servers();
+
+    // The repair takes a snapshot, and purges the entries that C lacks.
+    cluster["C"].kill();
+    write(&cluster, &["A", "B"], "late");
+    damage_value(&cluster["A"], "late");
+    cluster["A"].cli(&VERIFY).success();
+    for path in files(&cluster["A"].data.join("raft/snapshots")).keys() {
+        fs::remove_file(path).expect("a snapshot");
+    }
+
+    cluster["C"].start(&["-server"]);
+    cluster["A"].wait_for_line("replacing a snapshot");
+    cluster.wait_until_equal(&SERVERS);
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn the_survivor_of_a_lost_quorum_repairs_its_files_before_the_recovery() {
+    let mut cluster = three_servers();
+    write(&cluster, &SERVERS, "key");
+    cluster["A"].kill();
+    cluster["B"].kill();
+    damage_value(&cluster["C"], "key");
+
+    cluster["C"].wait_for_line("repaired: ");
+    eventually("the recovery is prepared", || {
+        let output = cluster["C"].cli(&["operator", "raft", "recover"]);
+        (output.code == Some(0)).then_some(()).ok_or(output.stderr)
+    });
+    cluster["C"].kill();
+    cluster["C"].start(&["-server"]);
+    cluster.wait_for_voters(&["C"]);
+    let value = cluster["C"].value("key", "");
+    assert_eq!(value.as_deref(), Some("value-of-key"));
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn a_raft_directory_on_another_disk_stays_there() {
+    let mut cluster = three_servers();
+    write(&cluster, &SERVERS, "key");
+    cluster["C"].kill();
+    damage_value(&cluster["C"], "key");
+    let link = cluster["C"].data.join("raft");
+    let target = cluster.path("fast-disk");
+    fs::rename(&link, &target).expect("a directory");
+    std::os::unix::fs::symlink(&target, &link).expect("a link");
+
+    heal(&mut cluster);
+    assert_eq!(fs::read_link(&link).expect("a link"), target);
+    assert_eq!(cluster["C"].count("fast-disk.aside-damaged-"), 1);
+}

@@ -48,6 +48,15 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         let text = format!("Nothing was written: run this command on {name} ({ip}).");
         return Err(Failure::Message(text));
     }
+    let mut damage = diagnosis.problems.clone();
+    damage.retain(|problem| problem.kind == Kind::DamagedData);
+    if !damage.is_empty() {
+        return Err(Failure::Message(format!(
+            "Nothing was written, because {name} might not start again.\n{}",
+            diagnosis::print(&damage).trim_end()
+        )));
+    }
+
     let directory = server_directory::find(&client, flags.data_dir.as_deref()).await?;
     let raft = directory.path.join("raft");
     let failed = format!("Error writing peers.json in {}", raft.display());

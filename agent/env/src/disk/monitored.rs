@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -140,6 +140,11 @@ impl<D: Disk> Disk for MonitoredDisk<D> {
     fn exists(&self, path: &Path) -> bool {
         let call = || Ok(self.disk.exists(path));
         matches!(self.calls.record("lookup", parent(path), call), Ok(true))
+    }
+
+    fn read_link(&self, path: &Path) -> Option<PathBuf> {
+        let call = || Ok(self.disk.read_link(path));
+        self.calls.record("lookup", parent(path), call).ok()?
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {

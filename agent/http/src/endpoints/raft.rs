@@ -132,6 +132,9 @@ pub(crate) async fn verify<A: Api>(
     let with_files = |state: ServerState| {
         let files = match &files {
             Ok(files) => files.get(&state.raft_id).cloned(),
+            Err(agent_node::Error::Refused(_)) => Some(FileState::Unchecked(
+                "the leader runs a release before 0.7.0".to_owned(),
+            )),
             Err(error) => Some(FileState::Unchecked(error.to_string())),
         };
         let absent = || FileState::Unchecked("it was removed meanwhile".to_owned());

@@ -33,7 +33,7 @@ pub(super) fn own_files(observed: &ClusterObservations) -> Option<Problem> {
         FileState::Repairing(damage) => (
             format!("Server {node} is replacing a damaged file: {damage}."),
             format!(
-                "Do not restart {node} until this ends. The repair needs a leader and free disk space."
+                "Do not restart {node} until this ends. The repair needs free disk space, and may need a leader. If the quorum is lost for good, run `agent snapshot save -stale` on {node}, and restore that snapshot into a new cluster."
             ),
         ),
         FileState::Failing(damage) => (

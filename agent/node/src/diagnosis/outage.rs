@@ -211,7 +211,7 @@ fn bring_back(observed: &ClusterObservations, missing: &[&ServerHealth]) -> Vec<
     }
     if !damaged.is_empty() {
         steps.push(Step::manual(format!(
-            "These servers have damaged Raft data, and cannot vote: {}. They heal themselves once the others have a leader.",
+            "These servers have damaged Raft data, and cannot vote: {}. They heal themselves once the others have a leader. If the intact voters are too few to elect one, count the damaged servers as permanently lost.",
             names(&damaged)
         )));
     }

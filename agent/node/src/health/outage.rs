@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::diagnosis::missing_leader;
 use crate::{Node, Server};
+use agent_types::diagnosis::Kind;
 
 /// Time between two checks for a leader.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,6 +33,7 @@ pub(crate) async fn watch_outages(node: Node, server: Arc<Server>) {
 async fn report_until_there_is_a_leader(node: &Node, server: &Arc<Server>) {
     let mut diagnose_at = Instant::now() + DIAGNOSIS_INTERVAL;
     let mut logged: Option<(String, Instant)> = None;
+    let mut has_verified_files = false;
     loop {
         sleep(CHECK_INTERVAL).await;
         if server.consensus.has_active_leader() {
@@ -53,6 +55,12 @@ async fn report_until_there_is_a_leader(node: &Node, server: &Arc<Server>) {
         let Some(problem) = missing_leader(&observed, server.env.clock.unix_ms()) else {
             continue;
         };
+        // A recovery restarts this server, whose files may then be the last copy.
+        if problem.kind == Kind::QuorumLost && !has_verified_files {
+            has_verified_files = true;
+            server.consensus.begin_to_verify_files();
+        }
+
         let is_repeated = logged
             .as_ref()
             .is_some_and(|(what, at)| *what == problem.what && now < *at + REPEAT_INTERVAL);

@@ -69,9 +69,14 @@ pub enum NotHealed {
     Alone,
     /// No leader has given the proof in time.
     #[error(
-        "Nothing was changed, because no leader commits without this server, so its data may be the last copy. Bring the other servers back, and start this one again: it then heals itself. If they are lost, or this is the only server, see docs/operate/recovery.md."
+        "Nothing was changed, because no leader commits without this server, so its data may be the last copy. Bring the other servers back, and start this one again: it then heals itself. If too few of them are intact, or this is the only server, see docs/operate/recovery.md."
     )]
     NoLeader,
+    /// `raft/` cannot be renamed.
+    #[error(
+        "Nothing was changed, because raft/ is a mount point, which cannot be renamed. If the other servers have a quorum, move its content elsewhere, and start this server again without -bootstrap. To let the server heal itself, mount the disk on the data directory."
+    )]
+    MountPoint,
     /// A file operation failed.
     #[error("The data cannot be set aside: {0}. Check or replace the disk.")]
     Disk(#[from] io::Error),
@@ -109,7 +114,10 @@ impl Healing<'_> {
         let leader = leader.map_err(|_| refuse(NotHealed::NoLeader))?;
 
         let aside = damaged::set_aside(self.env, &self.config.data_dir, cluster);
-        let aside = aside.map_err(|error| refuse(error.into()))?;
+        let aside = aside.map_err(|error| match error.kind() {
+            io::ErrorKind::ResourceBusy => refuse(NotHealed::MountPoint),
+            _ => refuse(error.into()),
+        })?;
         tracing::warn!(
             target: "raft",
             "repaired: {leader} commits without this server, which rejoins under a new Raft ID; check the disk, and delete the damaged data in {} when you no longer need it",

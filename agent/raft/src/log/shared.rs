@@ -27,6 +27,10 @@ pub(super) struct Shared {
     files: Mutex<BTreeMap<u32, Arc<Segment>>>,
     /// Highest number of a segment that is known to be damaged; 0 for none.
     damaged: AtomicU32,
+    /// The first index of the last read for a follower that has failed, until that follower's stream has noticed.
+    pub(super) failed_read: Mutex<Option<u64>>,
+    /// Notified with each such read.
+    pub(super) read_failure: Notify,
     metrics: Mutex<Metrics>,
     /// Wakes the writer.
     wake: Notify,
@@ -66,6 +70,8 @@ impl Shared {
             index: Mutex::new(index),
             files: Mutex::default(),
             damaged: AtomicU32::new(0),
+            failed_read: Mutex::default(),
+            read_failure: Notify::new(),
             metrics: Mutex::default(),
             wake: Notify::new(),
             queue_space: Notify::new(),
@@ -309,7 +315,7 @@ impl Queue {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // A panic elsewhere has been reported, and no code panics in the middle of a change.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::error::Error;
 use super::record::Record;
 use super::segment::{HEADER_BYTES, Window};
-use super::shared::Urgency;
+use super::shared::{Urgency, lock};
 use super::{LogReader, replay};
 use agent_env::Disk;
 
@@ -34,6 +34,23 @@ impl LogReader {
 
         // The writer takes no lock when it recycles a segment or rewrites its header.
         attempt().or_else(|_| attempt())
+    }
+
+    /// Records that the entries from `start` on could not be read for a follower.
+    pub(super) fn record_failed_read(&self, start: u64) {
+        *lock(&self.shared.failed_read) = Some(start);
+        self.shared.read_failure.notify_one();
+    }
+
+    /// Whether such a read has just failed. Returns true once for each.
+    pub(crate) fn take_failed_read(&self, start: u64) -> bool {
+        let mut failed = lock(&self.shared.failed_read);
+        failed.take_if(|index| *index == start).is_some()
+    }
+
+    /// Waits until a read for a follower has failed. Cancel safe.
+    pub(crate) async fn read_failure(&self) {
+        self.shared.read_failure.notified().await;
     }
 
     /// Makes the writer leave this segment. It and the earlier ones are deleted once their entries are purged, and are
