@@ -2197,8 +2197,9 @@ spec:
                     description: |-
                       How long the node of a server may be unreachable or gone. After that time, the operator gives the
                       server a new pod on another node. If its volume cannot move, the operator deletes the claim, and
-                      the server gets the data from the leader. This happens only while all other servers are healthy.
-                      Choose more than a reboot takes. Default: a lost server is not replaced.
+                      the server gets the data from the leader. This happens only while all other servers are healthy,
+                      and so never to a single server. It needs a spare node, and storage that keeps a lost node from
+                      writing to a moved volume. Choose more than a reboot takes. Default: a lost server is not replaced.
                     format: uint32
                     maximum: 604800.0
                     minimum: 30.0
@@ -3392,6 +3393,27 @@ spec:
                 maxLength: 253
                 nullable: true
                 type: string
+              lostServers:
+                description: The servers whose node is unreachable or gone. Only with `spec.recovery.replaceLostServerAfterSeconds`.
+                items:
+                  description: A server whose node is unreachable or gone.
+                  properties:
+                    node:
+                      description: The Kubernetes node.
+                      type: string
+                    server:
+                      description: Consul node name of the server.
+                      type: string
+                    since:
+                      description: When the node became unreachable, or the operator found that it was deleted.
+                      format: date-time
+                      type: string
+                  required:
+                  - node
+                  - server
+                  - since
+                  type: object
+                type: array
               members:
                 description: Servers of this cluster.
                 items:

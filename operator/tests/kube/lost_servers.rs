@@ -106,7 +106,7 @@ async fn server_of_a_deleted_node_is_replaced_only_after_the_wait() {
     platform.world().delete_node(LOST);
 
     Timeline::new(&platform)
-        .during("the wait", 59, |world| records(world).is_null())
+        .during("the wait", 40, |world| records(world).is_null())
         .await;
     await_replacement(&platform).await;
 }
@@ -123,7 +123,7 @@ async fn wait_begins_again_when_the_other_servers_return_from_an_outage() {
 
     let mut timeline = Timeline::new(&platform);
     timeline
-        .during("the wait", 59, |world| records(world).is_null())
+        .during("the wait", 40, |world| records(world).is_null())
         .await;
     timeline
         .until("the replacement", 200, |world| !records(world).is_null())

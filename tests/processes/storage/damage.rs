@@ -278,8 +278,9 @@ fn a_leader_replaces_a_lost_snapshot_that_a_follower_needs() {
         fs::remove_file(path).expect("a snapshot");
     }
 
-    cluster["C"].start(&["-server"]);
+    // The leader opens the snapshot for each attempt to reach C.
     cluster["A"].wait_for_line("replacing a snapshot");
+    cluster["C"].start(&["-server"]);
     cluster.wait_until_equal(&SERVERS);
 }
 

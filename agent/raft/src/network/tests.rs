@@ -50,7 +50,10 @@ async fn confirmation_time_is_the_send_time_of_the_same_request() {
     });
     let (_read, write) = tokio::io::split(Box::new(near) as agent_env::BoxStream);
     let (announce, mut sent) = mpsc::channel(PIPELINE);
-    let pumped = tokio::spawn(write_appends(Box::pin(requests), write, announce));
+    let disk = Arc::new(MemoryDisk::new());
+    let log = LogStore::open(disk, "/wal".as_ref(), Default::default()).unwrap();
+    let writer = write_appends(Box::pin(requests), write, announce, log.reader());
+    let pumped = tokio::spawn(writer);
     let mut earliest = InstantOf::<TypeConfig>::now();
     for request in [append(0, 1, 0), append(1, 0, 1)] {
         input.send(request).await.unwrap();
