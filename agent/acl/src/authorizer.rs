@@ -49,6 +49,24 @@ pub struct Authorizer {
 }
 
 impl Authorizer {
+    /// A SHA-256 of the combined rules. Equal authorizers have the same on every server.
+    pub(crate) fn digest(&self) -> [u8; 32] {
+        let mut bytes = vec![self.default as u8];
+        for (resource, names) in &self.resources {
+            let exact: BTreeMap<_, _> = names.exact.iter().collect();
+            let exact = exact.into_iter().map(|rule| (true, rule));
+            let prefixes = names.prefixes.iter().map(|rule| (false, rule));
+            for (is_exact, (name, access)) in exact.chain(prefixes) {
+                let access = access.map(|access| access as u8);
+                let rule = (*resource as u8, is_exact, name, access);
+                agent_state::encoding::append(&rule, &mut bytes);
+            }
+        }
+
+        let digest = ring::digest::digest(&ring::digest::SHA256, &bytes);
+        digest.as_ref().try_into().expect("SHA-256 has 32 bytes")
+    }
+
     /// Combines rules. Of several rules for the same name, `deny` wins, then the highest access level.
     pub fn new<'a>(rules: impl IntoIterator<Item = &'a Rules>, default: DefaultPolicy) -> Self {
         let mut resources: BTreeMap<Resource, Names> = BTreeMap::new();

@@ -98,6 +98,19 @@ impl Permissions {
         self.satisfy(ResolvedToken::sees_catalog)
     }
 
+    /// Identifies the permissions that filter the answer to `query`: callers with the same digest get the same answer. It is
+    /// empty for all callers who may read every row.
+    pub fn digest_for(&self, query: &Query) -> &[u8] {
+        let Some(token) = self.rules() else {
+            return &[];
+        };
+        let sees_all = match query.key_prefix() {
+            Some(prefix) => token.may_below(Resource::Key, prefix, Access::Read),
+            None => query.is_of_catalog() && token.sees_catalog(),
+        };
+        if sees_all { &[] } else { token.digest() }
+    }
+
     /// Whether another caller may read and write the same.
     pub fn are_same_as(&self, other: &Self) -> bool {
         match (self.rules(), other.rules()) {
@@ -127,6 +140,12 @@ impl Permissions {
         let Some(token) = self.rules() else {
             return (store.query(query), false);
         };
+        // A page is filtered before it is cut, or its end would name a hidden key.
+        if let Query::KvPage(page_query) = query {
+            let may_read = |key: &str| token.may(Resource::Key, key, Access::Read);
+            let (page, is_partial) = store.kv_page(page_query, self.digest_for(query), &may_read);
+            return (Answer::KvPage(Box::new(page)), is_partial);
+        }
         if let Query::Txn(ops) = query {
             let denied = token.check_txn(store, ops);
             if !denied.is_empty() {

@@ -42,6 +42,9 @@ impl ResolvedToken {
             Query::KvList { prefix } | Query::KvKeys { prefix, .. } if self.key_list_policy() => {
                 self.need(Resource::Key, prefix, List)
             }
+            Query::KvPage(query) if self.key_list_policy() => {
+                self.need(Resource::Key, &query.prefix, List)
+            }
             Query::Autopilot | Query::CaConfig | Query::History => {
                 self.need(Resource::Operator, "", Read)
             }
@@ -56,6 +59,7 @@ impl ResolvedToken {
             | Query::ClusterId
             | Query::KvList { .. }
             | Query::KvKeys { .. }
+            | Query::KvPage(_)
             | Query::Nodes { .. }
             | Query::Node { .. }
             | Query::Services { .. }
@@ -157,6 +161,11 @@ impl ResolvedToken {
                     *answer = Answer::Keys(cut(keys, prefix, separator));
                 }
                 left
+            }
+            // `Permissions::answer` builds a page from readable keys only, and does not call this.
+            Answer::KvPage(page) => {
+                **page = agent_state::KvPage::default();
+                true
             }
             Answer::Nodes(nodes) => keep(nodes, |node| self.may(Resource::Node, &node.node, Read)),
             Answer::Node(node) => keep_one(node, |node| self.may(Resource::Node, &node.node, Read)),

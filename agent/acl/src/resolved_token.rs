@@ -78,6 +78,8 @@ pub struct Denied(pub String);
 pub struct ResolvedToken {
     accessor: Uuid,
     authorizer: Authorizer,
+    /// [`Authorizer::digest`].
+    digest: [u8; 32],
     expires_ms: Option<u64>,
     /// Whether listing keys needs the `list` access level (`enable_key_list_policy`).
     key_list_policy: bool,
@@ -111,18 +113,22 @@ impl ResolvedToken {
                 "the rules of the token with AccessorID '{accessor}' cannot be read: {error}"
             ))
         })?;
+        let authorizer = Authorizer::new(&rules, default);
         Ok(Self {
             accessor: granted.accessor,
-            authorizer: Authorizer::new(&rules, default),
+            digest: authorizer.digest(),
+            authorizer,
             expires_ms: granted.expires_ms,
             key_list_policy,
         })
     }
 
     pub(super) fn without_permissions() -> Self {
+        let authorizer = Authorizer::new([], DefaultPolicy::Deny);
         Self {
             accessor: Uuid::nil(),
-            authorizer: Authorizer::new([], DefaultPolicy::Deny),
+            digest: authorizer.digest(),
+            authorizer,
             expires_ms: None,
             key_list_policy: false,
         }
@@ -132,9 +138,14 @@ impl ResolvedToken {
     pub(super) fn denying_by_default(&self) -> Option<Self> {
         let authorizer = self.authorizer.denying_by_default()?;
         Some(Self {
+            digest: authorizer.digest(),
             authorizer,
             ..*self
         })
+    }
+
+    pub(super) fn digest(&self) -> &[u8] {
+        &self.digest
     }
 
     /// The token's accessor ID.

@@ -6,9 +6,12 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use arc_swap::ArcSwap;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, UnboundedSender};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
-use agent_state::{Query, Store, Ticket, WaitLists};
+use agent_state::{Indexes, Query, Store, Ticket, WaitLists};
+use wait_list::WaitList;
+
+mod wait_list;
 
 /// The published version of the store, with the queries that wait for a change.
 pub struct SharedStore {
@@ -21,7 +24,7 @@ pub struct SharedStore {
     replaced: AtomicU64,
     waiters: Mutex<Waiters>,
     /// Channel to the task that wakes waiters. Started by the first waiter.
-    woken: OnceLock<UnboundedSender<Vec<Arc<Notify>>>>,
+    woken: OnceLock<UnboundedSender<Vec<Arc<WaitList>>>>,
 }
 
 impl SharedStore {
@@ -93,12 +96,21 @@ impl SharedStore {
         if let Some(checkpoint) = changes.checkpoint.take() {
             self.checkpoint.send_replace(Some(checkpoint));
         }
-        // Store first: whoever joins a wait list after the lock below then sees the new version.
-        self.store.store(Arc::new(store.clone()));
+        let published = Arc::new(store.clone());
+
+        // Under one lock, so that a wait list either learns of this change, or begins with the new version.
+        let waiters = self.waiters();
+        let woken = waiters.lists.affected(&changes);
+        for wait_list in &woken {
+            wait_list.record_change(store.last_index());
+        }
+        let previous = self.store.swap(published);
+        drop(waiters);
+        drop(previous);
+
         if store.last_restore() > *self.last_restore.borrow() {
             self.last_restore.send_replace(store.last_restore());
         }
-        let woken = self.waiters().lists.affected(&changes);
         if woken.is_empty() {
             return;
         }
@@ -140,7 +152,7 @@ impl SharedStore {
             && let Ok(runtime) = Handle::try_current()
         {
             self.woken.get_or_init(|| {
-                let (waker, mut woken) = mpsc::unbounded_channel::<Vec<Arc<Notify>>>();
+                let (waker, mut woken) = mpsc::unbounded_channel::<Vec<Arc<WaitList>>>();
                 runtime.spawn(async move {
                     while let Some(wait_lists) = woken.recv().await {
                         // Each waiter holds its wait list.
@@ -154,11 +166,11 @@ impl SharedStore {
         let waiter = self.join(query, counts);
         loop {
             // Registers before it checks the index, or a publication in between would be lost.
-            let notified = waiter.wait_list.notified();
-            if self.store.load().has_slow_index(query) {
+            let notified = waiter.wait_list.changed.notified();
+            if waiter.wait_list.is_slow(&self.store.load(), query) {
                 agent_env::move_to_pool().await;
             }
-            if self.store.load().changed_index(query) > beyond {
+            if waiter.wait_list.indexes(&self.store.load(), query).changed > beyond {
                 return;
             }
             notified.await;
@@ -166,6 +178,15 @@ impl SharedStore {
                 return;
             }
         }
+    }
+
+    /// A cache for the indexes of this query.
+    pub fn index_cache(self: &Arc<Self>, query: &Query) -> IndexCache {
+        let joined = query.key_prefix().map(|_| {
+            let (ticket, wait_list) = self.join_list(&mut self.waiters(), query);
+            (self.clone(), ticket, wait_list)
+        });
+        IndexCache(joined)
     }
 
     /// Number of waiting queries, for metrics.
@@ -176,7 +197,7 @@ impl SharedStore {
     fn join(&self, query: &Query, counts: bool) -> Waiter<'_> {
         let mut waiters = self.waiters();
         waiters.waiting += usize::from(counts);
-        let (ticket, wait_list) = waiters.lists.join(query);
+        let (ticket, wait_list) = self.join_list(&mut waiters, query);
         Waiter {
             shared: self,
             counts,
@@ -186,15 +207,45 @@ impl SharedStore {
         }
     }
 
+    fn join_list(&self, waiters: &mut Waiters, query: &Query) -> (Ticket, Arc<WaitList>) {
+        let (ticket, wait_list) = waiters.lists.join(query);
+        wait_list.begin_at(self.store.load().last_index());
+        (ticket, wait_list)
+    }
+
     fn waiters(&self) -> MutexGuard<'_, Waiters> {
         // No code under the lock panics halfway through a change.
         self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn notify(wait_lists: Vec<Arc<Notify>>) {
+fn notify(wait_lists: Vec<Arc<WaitList>>) {
     for wait_list in wait_lists {
-        wait_list.notify_waiters();
+        wait_list.changed.notify_waiters();
+    }
+}
+
+/// Keeps the indexes of a query on a large prefix until a key changes there, also while no query waits.
+pub struct IndexCache(Option<(Arc<SharedStore>, Ticket, Arc<WaitList>)>);
+
+impl IndexCache {
+    /// The indexes of its query in a published version of the store. Continues on the pool if they take long.
+    pub async fn get(&self, store: &Store, query: &Query) -> Indexes {
+        let Some((_, _, wait_list)) = &self.0 else {
+            return store.indexes(query);
+        };
+        if wait_list.is_slow(store, query) {
+            agent_env::move_to_pool().await;
+        }
+        wait_list.indexes(store, query)
+    }
+}
+
+impl Drop for IndexCache {
+    fn drop(&mut self) {
+        if let Some((shared, ticket, _)) = &self.0 {
+            shared.waiters().lists.leave(ticket);
+        }
     }
 }
 
@@ -202,7 +253,7 @@ fn notify(wait_lists: Vec<Arc<Notify>>) {
 struct Waiter<'a> {
     shared: &'a SharedStore,
     ticket: Ticket,
-    wait_list: Arc<Notify>,
+    wait_list: Arc<WaitList>,
     /// [`SharedStore::replaced`] when it joined.
     replaced: u64,
     /// Whether it is one of [`Waiters::waiting`].
@@ -220,7 +271,7 @@ impl Drop for Waiter<'_> {
 /// The queries that wait.
 #[derive(Default)]
 struct Waiters {
-    lists: WaitLists<Notify>,
+    lists: WaitLists<WaitList>,
     /// Number of waiting queries.
     waiting: usize,
 }

@@ -38,6 +38,7 @@ mod kv;
 mod lock_delay;
 mod mesh;
 mod mesh_topology;
+mod patch;
 mod prepared;
 mod primary;
 mod query;
@@ -82,9 +83,10 @@ pub use feature::Feature;
 pub use growth::{GrownRow, Growth, RowGroup};
 pub use history::{HistoryEntry, HistoryEvent};
 pub use import::{ImportedAcl, ImportedRows};
-pub use kv::{KvEntry, KvMeta};
+pub use kv::{KV_PAGE_KEYS_MAX, KvCursor, KvEntry, KvForm, KvMeta, KvPage, KvPageQuery, KvStart};
 pub use lock_delay::DelayedKey;
 pub use mesh_topology::{GatewayBackend, GraphAnswer, GraphQuery, ServiceTopology, TopologySide};
+pub use patch::Patch;
 pub use prepared::{
     PreparedQuery, PreparedQueryCommand, QueryDns, QueryFailover, QueryService, QueryTemplate,
 };
@@ -194,11 +196,11 @@ impl Change<'_> {
 
 /// The indexes of a query's result. `changed` is never above `shown`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Indexes {
+pub struct Indexes {
     /// Sent to the client as `X-Consul-Index`.
-    shown: u64,
+    pub shown: u64,
     /// The last index at which the result may have changed.
-    changed: u64,
+    pub changed: u64,
 }
 
 impl Indexes {
@@ -291,6 +293,16 @@ impl Store {
     /// from the request. Never above [`Store::index_of`].
     pub fn changed_index(&self, query: &Query) -> u64 {
         self.tables.indexes(query).changed
+    }
+
+    /// Both indexes of a query.
+    pub fn indexes(&self, query: &Query) -> Indexes {
+        self.tables.indexes(query)
+    }
+
+    /// The index up to which the tombstones of keys were reaped. It raises the indexes of prefixes, and wakes no query.
+    pub fn reaped_index(&self) -> u64 {
+        self.tables.kv.reaped
     }
 
     /// The cluster id; `None` before the first leader has set it.
@@ -699,6 +711,7 @@ impl Tables {
             Query::KvGet { key } => Answer::Kv(kv.entries.get(key)),
             Query::KvList { prefix } => Answer::KvList(kv.entries.with_prefix(prefix).collect()),
             Query::KvKeys { prefix, separator } => Answer::Keys(kv.keys(prefix, separator)),
+            Query::KvPage(query) => Answer::KvPage(Box::new(self.kv_page(query, &[], &|_| true).0)),
             Query::Nodes { meta } => Answer::Nodes(catalog.nodes_with(meta)),
             Query::Node { node } => {
                 Answer::Node(catalog.node_row(node).map(|row| row.node.clone()))

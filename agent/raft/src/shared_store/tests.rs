@@ -309,3 +309,45 @@ impl std::task::Wake for Flag {
         self.0.store(true, Ordering::SeqCst);
     }
 }
+
+#[tokio::test]
+async fn cached_indexes_of_a_large_prefix_are_right_for_every_version() {
+    use agent_state::{Command, KvCommand, KvOp, KvWrite, Stamped};
+    let kv = |key: String, op| Command::Kv(KvCommand { key, op });
+    let set = |key: &str, flags| {
+        let value = bytes::Bytes::new();
+        kv(key.to_owned(), KvOp::Set(KvWrite { value, flags }))
+    };
+    let shared = Arc::new(SharedStore::new(Store::default()));
+    let mut store = Store::default();
+    let mut publish = |command| {
+        let unix_ms = 1;
+        store.apply(store.last_index() + 1, &Stamped { unix_ms, command });
+        shared.publish(&mut store);
+        shared.load()
+    };
+    let mut versions: Vec<_> = (0..300)
+        .map(|key| publish(set(&format!("a/{key}"), 0)))
+        .collect();
+    versions.drain(..298);
+
+    let query = Query::KvList {
+        prefix: "a/".to_owned(),
+    };
+    let cache = shared.index_cache(&query);
+    for command in [
+        set("other", 1),
+        set("a/1", 1),
+        kv("other".to_owned(), KvOp::Delete),
+        Command::ReapTombstones { up_to: 303 },
+        kv("a/2".to_owned(), KvOp::Delete),
+    ] {
+        versions.push(publish(command));
+        for version in versions.iter().chain(versions.iter().rev()) {
+            assert_eq!(cache.get(version, &query).await, version.indexes(&query));
+        }
+    }
+
+    drop(cache);
+    assert!(shared.waiters().lists.is_empty());
+}

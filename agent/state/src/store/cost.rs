@@ -6,8 +6,8 @@ use super::catalog::CheckStatus;
 use super::command::{Command, Deregister, KvCommand, KvOp};
 use super::mesh_topology::{GraphAnswer, GraphQuery};
 use super::{
-    Answer, KvEntry, KvRead, Query, RestoreCommand, Store, Tables, TxnOp, TxnResult,
-    VirtualIpCommand,
+    Answer, KV_PAGE_KEYS_MAX, KvEntry, KvRead, Query, RestoreCommand, Store, Tables, TxnOp,
+    TxnResult, VirtualIpCommand,
 };
 
 /// Most rows of a small query. Their evaluation and their JSON take less than a millisecond.
@@ -33,7 +33,7 @@ impl Store {
 
     /// Whether even the indexes of a query take long.
     pub fn has_slow_index(&self, query: &Query) -> bool {
-        let is_of_prefix = matches!(query, Query::KvList { prefix } | Query::KvKeys { prefix, .. } if !prefix.is_empty());
+        let is_of_prefix = query.key_prefix().is_some_and(|prefix| !prefix.is_empty());
         is_of_prefix && self.is_large(query)
     }
 
@@ -73,6 +73,7 @@ impl Tables {
             Query::KvList { prefix } | Query::KvKeys { prefix, .. } => {
                 self.rows_below(prefix, enough)
             }
+            Query::KvPage(query) => self.rows_below(&query.prefix, enough.min(KV_PAGE_KEYS_MAX)),
             Query::Txn(ops) => self.rows_of_txn(ops, enough),
             Query::Revisions(query) => {
                 self.revisions.list.len() + self.rows_below(&query.scope().name, enough)
@@ -191,6 +192,10 @@ impl Answer {
         match self {
             Answer::KvList(entries) => entries.iter().map(rows_of_entry).sum(),
             Answer::Keys(rows) => rows.len(),
+            Answer::KvPage(page) => {
+                let entries: usize = page.entries.iter().map(rows_of_entry).sum();
+                entries + page.keys.len() + page.deleted.len()
+            }
             Answer::Nodes(rows) => rows.len(),
             Answer::Services(names) => names.len(),
             Answer::ServiceNodes(rows) => rows.len(),

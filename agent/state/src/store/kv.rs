@@ -16,10 +16,12 @@ use super::{Change, Indexes};
 
 mod entry;
 mod ordered;
+mod page;
 
 pub(super) use entry::Row;
 pub use entry::{KvEntry, KvMeta};
 use ordered::OrderedEntries;
+pub use page::{KV_PAGE_KEYS_MAX, KvCursor, KvForm, KvPage, KvPageQuery, KvStart};
 
 /// The keys that were deleted at one log index.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

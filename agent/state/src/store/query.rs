@@ -14,7 +14,7 @@ use super::catalog::{
 };
 use super::coordinates::NodeCoordinate;
 use super::history::HistoryEntry;
-use super::kv::KvEntry;
+use super::kv::{KvEntry, KvPage, KvPageQuery};
 use super::mesh_topology::{GraphAnswer, GraphQuery};
 use super::prepared::PreparedQuery;
 use super::revisions::{RevisionAnswer, RevisionQuery};
@@ -224,6 +224,8 @@ pub enum Query {
     /// The instances that a prepared query finds with its own token, as [`Answer::ServiceHealth`]. A server turns it into
     /// other queries, and the store has no answer to it. Release 0.4.0 does not know it.
     PreparedSearch(Box<PreparedSearch>),
+    /// A page of the keys with a prefix, or their changes. Release 0.6.0 does not know it.
+    KvPage(Box<KvPageQuery>),
 }
 
 /// The search of a prepared query in one datacenter.
@@ -378,6 +380,15 @@ impl Query {
         })
     }
 
+    /// The prefix, if this is a query for the keys with one.
+    pub fn key_prefix(&self) -> Option<&str> {
+        match self {
+            Query::KvList { prefix } | Query::KvKeys { prefix, .. } => Some(prefix),
+            Query::KvPage(query) => Some(&query.prefix),
+            _ => None,
+        }
+    }
+
     /// Whether the answer has nodes, services and checks alone.
     pub fn is_of_catalog(&self) -> bool {
         matches!(
@@ -491,6 +502,8 @@ pub enum Answer {
     History(Vec<Arc<HistoryEntry>>),
     /// To [`Query::Revisions`].
     Revisions(Box<RevisionAnswer>),
+    /// To [`Query::KvPage`].
+    KvPage(Box<KvPage>),
 }
 
 impl Tables {
@@ -511,6 +524,7 @@ impl Tables {
             }
             Query::KvGet { key } => kv.key_indexes(key),
             Query::KvList { prefix } | Query::KvKeys { prefix, .. } => kv.prefix_indexes(prefix),
+            Query::KvPage(query) => kv.prefix_indexes(&query.prefix),
             Query::Nodes { .. } => Indexes::same(catalog.index.nodes),
             Query::Services { meta } if meta.is_empty() => Indexes {
                 shown: catalog.index.services,

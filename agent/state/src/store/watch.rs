@@ -71,6 +71,7 @@ impl Topic {
             Query::KvList { prefix } | Query::KvKeys { prefix, .. } => {
                 Topic::Prefix(prefix.as_str().into())
             }
+            Query::KvPage(query) => Topic::Prefix(query.prefix.as_str().into()),
             Query::Nodes { .. } => Topic::Nodes,
             Query::NodeServices { node } if Uuid::try_parse(node).is_ok() => Topic::Applied,
             Query::Node { node }

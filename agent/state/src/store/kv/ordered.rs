@@ -46,7 +46,16 @@ impl OrderedEntries {
         &'a self,
         prefix: &'a str,
     ) -> impl Iterator<Item = KvEntry> {
-        self.range(prefix, prefix).map(entry)
+        self.starting_at(prefix, prefix.as_bytes())
+    }
+
+    /// The entries whose key has this prefix, and is at least `from`.
+    pub(super) fn starting_at<'a>(
+        &'a self,
+        prefix: &'a str,
+        from: &[u8],
+    ) -> impl Iterator<Item = KvEntry> + use<'a> {
+        self.range(prefix, from).map(entry)
     }
 
     /// The rows whose key has this prefix, beginning at the key `from`.
@@ -55,16 +64,16 @@ impl OrderedEntries {
         prefix: &'a str,
         from: &str,
     ) -> impl Iterator<Item = &'a Row> + use<'a> {
-        self.range(prefix, from).map(|(key, _)| &key.0)
+        self.range(prefix, from.as_bytes()).map(|(key, _)| &key.0)
     }
 
     fn range<'a>(
         &'a self,
         prefix: &'a str,
-        from: &str,
+        from: &[u8],
     ) -> impl Iterator<Item = (&'a ByKey, &'a Option<Arc<Extra>>)> + use<'a> {
         self.map
-            .range::<_, [u8]>((Bound::Included(from.as_bytes()), Bound::Unbounded))
+            .range::<_, [u8]>((Bound::Included(from), Bound::Unbounded))
             .take_while(move |(key, _)| key.0.key_bytes().starts_with(prefix.as_bytes()))
     }
 }

@@ -1,0 +1,79 @@
+//! What the blocking queries on one topic share.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+
+use agent_state::{Indexes, Query, Store};
+
+/// Wakes the queries on a topic. For a large prefix it also keeps the indexes, which take a pass over all its keys.
+#[derive(Default)]
+pub(super) struct WaitList {
+    pub(super) changed: Notify,
+    memo: Mutex<Memo>,
+}
+
+#[derive(Default)]
+struct Memo {
+    /// The log index from which the topic has not changed in any published version.
+    unchanged_since: Option<u64>,
+    /// The indexes in those versions that have this [`Store::reaped_index`].
+    known: Option<(u64, Indexes)>,
+}
+
+impl Memo {
+    fn covers(&self, store: &Store) -> bool {
+        self.unchanged_since
+            .is_some_and(|since| store.last_index() >= since)
+    }
+}
+
+impl WaitList {
+    /// Records the log index of the current version, unless the list has had a waiter before.
+    pub(super) fn begin_at(&self, index: u64) {
+        self.memo().unchanged_since.get_or_insert(index);
+    }
+
+    /// Must be called before the version with this log index is published.
+    pub(super) fn record_change(&self, index: u64) {
+        *self.memo() = Memo {
+            unchanged_since: Some(index),
+            known: None,
+        };
+    }
+
+    /// Whether [`Self::indexes`] would take long.
+    pub(super) fn is_slow(&self, store: &Store, query: &Query) -> bool {
+        query.key_prefix().is_some() && self.known(store).is_none() && store.has_slow_index(query)
+    }
+
+    pub(super) fn indexes(&self, store: &Store, query: &Query) -> Indexes {
+        if query.key_prefix().is_none() {
+            return store.indexes(query);
+        }
+        if let Some(indexes) = self.known(store) {
+            return indexes;
+        }
+
+        // The indexes of an empty prefix also change with other keys, but it is never slow.
+        let indexes = store.indexes(query);
+        if store.has_slow_index(query) {
+            let mut memo = self.memo();
+            if memo.covers(store) {
+                memo.known = Some((store.reaped_index(), indexes));
+            }
+        }
+        indexes
+    }
+
+    fn known(&self, store: &Store) -> Option<Indexes> {
+        let memo = self.memo();
+        let (reaped, indexes) = memo.known?;
+        (memo.covers(store) && reaped == store.reaped_index()).then_some(indexes)
+    }
+
+    fn memo(&self) -> MutexGuard<'_, Memo> {
+        // Each change is one assignment.
+        self.memo.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,295 @@
+//! Reads a part of the keys with a prefix: one page of them, or those that have changed since an earlier read.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{KvEntry, KvTable};
+use crate::{Answer, Query, Store};
+
+/// Maximum number of keys in a page, and in a list of changes.
+pub const KV_PAGE_KEYS_MAX: usize = 10_000;
+
+/// Size of keys and values at which a page ends.
+const PAGE_BYTES_MAX: usize = 16 << 20;
+
+/// A request for a part of the keys with a prefix.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KvPageQuery {
+    /// The prefix; empty for all.
+    pub prefix: String,
+    /// Whether it asks for entries or names.
+    pub form: KvForm,
+    /// Which part it asks for.
+    pub start: KvStart,
+    /// Maximum number of keys in a page.
+    pub page_size: usize,
+}
+
+/// What is listed of each key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KvForm {
+    /// Its entry.
+    Entries,
+    /// Its name, as in [`Query::KvKeys`].
+    Keys {
+        /// Empty for whole keys.
+        separator: String,
+    },
+}
+
+/// Where a read begins.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KvStart {
+    /// With the page after this name; empty for the first page.
+    After(String),
+    /// With the changes since an earlier read. If those are unknown or too many, with the first page.
+    Since(KvCursor),
+}
+
+/// Identifies the state that a reader has seen.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KvCursor {
+    /// The index of the state.
+    pub index: u64,
+    /// A hash of the cluster, the query and the permissions. If any of them differs, the reader has seen other keys.
+    pub view: u64,
+}
+
+/// The answer to a [`KvPageQuery`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KvPage {
+    /// Whether this is a page of the whole result, and not a list of changes.
+    pub is_whole: bool,
+    /// For [`KvForm::Entries`].
+    pub entries: Vec<KvEntry>,
+    /// For [`KvForm::Keys`]. A folder counts as changed only when it is new.
+    pub keys: Vec<Arc<str>>,
+    /// The names that are gone. Some of them may have been created after the earlier read.
+    pub deleted: Vec<Arc<str>>,
+    /// The last name of this page, if there is another page.
+    pub next: Option<Arc<str>>,
+    /// For a later [`KvStart::Since`].
+    pub cursor: KvCursor,
+}
+
+impl KvPageQuery {
+    /// The query for the whole result, which all releases know.
+    pub fn of_all_keys(&self) -> Query {
+        let prefix = self.prefix.clone();
+        match &self.form {
+            KvForm::Entries => Query::KvList { prefix },
+            KvForm::Keys { separator } => Query::KvKeys {
+                prefix,
+                separator: separator.clone(),
+            },
+        }
+    }
+
+    /// The page that this query asks for, from the answer to [`Self::of_all_keys`]. Its cursor is never known.
+    pub fn page_of(&self, all: Answer) -> KvPage {
+        let mut page = KvPage {
+            is_whole: true,
+            ..KvPage::default()
+        };
+        match all {
+            Answer::KvList(entries) => (page.entries, page.next) = self.cut(entries, KvEntry::key),
+            Answer::Keys(keys) => (page.keys, page.next) = self.cut(keys, |key| key),
+            _ => {}
+        }
+        page
+    }
+
+    /// The rows of the page, and [`KvPage::next`].
+    fn cut<T>(&self, mut rows: Vec<T>, name: fn(&T) -> &str) -> (Vec<T>, Option<Arc<str>>) {
+        if let KvStart::After(after) = &self.start {
+            rows.retain(|row| name(row) > after.as_str());
+        }
+        if rows.len() <= self.page_size {
+            return (rows, None);
+        }
+
+        rows.truncate(self.page_size);
+        let next = rows.last().map(|row| name(row).into());
+        (rows, next)
+    }
+}
+
+impl Store {
+    /// Answers the query with only the keys that `may_read` accepts. `permissions` identifies that function. Also returns
+    /// whether a key was hidden.
+    pub fn kv_page(
+        &self,
+        query: &KvPageQuery,
+        permissions: &[u8],
+        may_read: &dyn Fn(&str) -> bool,
+    ) -> (KvPage, bool) {
+        self.tables.kv_page(query, permissions, may_read)
+    }
+}
+
+impl crate::store::Tables {
+    pub(in crate::store) fn kv_page(
+        &self,
+        query: &KvPageQuery,
+        permissions: &[u8],
+        may_read: &dyn Fn(&str) -> bool,
+    ) -> (KvPage, bool) {
+        let mut view = Vec::new();
+        let parts = (self.cluster_id, &query.prefix, &query.form, permissions);
+        crate::encoding::append(&parts, &mut view);
+        let cursor = KvCursor {
+            index: self.state_index(),
+            view: hash(&view),
+        };
+
+        let reader = Reader {
+            table: &self.kv,
+            query,
+            may_read,
+            has_hidden: Cell::new(false),
+        };
+        let page = match &query.start {
+            KvStart::After(name) => reader.whole(name),
+            KvStart::Since(since) => {
+                // Deletions up to `reaped` have no tombstone any more. A restore counts as one.
+                let has_tombstones = (self.kv.reaped.max(1)..=cursor.index).contains(&since.index);
+                let is_known = since.view == cursor.view && has_tombstones;
+                let changes = is_known.then(|| reader.changes(since.index));
+                changes.flatten().unwrap_or_else(|| reader.whole(""))
+            }
+        };
+        (KvPage { cursor, ..page }, reader.has_hidden.get())
+    }
+}
+
+/// FNV-1a, which all releases and machines compute alike. A caller who forges a cursor only gets fewer of its own keys.
+fn hash(bytes: &[u8]) -> u64 {
+    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
+}
+
+struct Reader<'a> {
+    table: &'a KvTable,
+    query: &'a KvPageQuery,
+    may_read: &'a dyn Fn(&str) -> bool,
+    has_hidden: Cell<bool>,
+}
+
+impl Reader<'_> {
+    fn whole(&self, after: &str) -> KvPage {
+        KvPage {
+            is_whole: true,
+            ..self.list(after, 0, self.query.page_size.clamp(1, KV_PAGE_KEYS_MAX))
+        }
+    }
+
+    /// None if they do not fit into a page of the largest size.
+    fn changes(&self, since: u64) -> Option<KvPage> {
+        let mut page = self.list("", since, KV_PAGE_KEYS_MAX);
+        if page.next.is_some() {
+            return None;
+        }
+
+        let deleted = self.table.deleted_after(&self.query.prefix, since);
+        let mut last = None;
+        for key in deleted.filter(|key| (self.may_read)(key)) {
+            let folder = self.folder_of(key);
+            let name = folder.unwrap_or(key);
+            if last.replace(name) == Some(name) {
+                continue;
+            }
+            if folder.is_none_or(|folder| self.readable_below(folder).next().is_none()) {
+                page.deleted.push(name.into());
+            }
+            if page.deleted.len() > KV_PAGE_KEYS_MAX {
+                return None;
+            }
+        }
+        Some(page)
+    }
+
+    /// Lists up to `limit` names above `after` that have changed after the index `since`.
+    fn list(&self, after: &str, since: u64, limit: usize) -> KvPage {
+        let (entries, prefix) = (&self.table.entries, self.query.prefix.as_str());
+        let mut page = KvPage::default();
+        let mut last_name = None;
+        let mut bytes = 0;
+
+        let mut rest = entries.starting_at(prefix, prefix.max(after).as_bytes());
+        while let Some(entry) = rest.next() {
+            let folder = self.folder_of(entry.key());
+            let name = folder.unwrap_or(entry.key());
+            let is_listed = match folder {
+                Some(folder) => name > after && self.is_new_folder(folder, since),
+                None => name > after && entry.meta().modify_index > since && self.is_readable(name),
+            };
+            if let Some(folder) = folder {
+                rest = entries.starting_at(prefix, &successor(folder));
+            }
+            if !is_listed {
+                continue;
+            }
+
+            if page.entries.len() + page.keys.len() >= limit || bytes >= PAGE_BYTES_MAX {
+                page.next = last_name;
+                break;
+            }
+            let name: Arc<str> = name.into();
+            bytes += name.len();
+            last_name = Some(name.clone());
+            match self.query.form {
+                KvForm::Keys { .. } => page.keys.push(name),
+                KvForm::Entries => {
+                    bytes += entry.value().len();
+                    page.entries.push(entry);
+                }
+            }
+        }
+        page
+    }
+
+    /// The key up to the first separator after the prefix, if it has one.
+    fn folder_of<'k>(&self, key: &'k str) -> Option<&'k str> {
+        let KvForm::Keys { separator } = &self.query.form else {
+            return None;
+        };
+        if separator.is_empty() {
+            return None;
+        }
+
+        let start = self.query.prefix.len();
+        let offset = key[start..].find(separator)?;
+        Some(&key[..start + offset + separator.len()])
+    }
+
+    /// Whether the folder has readable keys, and all of them were created after the index `since`.
+    fn is_new_folder(&self, folder: &str, since: u64) -> bool {
+        let mut keys = self.readable_below(folder).peekable();
+        keys.peek().is_some() && (since == 0 || keys.all(|entry| entry.meta().create_index > since))
+    }
+
+    fn readable_below<'s>(&'s self, folder: &'s str) -> impl Iterator<Item = KvEntry> {
+        let entries = self.table.entries.with_prefix(folder);
+        entries.filter(|entry| self.is_readable(entry.key()))
+    }
+
+    fn is_readable(&self, key: &str) -> bool {
+        let is_readable = (self.may_read)(key);
+        self.has_hidden.set(self.has_hidden.get() || !is_readable);
+        is_readable
+    }
+}
+
+/// The smallest byte string above all that begin with `folder`. UTF-8 has no byte 0xff, so the last byte can be raised.
+fn successor(folder: &str) -> Vec<u8> {
+    let mut bytes = folder.as_bytes().to_vec();
+    if let Some(last) = bytes.last_mut() {
+        *last += 1;
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests;
