@@ -8,11 +8,21 @@ use futures::future::{BoxFuture, FutureExt as _};
 use tokio::time::Instant;
 
 use super::route::{PROPOSE_TIMEOUT, leaderless_time_max, read_answer};
-use super::{Caller, Error, Node, Server};
+use super::{Caller, Error, Found, Node, Server};
 use crate::limits::ReplyShare;
+use crate::list_watch::Watcher;
 use agent_config::Config;
 use agent_rpc::{self as rpc, Answer, Request, Response};
-use agent_state::{Command, Query, Stamped};
+use agent_state::{Command, Query, SMALL_ROWS_MAX, Stamped};
+
+/// What the reply to a read depends on, apart from the request.
+#[derive(Default)]
+pub(crate) struct ReplyContext {
+    /// Takes the memory of a large reply.
+    pub(crate) share: ReplyShare,
+    /// Set if the request came in a [`Request::Watch`].
+    pub(crate) watcher: Option<Watcher>,
+}
 
 /// Matches the requests that only the leader answers, and that other datacenters may send too. A pattern keeps the match of
 /// all requests exhaustive.
@@ -49,6 +59,7 @@ macro_rules! never_forwarded {
             | Request::ReportProxies { .. }
             | Request::ServerLimits
             | Request::SilentServers
+            | Request::Watch { .. }
     };
 }
 
@@ -73,12 +84,12 @@ macro_rules! plain_request {
 
 impl Node {
     /// Answers a request that arrived over RPC, until `deadline`. It is never forwarded: the sender finds the leader
-    /// itself. A large reply puts its memory into `share`.
+    /// itself.
     pub(crate) async fn answer(
         &self,
         request: Request,
         deadline: Instant,
-        share: &ReplyShare,
+        context: &ReplyContext,
     ) -> Response {
         if self.inner.config.is_secondary()
             && let Some(secret) = request.token_to_resolve()
@@ -102,7 +113,7 @@ impl Node {
             }
         };
         let node = self.with_caller(caller).without_rate_limits();
-        node.answer_caller(request, deadline, share).await
+        node.answer_caller(request, deadline, context).await
     }
 
     /// Answers with the permissions of this handle's caller. Each future is boxed separately, or all would have the
@@ -111,7 +122,7 @@ impl Node {
         &'a self,
         request: Request,
         deadline: Instant,
-        share: &'a ReplyShare,
+        context: &'a ReplyContext,
     ) -> BoxFuture<'a, Response> {
         let Some(server) = &self.inner.server else {
             return at_once(Err(Error::Refused("this node is a client".to_owned())));
@@ -144,18 +155,12 @@ impl Node {
                 )
             }),
             Request::Read(query, options) => Box::pin(async move {
-                match server.read_for(&self.scope.caller, &query, &options).await {
-                    Ok(found) => {
-                        if found.is_large(&query) {
-                            // Counting keys takes time, too.
-                            agent_env::move_to_pool().await;
-                            Box::pin(server.reply_memory.reserve(found.rows(&query), share)).await;
-                        }
-                        Response(Ok(read_answer(found.reply(&query).await)))
-                    }
-                    Err(error) => Response(Err(error)),
-                }
+                let found = server.read_for(&self.scope.caller, &query, &options).await;
+                Response(self.answer_read(server, &query, found, context).await)
             }),
+            Request::Watch { .. } => at_once(Err(Error::Refused(
+                "a watch must be the outermost wrapper".to_owned(),
+            ))),
             Request::Peers => at_once(Ok(Answer::Peers {
                 leader: server.active_leader_address(),
                 voters: server.voter_addresses(),
@@ -185,7 +190,7 @@ impl Node {
                 forwarded,
                 request,
             } => Box::pin(async move {
-                self.answer_in(server, &datacenter, forwarded, *request)
+                self.answer_in(server, &datacenter, forwarded, *request, context)
                     .await
             }),
             Request::Datacenters => self
@@ -223,6 +228,39 @@ impl Node {
         }
     }
 
+    /// Builds the answer to a read, once there is memory for it.
+    async fn answer_read(
+        &self,
+        server: &Server,
+        query: &Query,
+        found: Result<Found, Error>,
+        context: &ReplyContext,
+    ) -> Result<Answer, Error> {
+        let found = found?;
+        let reserve = |rows| Box::pin(server.reply_memory.reserve(rows, &context.share));
+
+        // Boxed, so that it takes no memory while the query waits.
+        if let Some(watcher) = &context.watcher
+            && query.has_patches()
+            && let Some(reply) =
+                Box::pin(server.reply_to_watcher(watcher, &self.scope, query, &found)).await
+        {
+            let rows = reply.update.rows();
+            if rows > SMALL_ROWS_MAX {
+                reserve(rows).await;
+                agent_env::move_to_pool().await;
+            }
+            return Ok(Answer::Watched(Box::new(reply)));
+        }
+
+        if found.is_large(query) {
+            // Counting keys takes time, too.
+            agent_env::move_to_pool().await;
+            reserve(found.rows(query)).await;
+        }
+        Ok(read_answer(found.reply(query).await))
+    }
+
     /// Answers [`Request::InDatacenter`]. It is forwarded to the leader or the other datacenter if necessary, unlike
     /// other requests, whose senders find the leader themselves.
     async fn answer_in(
@@ -231,6 +269,7 @@ impl Node {
         datacenter: &str,
         forwarded: bool,
         request: Request,
+        context: &ReplyContext,
     ) -> Response {
         let own = &self.inner.config.datacenter;
         if forwarded && datacenter != own {
@@ -246,13 +285,13 @@ impl Node {
             }
             Request::Read(query, options) => {
                 let limit = leaderless_time_max(&options);
-                let read = node.read(query, options);
-                let reply = if datacenter == own {
+                let read = node.find(&query, &options, None);
+                let found = if datacenter == own {
                     server.unless_cut_off(limit, read).await
                 } else {
                     read.await
                 };
-                reply.map(read_answer)
+                node.answer_read(server, &query, found, context).await
             }
             Request::Peers => node.peers().await,
             Request::TokenRules(_) => node.route().token_rules().await,

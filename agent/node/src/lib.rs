@@ -10,6 +10,7 @@ pub mod diagnosis;
 pub mod events;
 mod health;
 mod limits;
+mod list_watch;
 mod listen;
 mod local;
 mod membership;

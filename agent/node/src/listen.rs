@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use crate::Node;
-use crate::limits::ReplyShare;
+use crate::answer::ReplyContext;
 use crate::security::certificates::certify;
 use agent_data_dir::takeover::probe;
 use agent_env::connection_limit::{ConnectionLimit, HandshakeSlot, ServerPort};
@@ -124,7 +124,15 @@ impl Handler for Calls {
         let (mut sample, mut is_admitted) = (None, true);
         let mut unlimited = None;
         let mut write = None;
+        let mut context = ReplyContext::default();
         let request = Request::decode_marked(&body).map(|(request, mark)| {
+            let request = match (request, self.node.server()) {
+                (Request::Watch { copy, request }, Some(server)) => {
+                    context.watcher = Some(server.watched_lists.watcher(copy));
+                    *request
+                }
+                (request, _) => request,
+            };
             match mark {
                 None => is_admitted = self.node.limiter().admits_call(&request, self.from.ip()),
                 Some(Mark::Counted) => {}
@@ -158,16 +166,12 @@ impl Handler for Calls {
             Ok(request) if request.is_read_of_many() => {
                 let calls = calls.clone();
                 let answer = async move {
-                    let share = ReplyShare::default();
-                    let response = calls.answer(request, deadline, &share).await?;
-                    Some(share.attach(encode_read(response)))
+                    let response = calls.answer(request, deadline, &context).await?;
+                    Some(context.share.attach(encode_read(response)))
                 };
                 return Ok(self.node.env().threads.spread(answer).await.map(count));
             }
-            Ok(request) => match calls
-                .answer(request, deadline, &ReplyShare::default())
-                .await
-            {
+            Ok(request) => match calls.answer(request, deadline, &context).await {
                 Some(answered) => answered,
                 None => return Ok(None),
             },
@@ -238,9 +242,9 @@ impl Calls {
         &self,
         request: Request,
         deadline: Instant,
-        share: &ReplyShare,
+        context: &ReplyContext,
     ) -> impl Future<Output = Option<Response>> {
-        let answer = move |request| self.node.answer(request, deadline, share);
+        let answer = move |request| self.node.answer(request, deadline, context);
         self.within_limits(request, deadline, answer)
     }
 

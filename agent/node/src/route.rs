@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::{Caller, Error, LimitedBy, Limiter, Membership, RaftServer, Scope, Server};
 use crate::limits::Operation;
+use crate::list_watch::{Copies, is_watch};
 use agent_config::Config;
 use agent_env::Env;
 use agent_leader::peers::server_addr;
@@ -82,6 +83,7 @@ pub(crate) struct Router {
     monitors: Monitors,
     /// Shared blocking queries and the agent cache.
     forwarded: ForwardedReads,
+    copies: Copies,
 }
 
 impl Router {
@@ -103,6 +105,7 @@ impl Router {
             leader_hint: LeaderHint::default(),
             monitors: Monitors::default(),
             forwarded: ForwardedReads::default(),
+            copies: Copies::default(),
         })
     }
 
@@ -204,9 +207,9 @@ impl Router {
     }
 
     /// Picks one of `count` servers. In a large datacenter each client always picks the same one, so that no server has
-    /// connections to all clients.
-    fn pick_server(&self, count: usize) -> usize {
-        if self.membership.alive_count() > LARGE_DATACENTER {
+    /// connections to all clients. So does a watch, because only that server has patches for the client's copy.
+    fn pick_server(&self, count: usize, request: &Request) -> usize {
+        if is_watch(request) || self.membership.alive_count() > LARGE_DATACENTER {
             crc32c::crc32c(self.membership.id.as_bytes()) as usize % count
         } else {
             self.env.random.below(count as u64) as usize
@@ -499,8 +502,9 @@ impl<'a> Route<'a> {
         let mut fallback = None;
         let mut attempts = Attempts::new(*self, deadline);
         while !servers.is_empty() {
-            let pick = self.router.pick_server(servers.len());
-            let answered = attempts.ask(servers.swap_remove(pick), request()).await;
+            let request = request();
+            let pick = self.router.pick_server(servers.len(), &request);
+            let answered = attempts.ask(servers.swap_remove(pick), request).await;
             let answered = answered.map_or(Response(Err(Error::NoLeader)), |(_, one)| one);
             match answered.0 {
                 Err(Error::NoLeader) => {}
@@ -578,10 +582,17 @@ impl<'a> Route<'a> {
             (LimitedBy::Nobody, false) => Some(Mark::Unlimited),
             (LimitedBy::Servers | LimitedBy::All, _) => is_counted.then_some(Mark::Counted),
         };
+        let (pool, copies) = (&self.router.rpc_pool, &self.router.copies);
+        let send = if is_watch(sent) {
+            // Boxed, to keep the future of every request small.
+            Either::Left(Box::pin(copies.send(sent, pool, server, deadline, mark)))
+        } else {
+            Either::Right(sent.send_as(pool, server, timeout, mark))
+        };
         let result = tokio::select! {
             biased;
             () = monitor.wait_for(|now| now == Liveness::Down), if can_repeat => return None,
-            result = sent.send_as(&self.router.rpc_pool, server, timeout, mark) => result,
+            result = send => result,
         };
         match result {
             Ok(answered) => {

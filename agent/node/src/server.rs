@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use super::list_watch::WatchedLists;
 use super::{Membership, Phase, WriteTimers, health, limits, route, security};
 use agent_config::Config;
 use agent_data_dir::takeover;
@@ -41,6 +42,8 @@ pub(crate) struct Server {
     pub(super) in_flight: std::sync::atomic::AtomicUsize,
     /// Memory for large replies to other nodes.
     pub(super) reply_memory: limits::ReplyMemory,
+    /// The lists that other agents watch.
+    pub(super) watched_lists: WatchedLists,
     /// Snapshots that other nodes are fetching.
     pub(super) held_snapshots: route::snapshot::HeldSnapshots,
     /// ACL checks; `None` if ACLs are disabled.
@@ -98,6 +101,7 @@ impl Server {
             csr_limit: agent_ca::CsrLimit::default(),
             in_flight: Default::default(),
             reply_memory: limits::ReplyMemory::default(),
+            watched_lists: WatchedLists::new(metrics),
             held_snapshots: Default::default(),
             authorizer: security::access::Authorizer::new(config, env, metrics),
             row_locks: config.acl.enabled.then(Arc::default),

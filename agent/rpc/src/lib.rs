@@ -10,6 +10,7 @@ mod replication;
 mod state_check;
 pub mod traffic;
 mod usage;
+mod watch;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub use state_check::{
     Verdict,
 };
 pub use usage::{ServerLimits, StateUsage, TrafficCounts, TrafficReport, TrafficRow};
+pub use watch::{ListUpdate, ListVersion, WatchReply};
 
 use agent_acl::TokenRules;
 use agent_acl::login::{Login, LoginResponse, OidcMethod, OidcRequest};
@@ -197,6 +199,13 @@ pub enum Request {
     SilentServers,
     /// Has all servers reread their files, and repair them. Answered by the leader.
     VerifyFiles,
+    /// A blocking query on a list, which may be answered with [`Answer::Watched`]. It is always the outermost wrapper.
+    Watch {
+        /// The version of the list that the sender has.
+        copy: Option<ListVersion>,
+        /// The read.
+        request: Box<Request>,
+    },
 }
 
 /// The promise that `-bootstrap-expect` requires of every server before one of them forms the cluster.
@@ -287,6 +296,8 @@ pub enum Answer {
     FileReport(FileReport),
     /// To [`StateRequest::VerifyFiles`].
     FileState(FileState),
+    /// To [`Request::Watch`].
+    Watched(Box<WatchReply>),
 }
 
 /// The response to a [`Request`] on the wire.
@@ -342,6 +353,15 @@ impl Request {
         }
     }
 
+    /// The datacenter that it names in its wrappers.
+    pub fn datacenter(&self) -> Option<&str> {
+        match self {
+            Self::WithToken { request, .. } => request.datacenter(),
+            Self::InDatacenter { datacenter, .. } => Some(datacenter),
+            _ => None,
+        }
+    }
+
     /// Sends the request to the server at `address`.
     ///
     /// # Errors
@@ -384,9 +404,9 @@ impl Request {
                 query.is_of_many() || matches!(query, Query::Txn(_) | Query::AddressOwners { .. })
             }
             Request::Proxies { .. } => true,
-            Request::WithToken { request, .. } | Request::InDatacenter { request, .. } => {
-                request.is_read_of_many()
-            }
+            Request::WithToken { request, .. }
+            | Request::InDatacenter { request, .. }
+            | Request::Watch { request, .. } => request.is_read_of_many(),
             _ => false,
         }
     }

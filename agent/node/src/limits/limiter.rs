@@ -213,6 +213,7 @@ fn subject_of_query(query: &Query) -> Subject<'_> {
     match query {
         Query::KvGet { key } => Subject::Key(key),
         Query::KvList { prefix } | Query::KvKeys { prefix, .. } => Subject::Key(prefix),
+        Query::KvPage(query) => Subject::Key(&query.prefix),
         Query::ServiceNodes { service, .. }
         | Query::ServiceChecks { service }
         | Query::ServiceHealth { service, .. }

@@ -134,9 +134,9 @@ impl Operation {
     /// Classifies a request of another node by its content; wrappers do not matter.
     pub(crate) fn of_request(request: &Request) -> Self {
         match request {
-            Request::WithToken { request, .. } | Request::InDatacenter { request, .. } => {
-                Self::of_request(request)
-            }
+            Request::WithToken { request, .. }
+            | Request::InDatacenter { request, .. }
+            | Request::Watch { request, .. } => Self::of_request(request),
             Request::Propose(command) => Stamped::decode(command)
                 .map_or(INTERNAL, |stamped| Self::of_command(&stamped.command)),
             Request::Read(query, _) => Self::of_query(query),
@@ -260,7 +260,7 @@ impl Operation {
             Query::Txn(ops) if ops.is_empty() => return exempt("Txn.Read"),
             Query::Revisions(_) => "History.Get",
             Query::KvGet { .. } => "KVS.Get",
-            Query::KvList { .. } => "KVS.List",
+            Query::KvList { .. } | Query::KvPage(_) => "KVS.List",
             Query::KvKeys { .. } => "KVS.ListKeys",
             Query::Nodes { .. } | Query::AddressOwners { .. } => "Catalog.ListNodes",
             Query::Services { .. } => "Catalog.ListServices",

@@ -11,11 +11,11 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use agent_acl::{Denied, Permissions};
 use agent_rpc::Reply;
-use agent_state::{Node, Query, SMALL_ROWS_MAX, Service, ServiceHealth, Store};
+use agent_state::{Answer, Node, Query, SMALL_ROWS_MAX, Service, ServiceHealth, Store};
 
 /// Estimated memory of a row in an answer: pointers into the state or the name of a key, and a decoded copy.
 const STATE_ROW_BYTES: usize = 48;
-pub(super) const REPLY_ROW_BYTES: usize = 640;
+pub(crate) const REPLY_ROW_BYTES: usize = 640;
 
 /// The source of the answer to a query. Each method takes the query that it was found for.
 pub struct Found {
@@ -30,7 +30,7 @@ pub struct Found {
     pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
-enum Source {
+pub(crate) enum Source {
     /// A version of this server's state, and the token that limits the answer.
     State(Arc<Store>, Permissions),
     /// The reply of another agent, which other reads may have too.
@@ -117,9 +117,26 @@ impl Found {
 
     /// About how much memory the answer takes at most.
     pub fn bytes(&self, query: &Query) -> usize {
+        self.rows(query) * self.row_bytes()
+    }
+
+    /// About how much memory a row of the answer takes.
+    pub(crate) fn row_bytes(&self) -> usize {
         match &self.source {
-            Source::State(..) => self.rows(query) * STATE_ROW_BYTES,
-            Source::Reply(_) => self.rows(query) * REPLY_ROW_BYTES,
+            Source::State(..) => STATE_ROW_BYTES,
+            Source::Reply(_) => REPLY_ROW_BYTES,
+        }
+    }
+
+    pub(crate) fn source(&self) -> &Source {
+        &self.source
+    }
+
+    /// Builds the answer on the calling thread. Also returns whether ACLs hide a part.
+    pub(crate) fn answer(&self, query: &Query) -> (Answer, bool) {
+        match &self.source {
+            Source::State(store, permissions) => permissions.answer(store, query),
+            Source::Reply(reply) => (reply.answer.clone(), reply.filtered),
         }
     }
 

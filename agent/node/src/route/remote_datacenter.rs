@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::stale::{is_current, only_current};
 use super::{Attempts, CALL_TIMEOUT, PROPOSE_TIMEOUT};
 use crate::limits::Operation;
+use crate::list_watch::is_watch;
 use crate::{Caller, Consistency, Datacenter, Error, ReadOptions, Reply, Route, Router, Scope};
 use agent_rpc::{Answer, Request, Response};
 use agent_state::Query;
@@ -41,7 +42,16 @@ impl Route<'_> {
         request: &(impl Fn() -> Request + Sync),
         deadline: Instant,
     ) -> Result<Answer, Error> {
-        let (servers, forwarded) = self.next_servers(datacenter)?;
+        let (mut servers, forwarded) = self.next_servers(datacenter)?;
+        if !forwarded
+            && let first = request()
+            && is_watch(&first)
+        {
+            servers.sort_unstable();
+            let pick = self.router.pick_server(servers.len(), &first);
+            servers.rotate_left(pick);
+        }
+
         let sender = self.without_local_token();
         let mut attempts = Attempts::new(self.with(&sender), deadline);
         let mut lacks_path = false;

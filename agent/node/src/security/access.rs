@@ -475,6 +475,7 @@ impl Server {
             | Request::RenewSession(_)
             | Request::InDatacenter { .. }
             | Request::WithToken { .. }
+            | Request::Watch { .. }
             | Request::TokenRules(_)
             | Request::Peers
             | Request::Datacenters
