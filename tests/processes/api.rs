@@ -25,3 +25,4 @@ mod service_manager;
 mod services;
 mod statsd;
 mod txn;
+mod watches;

@@ -52,7 +52,7 @@ const RULES: &[(&[&str], &str, When)] = &[
     (&["watch"], "-key", Without("-type=key")),
     (&["watch"], "-name", Without("-type=event")),
     (&["watch"], "-passingonly -tag", Without("-type=service")),
-    (&["watch"], "-prefix", Without("-type=keyprefix")),
+    (&["watch"], "-changes -prefix", Without("-type=keyprefix")),
     (&["watch"], "-service", Without("-type=service -type=checks -type=connect_leaf -type=agent_service")),
     (&["watch"], "-shell -shell=false", Without("arguments")),
     (&["watch"], "-state", Without("-type=checks")),

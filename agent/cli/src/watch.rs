@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::api::{ApiFlags, ServerFlags};
 use super::child_process::{self, RunningCommand, StopSignals};
 use super::{CommandResult, Failure, Io, flags, ignored};
-use agent_client::Client;
+use agent_client::{Client, KvChanges, KvPosition};
 use agent_config::watch::{RETRY, RETRY_MAX, Seen, TIME_MAX, Target, Watched, state_warning};
 use agent_env::{Backoff, OsRandom};
 
@@ -26,6 +26,9 @@ struct Flags {
     /// agent_service
     #[arg(long = "type", default_value = "")]
     kind: String,
+    /// Type keyprefix: pass only the changed and the deleted keys, as {"Whole", "Entries", "Deleted"}
+    #[arg(long)]
+    changes: Option<bool>,
     /// Types services, nodes, service and checks: filter expression, such as 'Service.Port == 80'
     #[arg(long, default_value = "")]
     filter: String,
@@ -65,43 +68,128 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         io.warn(format!("Warning: {warning}"));
     }
     let client = flags.api.client(io)?.with_timeout(TIME_MAX);
+    let mut reader = Reader::new(&flags, watched);
     if flags.command.is_empty() {
-        let (value, _) = watched
-            .look(&client, flags.server.params(), &Seen::default())
-            .await
-            .map_err(Failure::because("Error querying Consul agent"))?;
-        let text = pretty(&value)?;
+        let found = reader.read(&client, &flags).await;
+        let found = found.map_err(Failure::because("Error querying Consul agent"))?;
+        let text = pretty(&found.map_or(Value::Null, |(value, _)| value))?;
         writeln!(io.out, "{text}")?;
         return Ok(0);
     }
+
     let mut signals = StopSignals::listen().map_err(Failure::because("Cannot handle signals"))?;
-    let (mut seen, mut last) = (Seen::default(), None);
     loop {
-        let (value, next) = tokio::select! {
-            found = look_until_found(&client, &flags, &watched, &mut seen, io) => found,
+        let (value, index) = tokio::select! {
+            change = reader.wait_for_change(&client, &flags, io) => change,
             _ = signals.next() => return Ok(0),
         };
-        let index = next.index;
-        // An index that goes backwards belongs to a different state, such as a restored snapshot: start over.
-        seen = match watched.has_restarted(&seen, &next) {
-            true => Seen::default(),
-            false => next,
-        };
-        if last.as_ref() != Some(&value) {
-            let mut running = start(&flags, &value, index)?;
-            tokio::select! {
-                status = running.wait() => {
-                    let status = status.map_err(Failure::because(HANDLER_FAILED))?;
-                    if !status.success() {
-                        return Err(Failure::Message(format!("{HANDLER_FAILED}: {status}")));
-                    }
-                }
-                signal = signals.next() => {
-                    running.stop(signal).await;
-                    return Ok(0);
+
+        let mut running = start(&flags, &value, index)?;
+        tokio::select! {
+            status = running.wait() => {
+                let status = status.map_err(Failure::because(HANDLER_FAILED))?;
+                if !status.success() {
+                    return Err(Failure::Message(format!("{HANDLER_FAILED}: {status}")));
                 }
             }
-            last = Some(value);
+            signal = signals.next() => {
+                running.stop(signal).await;
+                return Ok(0);
+            }
+        }
+    }
+}
+
+/// Reads the watched data, and remembers what the command has got.
+enum Reader {
+    Whole {
+        watched: Watched,
+        seen: Seen,
+        last: Option<Value>,
+    },
+    /// For `-changes`.
+    Changes(KvPosition),
+}
+
+impl Reader {
+    fn new(flags: &Flags, watched: Watched) -> Self {
+        if flags.kind == "keyprefix" && flags::on(flags.changes) {
+            return Self::Changes(KvPosition::default());
+        }
+        Self::Whole {
+            watched,
+            seen: Seen::default(),
+            last: None,
+        }
+    }
+
+    /// Returns the next data with its index, and tries again after failures.
+    async fn wait_for_change(
+        &mut self,
+        client: &Client,
+        flags: &Flags,
+        io: &mut Io<'_>,
+    ) -> (Value, u64) {
+        let mut backoff = Backoff::new(RETRY, RETRY_MAX);
+        loop {
+            match self.read(client, flags).await {
+                Ok(Some(change)) => return change,
+                Ok(None) => backoff.reset(),
+                Err(error) => {
+                    io.warn(format!(
+                        "Error querying Consul agent, trying again: {error}"
+                    ));
+                    self.forget_index();
+                    tokio::time::sleep(backoff.next_pause(&OsRandom)).await;
+                }
+            }
+        }
+    }
+
+    /// Runs one blocking query. None if nothing has changed.
+    async fn read(
+        &mut self,
+        client: &Client,
+        flags: &Flags,
+    ) -> Result<Option<(Value, u64)>, agent_client::Error> {
+        let params = flags.server.params();
+        match self {
+            Self::Whole {
+                watched,
+                seen,
+                last,
+            } => {
+                let (value, next) = watched.look(client, params, seen).await?;
+                let index = next.index;
+                // An index that goes backwards belongs to a different state, such as a restored snapshot: start over.
+                *seen = if watched.has_restarted(seen, &next) {
+                    Seen::default()
+                } else {
+                    next
+                };
+
+                if last.as_ref() == Some(&value) {
+                    return Ok(None);
+                }
+                *last = Some(value.clone());
+                Ok(Some((value, index)))
+            }
+            Self::Changes(position) => {
+                let changes: KvChanges<Value> =
+                    client.kv_changes(&flags.prefix, position, &params).await?;
+                if !changes.whole && changes.entries.is_empty() && changes.deleted.is_empty() {
+                    return Ok(None);
+                }
+                Ok(Some((serde_json::json!(changes), position.index)))
+            }
+        }
+    }
+
+    /// After an error, the next response may come from a new cluster, whose indexes are lower.
+    fn forget_index(&mut self) {
+        match self {
+            Self::Whole { watched, seen, .. } => watched.reset(seen),
+            Self::Changes(position) => position.index = 0,
         }
     }
 }
@@ -121,27 +209,6 @@ fn join_passingonly(args: &[String]) -> Vec<String> {
         args[at] = format!("-passingonly={value}");
     }
     args
-}
-
-/// Waits for data that is newer than `seen`, and tries again after failures.
-async fn look_until_found(
-    client: &Client,
-    flags: &Flags,
-    watched: &Watched,
-    seen: &mut Seen,
-    io: &mut Io<'_>,
-) -> (Value, Seen) {
-    let mut backoff = Backoff::new(RETRY, RETRY_MAX);
-    loop {
-        match watched.look(client, flags.server.params(), seen).await {
-            Ok(found) => return found,
-            Err(error) => io.warn(format!(
-                "Error querying Consul agent, trying again: {error}"
-            )),
-        }
-        watched.reset(seen);
-        tokio::time::sleep(backoff.next_pause(&OsRandom)).await;
-    }
 }
 
 fn watched(flags: &Flags) -> Result<Watched, Failure> {

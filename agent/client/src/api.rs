@@ -227,7 +227,11 @@ impl Client {
         self.decode(path, &response)
     }
 
-    fn decode<T: DeserializeOwned>(&self, path: &str, response: &Response) -> Result<T, Error> {
+    pub(super) fn decode<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        response: &Response,
+    ) -> Result<T, Error> {
         serde_json::from_slice(&response.body).map_err(|source| Error::Decode {
             url: self.inner.endpoint.url(path),
             source,

@@ -25,6 +25,7 @@ mod address;
 mod api;
 mod call;
 pub mod fetch;
+mod kv_pages;
 pub mod outgoing;
 mod proxy;
 mod state_comparison;
@@ -42,6 +43,7 @@ pub use api::{
 };
 pub use call::with_causes;
 use call::{Call, reason};
+pub use kv_pages::{KvChanges, KvPage, KvPosition};
 use outgoing::Target;
 pub use proxy::Proxy;
 pub use state_comparison::{ComparedServer, FileResult, StateComparison, StateResult};

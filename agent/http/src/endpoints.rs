@@ -14,6 +14,7 @@ pub(super) mod host;
 pub(super) mod intentions;
 pub(super) mod keyring;
 pub(super) mod kv;
+mod kv_pages;
 pub(super) mod local;
 pub(super) mod mesh;
 pub(super) mod query;

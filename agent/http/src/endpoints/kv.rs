@@ -5,6 +5,7 @@ use futures::future::{BoxFuture, Either, ready, select};
 use hyper::StatusCode;
 use uuid::Uuid;
 
+use super::kv_pages;
 use crate::blocking::{Headers, check_scope, read};
 use crate::error::Error;
 use crate::render::{Shape, read_and_render};
@@ -15,7 +16,7 @@ use crate::server::ResponseFuture;
 use crate::server::restrictions::check_path;
 use crate::server::route::without_extra_slashes;
 use crate::{Api, Server, key_names};
-use agent_state::{Answer, Command, KvCommand, KvEntry, KvOp, KvWrite, Outcome, Query};
+use agent_state::{Answer, Command, KvCommand, KvEntry, KvForm, KvOp, KvWrite, Outcome, Query};
 
 /// Handles all methods of `/v1/kv/KEY`.
 pub(crate) fn handle<A: Api>(
@@ -134,6 +135,10 @@ fn raw(entry: &KvEntry) -> Response {
 
 fn entries<A: Api>(server: &Server<A>, params: Params, prefix: String) -> ResponseFuture<'_> {
     let prefix = named(prefix).unwrap_or_default();
+    if kv_pages::is_requested(&params) {
+        return Box::pin(kv_pages::read(server, params, prefix, KvForm::Entries));
+    }
+
     read_and_render(
         server,
         params,
@@ -146,11 +151,14 @@ fn entries<A: Api>(server: &Server<A>, params: Params, prefix: String) -> Respon
 fn keys<A: Api>(server: &Server<A>, params: Params, prefix: String) -> ResponseFuture<'_> {
     // The misspelling is older than the word, and clients still send it.
     let separator = params.get("separator").or(params.get("seperator"));
+    let separator = separator.unwrap_or_default().to_owned();
+    if kv_pages::is_requested(&params) {
+        let form = KvForm::Keys { separator };
+        return Box::pin(kv_pages::read(server, params, prefix, form));
+    }
+
     let at_root = prefix.is_empty();
-    let query = Query::KvKeys {
-        prefix,
-        separator: separator.unwrap_or_default().to_owned(),
-    };
+    let query = Query::KvKeys { prefix, separator };
     read_and_render(
         server,
         params,

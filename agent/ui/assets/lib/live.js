@@ -43,6 +43,7 @@ export class Live {
    * @param {() => void} options.changed Called after each new answer and each new error.
    * @param {Record<string, string | number | boolean | undefined>} [options.query]
    * @param {import("./http.js").Options["decode"]} [options.decode]
+   * @param {typeof get} [options.request] Sends the requests in place of `get`.
    * @param {number} [options.every] Asks at this interval in milliseconds, for endpoints that do not block.
    */
   constructor(path, options) {
@@ -105,13 +106,13 @@ export class Live {
    * @param {AbortSignal} signal
    */
   async ask(index, signal) {
-    const { query, decode, changed } = this.options;
+    const { query, decode, changed, request = get } = this.options;
     const blocking = index > 0 ? { index, wait: `${HOLD_SECONDS}s` } : {};
     const limit = ANSWER_MS + (index > 0 ? 1_100 * HOLD_SECONDS : 0);
     const hidden = whenHidden(signal);
     const ends = AbortSignal.any([signal, hidden.signal, AbortSignal.timeout(limit)]);
     try {
-      const answer = await get(this.path, { query: { ...query, ...blocking }, decode, signal: ends });
+      const answer = await request(this.path, { query: { ...query, ...blocking }, decode, signal: ends });
       const isNew = index === 0 || answer.index !== index;
       if (isNew || this.error) {
         this.data = answer.data;

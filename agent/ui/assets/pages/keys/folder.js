@@ -8,10 +8,10 @@ import { Question } from "../../components/question.js";
 import { finds, parseWords, searchField } from "../../components/search.js";
 import { TableState, table } from "../../components/table.js";
 import { number, plural } from "../../lib/format.js";
-import { path } from "../../lib/http.js";
 import { memo } from "../../lib/memo.js";
 import { h } from "../../lib/render.js";
 import { may } from "../../lib/rights.js";
+import { liveNames } from "./live-names.js";
 import { folderLink, folderOf, keyLink, lastPart, trail } from "./names.js";
 import { deleteFolder, keysBelow } from "./store.js";
 import { exportFolder, importFolder } from "./transfer.js";
@@ -25,10 +25,8 @@ const CHECKED_MAX = 512;
  * @returns {import("../../lib/page.js").Page}
  */
 export function folder(context, folder) {
-  /** @type {import("../../lib/live.js").Live<string[]>} */
-  const live = context.live(path`/v1/kv/${folder}`, { keys: true, separator: "/" });
-  /** @returns {typeof live} */
-  const askBelow = () => context.live(path`/v1/kv/${folder}`, { keys: true });
+  const live = liveNames(context, folder, "/");
+  const askBelow = () => liveNames(context, folder, undefined);
   /** The keys in all folders below, from when somebody searches them. */
   let below = context.option("below") === "" ? undefined : askBelow();
   const read = context.right("key", "read", folder);
@@ -41,16 +39,15 @@ export function folder(context, folder) {
   const title = folder === "" ? "Key/Value" : lastPart(folder);
 
   const view = () => {
-    const isMissing = live.error?.status === 404;
-    if (live.error && !isMissing && (live.data === undefined || live.error.status === 403)) {
+    if (live.error && (live.data === undefined || live.error.status === 403)) {
       return failure(live.error);
     }
-    if (live.data === undefined && !isMissing) {
+    if (live.data === undefined) {
       return h("p", { class: "loading", role: "status" }, "Loading…");
     }
     const isDeep = context.option("below") !== "";
     const hasFolders = live.data?.some((name) => name.endsWith("/") && name !== folder);
-    const names = sorted(isMissing ? undefined : (isDeep && below?.data) || live.data, folder);
+    const names = sorted((isDeep && below?.data) || live.data, folder);
     const text = context.option("search");
     const mayHideKeys = isPartial(live) || (read.isKnown && !read.allowed);
     const none = mayHideKeys ? "No keys are visible to you." : "There are no keys here.";
@@ -103,7 +100,7 @@ export function folder(context, folder) {
   };
 
   const actions = () => {
-    const hasKeys = live.data !== undefined && !live.error;
+    const hasKeys = live.data !== undefined && !live.error && (live.data.length > 0 || folder === "");
     return [
       write.allowed
         ? [

@@ -1,0 +1,115 @@
+//! Reads the keys with a prefix page by page, and follows their changes. Needs an agent of release 0.7.0 or later.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::{Client, Error, KvPair, escape_path, query};
+
+/// How long a blocking query waits. The timeout of the client must be longer.
+const WAIT: &str = "300s";
+
+/// A page of the entries with a prefix.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct KvPage {
+    /// Sorted by key.
+    pub entries: Vec<KvPair>,
+    /// The key after which the next page begins; empty on the last page.
+    pub next: String,
+}
+
+/// What has changed below a prefix. `E` is the type of an entry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct KvChanges<E = KvPair> {
+    /// Whether `entries` are all entries, so that any other key is gone.
+    pub whole: bool,
+    /// The new and changed entries.
+    pub entries: Vec<E>,
+    /// The deleted keys.
+    pub deleted: Vec<String>,
+}
+
+/// How far a reader has followed the changes below a prefix. The default is before the first read.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct KvPosition {
+    /// The index for the next blocking query. With 0, that query returns at once.
+    pub index: u64,
+    cursor: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct PageJson<E> {
+    whole: bool,
+    entries: Vec<E>,
+    deleted: Vec<String>,
+    next: String,
+    cursor: String,
+}
+
+impl Client {
+    /// Up to `size` entries below `prefix` whose keys follow `after`, which is empty for the first page. `params` as for
+    /// [`Client::kv_get`].
+    ///
+    /// # Errors
+    /// Any [`Error`].
+    pub async fn kv_page(
+        &self,
+        prefix: &str,
+        after: &str,
+        size: usize,
+        params: &[(&str, Option<&str>)],
+    ) -> Result<KvPage, Error> {
+        let size = size.to_string();
+        let own = [("page-after", after), ("page-size", size.as_str())];
+        self.get_json(&path(prefix, &own, params)).await
+    }
+
+    /// Waits up to five minutes for changes below `prefix`, and moves `position` past them. There may be none. The first call
+    /// returns all entries, and so does any call for which the changes are unknown.
+    ///
+    /// # Errors
+    /// Any [`Error`]. The position is then unchanged.
+    pub async fn kv_changes<E: DeserializeOwned>(
+        &self,
+        prefix: &str,
+        position: &mut KvPosition,
+        params: &[(&str, Option<&str>)],
+    ) -> Result<KvChanges<E>, Error> {
+        let index = position.index.to_string();
+        let own = [
+            ("changes-since", position.cursor.as_str()),
+            ("index", index.as_str()),
+            ("wait", WAIT),
+        ];
+        let first_path = path(prefix, &own, params);
+        let response = self.get(&first_path).await?.success()?;
+        let mut first: PageJson<E> = self.decode(&first_path, &response)?;
+
+        while !first.next.is_empty() {
+            let path = path(prefix, &[("page-after", &first.next)], params);
+            let page: PageJson<E> = self.get_json(&path).await?;
+            first.entries.extend(page.entries);
+            first.next = page.next;
+        }
+
+        // The next call repeats what has changed while the later pages were read.
+        *position = KvPosition {
+            index: response.index().unwrap_or(0),
+            cursor: first.cursor,
+        };
+        Ok(KvChanges {
+            whole: first.whole,
+            entries: first.entries,
+            deleted: first.deleted,
+        })
+    }
+}
+
+fn path(prefix: &str, own: &[(&str, &str)], params: &[(&str, Option<&str>)]) -> String {
+    let own = own.iter().map(|(name, value)| (*name, Some(*value)));
+    let all = [("recurse", None)].into_iter().chain(own);
+    let query = query(all.chain(params.iter().copied()));
+    format!("/v1/kv/{}{query}", escape_path(prefix))
+}

@@ -1,0 +1,145 @@
+//! `GET /v1/kv/PREFIX` with the parameters for pages and changes, which Consul does not have.
+
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use crate::blocking::{Headers, Read};
+use crate::error::Error;
+use crate::request::Params;
+use crate::response::Response;
+use crate::{Api, Server};
+use agent_node::{self as node, Found};
+use agent_state::{
+    Answer, KV_PAGE_KEYS_MAX, KvCursor, KvEntry, KvForm, KvPage, KvPageQuery, KvStart, Query,
+};
+
+const CHANGES_SINCE: &str = "changes-since";
+const PAGE_AFTER: &str = "page-after";
+const PAGE_SIZE: &str = "page-size";
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct PageView<'a> {
+    whole: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    entries: Option<&'a [KvEntry]>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keys: Option<&'a [Arc<str>]>,
+    deleted: &'a [Arc<str>],
+    next: &'a str,
+    cursor: String,
+}
+
+/// Whether a read of a prefix asks for a page or for changes.
+pub(super) fn is_requested(params: &Params) -> bool {
+    let mut names = [CHANGES_SINCE, PAGE_AFTER, PAGE_SIZE].into_iter();
+    names.any(|name| params.has(name))
+}
+
+pub(super) async fn read<A: Api>(
+    server: &Server<A>,
+    params: Params,
+    prefix: String,
+    form: KvForm,
+) -> Result<Response, Error> {
+    let page_query = KvPageQuery {
+        prefix,
+        form,
+        start: start(&params)?,
+        page_size: page_size(&params)?,
+    };
+    let mut query = Query::KvPage(Box::new(page_query.clone()));
+    let read = Read::new(server, &params, &query)?;
+
+    let found = match read.find(server, &query).await {
+        // A server before 0.7.0 can only send all keys.
+        Err(node::Error::Refused(_)) => {
+            query = page_query.of_all_keys();
+            read.find(server, &query).await?
+        }
+        found => found?,
+    };
+    let _memory = reserve_memory(server, &found, &query).await;
+    let headers = read.headers(server, &found, found.index(&query));
+    let reply = found.reply(&query).await;
+
+    let page = match reply.answer {
+        Answer::KvPage(page) => *page,
+        all => page_query.page_of(all),
+    };
+    let headers = headers.filtered(server, reply.filtered);
+    Ok(show(server, &params, &page_query.form, &page, headers))
+}
+
+async fn reserve_memory<A: Api>(
+    server: &Server<A>,
+    found: &Found,
+    query: &Query,
+) -> Option<tokio::sync::OwnedSemaphorePermit> {
+    if !found.is_large(query) {
+        return None;
+    }
+    agent_env::move_to_pool().await;
+    let memory = server.memory().reserve(found.bytes(query)).await;
+    agent_env::move_to_pool().await;
+    Some(memory)
+}
+
+fn show<A: Api>(
+    server: &Server<A>,
+    params: &Params,
+    form: &KvForm,
+    page: &KvPage,
+    headers: Headers,
+) -> Response {
+    let (entries, keys) = match form {
+        KvForm::Entries => (Some(&page.entries[..]), None),
+        KvForm::Keys { .. } => (None, Some(&page.keys[..])),
+    };
+    let view = PageView {
+        whole: page.is_whole,
+        entries,
+        keys,
+        deleted: &page.deleted,
+        next: page.next.as_deref().unwrap_or_default(),
+        cursor: format!("{}-{:x}", page.cursor.index, page.cursor.view),
+    };
+    headers.add_to(server.json(params, &view))
+}
+
+fn start(params: &Params) -> Result<KvStart, Error> {
+    let after = params.get(PAGE_AFTER).unwrap_or_default();
+    let Some(text) = params.non_empty(CHANGES_SINCE) else {
+        return Ok(KvStart::After(after.to_owned()));
+    };
+    if !after.is_empty() {
+        return Err(Error::bad_request(
+            "changes-since and page-after cannot be combined: ask for further pages without changes-since",
+        ));
+    }
+
+    let cursor = text.split_once('-').and_then(|(index, view)| {
+        Some(KvCursor {
+            index: index.parse().ok()?,
+            view: u64::from_str_radix(view, 16).ok()?,
+        })
+    });
+    cursor.map(KvStart::Since).ok_or_else(|| {
+        Error::bad_request(
+            "Invalid changes-since: pass the Cursor of an earlier response, or nothing",
+        )
+    })
+}
+
+fn page_size(params: &Params) -> Result<usize, Error> {
+    let Some(size) = params.number(PAGE_SIZE)? else {
+        return Ok(KV_PAGE_KEYS_MAX);
+    };
+    match usize::try_from(size) {
+        Ok(size @ 1..=KV_PAGE_KEYS_MAX) => Ok(size),
+        _ => Err(Error::bad_request(format!(
+            "Invalid page-size: pass a number from 1 to {KV_PAGE_KEYS_MAX}"
+        ))),
+    }
+}

@@ -1,0 +1,74 @@
+/** Reads the names in a folder page by page, and afterwards only their changes. */
+
+import { get, path } from "../../lib/http.js";
+import { Live } from "../../lib/live.js";
+
+const FILTERED = "X-Consul-Results-Filtered-By-ACLs";
+
+/**
+ * @typedef {object} NamesPage
+ * @property {boolean} Whole
+ * @property {string[]} Keys
+ * @property {string[]} Deleted
+ * @property {string} Next
+ * @property {string} Cursor
+ */
+
+/**
+ * The names in a folder, which stay current while the page is open.
+ * @param {import("../../lib/page.js").Context} context
+ * @param {string} folder
+ * @param {string | undefined} separator Without one, the names include those in subfolders.
+ * @returns {Live<string[]>}
+ */
+export function liveNames({ signal, update: changed, dc }, folder, separator) {
+  const query = { dc, keys: true, separator };
+  return new Live(path`/v1/kv/${folder}`, { signal, changed, query, request: namesQuery() });
+}
+
+/**
+ * A replacement for `get` that remembers the names, and returns all of them in each response.
+ * @returns {typeof get}
+ */
+function namesQuery() {
+  /** @type {string[]} */
+  let names = [];
+  let cursor = "";
+  let isFiltered = false;
+
+  return async (url, { query = {}, signal } = {}) => {
+    const response = await get(url, { query: { ...query, "changes-since": cursor || true }, signal });
+    /** @type {NamesPage} */
+    const first = response.data;
+    const found = [...first.Keys];
+    // A response only says whether keys are hidden in the part that it covers.
+    let hidesKeys = (isFiltered && !first.Whole) || response.headers.has(FILTERED);
+
+    for (let next = first.Next; next !== ""; ) {
+      const pageQuery = { ...query, index: undefined, wait: undefined, "page-after": next };
+      const page = await get(url, { query: pageQuery, signal });
+      found.push(...page.data.Keys);
+      hidesKeys ||= page.headers.has(FILTERED);
+      next = page.data.Next;
+    }
+
+    names = first.Whole ? found : merge(names, found, first.Deleted);
+    cursor = first.Cursor;
+    isFiltered = hidesKeys;
+    const headers = new Headers(isFiltered ? { [FILTERED]: "true" } : {});
+    return { data: names, index: response.index, headers };
+  };
+}
+
+/**
+ * @param {string[]} names
+ * @param {string[]} changed
+ * @param {string[]} deleted
+ */
+function merge(names, changed, deleted) {
+  const all = new Set([...names, ...changed]);
+  for (const name of deleted) {
+    all.delete(name);
+  }
+  return [...all].sort();
+}

@@ -1,0 +1,331 @@
+//! Watches on lists: only changes travel between agents, and programs get what a server would tell them.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tests::{
+    Agent, Cluster, LAST_RELEASE, Process, Random, Reply, SERVERS, binary, eventually,
+    released_agent, seed,
+};
+
+const ROOT: &str = "3a1f6c1e-7f3b-4a55-9a86-0d6a8c1f2b10";
+
+/// A token whose policy changes.
+const TEAM: &str = "5d2c8a34-1f0e-49f1-8d0f-6a7b9c3e4d21";
+
+const PATHS: [&str; 9] = [
+    "/v1/kv/app/?recurse",
+    "/v1/kv/app/?recurse&stale",
+    "/v1/kv/app/?keys&separator=/",
+    "/v1/health/service/web?stale",
+    "/v1/health/service/web?passing",
+    "/v1/health/service/web?cached",
+    "/v1/health/service/web?filter=Service.Port!=1",
+    "/v1/catalog/service/web?tag=blue",
+    "/v1/health/checks/web?consistent",
+];
+
+/// A program that runs one blocking query after the other.
+struct Watcher {
+    agent: &'static str,
+    path: String,
+    index: u64,
+}
+
+impl Watcher {
+    fn new(agent: &'static str, path: String) -> Self {
+        Self {
+            agent,
+            path,
+            index: 1,
+        }
+    }
+
+    /// Waits until its agent answers as the server A does. A wrong copy would stay wrong, because the list does not change.
+    fn catch_up(&mut self, cluster: &Cluster) {
+        let essence = |reply: &Reply| {
+            let filtered = reply.header("x-consul-results-filtered-by-acls");
+            let filtered = filtered.map(str::to_owned);
+            (reply.status, filtered, reply.text())
+        };
+        let what = format!("{} answers {} as a server does", self.agent, self.path);
+        self.index = eventually(&what, || {
+            let get = |agent: &str, path: &str| {
+                let reply = cluster[agent].http().get(path);
+                reply.map_err(|error| error.to_string())
+            };
+            let expected = get("A", &self.path)?;
+            let blocking = format!("{}&index={}&wait=1ms", self.path, self.index);
+            let found = get(self.agent, &blocking)?;
+
+            if found.status >= 500 || essence(&found) != essence(&expected) {
+                return Err(format!(
+                    "{:?}, not {:?}",
+                    essence(&found),
+                    essence(&expected)
+                ));
+            }
+            // The index of an empty result also rises with other rows, and wakes no query.
+            let is_empty = found.status == 404 || found.text() == "[]";
+            if !is_empty && found.index() != expected.index() {
+                return Err(format!("index {}, not {}", found.index(), expected.index()));
+            }
+            Ok(found.index())
+        });
+    }
+}
+
+/// Sends a request until it succeeds, also during an election.
+fn send(agent: &Agent, method: &str, path: &str, body: &Value) -> Reply {
+    eventually(&format!("{method} {path} succeeds"), || {
+        let body = body.to_string();
+        let reply = agent.http().request(method, path, body.as_bytes());
+        let reply = reply.map_err(|error| error.to_string())?;
+        (reply.status == 200)
+            .then(|| reply.clone())
+            .ok_or(reply.text())
+    })
+}
+
+fn change_data(server: &Agent, random: &mut Random) {
+    let number = random.below(12);
+    let node = format!("{}-{number}", random.pick(&["host", "Host"]));
+    let key = format!("/v1/kv/app/{}{number}", random.pick(&["", "a/", "b/"]));
+    match random.below(10) {
+        0..=3 => send(server, "PUT", &key, &json!(random.below(100))),
+        4 => send(server, "DELETE", &key, &Value::Null),
+        5 => send(
+            server,
+            "PUT",
+            "/v1/catalog/deregister",
+            &json!({"Node": node}),
+        ),
+        _ => {
+            let id = random.pick(&["one", "two"]);
+            let status = random.pick(&["passing", "passing", "critical"]);
+            let tag = random.pick(&["blue", "green"]);
+            let registration = json!({
+                "Node": node, "Address": format!("10.0.0.{}", random.below(2)),
+                "Service": {"ID": id, "Service": "web", "Port": random.below(3), "Tags": [tag]},
+                "Check": {"CheckID": id, "Name": id, "ServiceID": id, "Status": status},
+            });
+            send(server, "PUT", "/v1/catalog/register", &registration)
+        }
+    };
+}
+
+fn policy(random: &mut Random) -> Value {
+    let (key, node) = (
+        random.pick(&["app/", "app/a", "app/1"]),
+        random.pick(&["", "host-1"]),
+    );
+    let rules = format!(
+        r#"key_prefix "{key}" {{ policy = "read" }} node_prefix "{node}" {{ policy = "read" }} service "web" {{ policy = "read" }}"#
+    );
+    json!({"Name": "team", "Rules": rules})
+}
+
+/// How many replies with only changes these servers have sent since their start.
+fn replies_with_changes(cluster: &Cluster, servers: &[&str]) -> u64 {
+    let of_server = |name: &&str| {
+        let metrics = cluster[*name].get("/v1/agent/metrics?format=prometheus");
+        let prefix = "consul_rpc_watch_replies{kind=\"changes\"} ";
+        let text = metrics.text();
+        let count = text.lines().find_map(|line| line.strip_prefix(prefix));
+        count
+            .expect("the counter")
+            .parse::<u64>()
+            .expect("a number")
+    };
+    servers.iter().map(of_server).sum()
+}
+
+/// The servers A, B and C with the client D, and in another datacenter the server E with the client F.
+fn two_datacenters() -> Cluster {
+    let mut cluster = Cluster::new();
+    let metrics = r#"-hcl=telemetry { prometheus_retention_time = "1h" }"#;
+    let acls = format!(
+        r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" default = "{ROOT}" }} }}"#
+    );
+    let (a, e) = (cluster.address("A"), cluster.address("E"));
+    for name in ["A", "B", "C", "D"] {
+        cluster[name].set_common_flags(&[&acls, metrics, "-retry-join", &a]);
+    }
+    for name in SERVERS {
+        cluster[name].start(&["-server", "-bootstrap-expect=3"]);
+        cluster[name].wait_until_up();
+    }
+    cluster["D"].start(&[]);
+    cluster["E"].set_common_flags(&[metrics, "-datacenter=dc2"]);
+    cluster["E"].start(&["-server", "-bootstrap", "-retry-join-wan", &a]);
+    cluster["E"].wait_until_up();
+    cluster["F"].start(&["-datacenter=dc2", "-retry-join", &e]);
+    cluster["A"].wait_for_token(ROOT);
+    cluster.wait_for_voters(&SERVERS);
+    cluster
+}
+
+/// `ROUNDS=N` makes the run longer.
+#[test]
+#[ignore = "make test-all"]
+fn watchers_get_the_answers_of_a_server_under_any_change() {
+    let mut random = Random::new(seed());
+    let mut cluster = two_datacenters();
+    let created = send(&cluster["A"], "PUT", "/v1/acl/policy", &policy(&mut random));
+    let policy_path = format!(
+        "/v1/acl/policy/{}",
+        created.json()["ID"].as_str().expect("an ID")
+    );
+    let token = json!({"SecretID": TEAM, "Policies": [{"Name": "team"}]});
+    send(&cluster["A"], "PUT", "/v1/acl/token", &token);
+    for _ in 0..40 {
+        change_data(&cluster["A"], &mut random);
+    }
+    let snapshot = cluster.path("state.snap").display().to_string();
+    cluster["A"].cli(&["snapshot", "save", &snapshot]).success();
+
+    let mut watchers = Vec::new();
+    for agent in ["D", "F"] {
+        for token in [ROOT, TEAM] {
+            let with_token = |path| format!("{path}&dc=dc1&token={token}");
+            watchers.extend(PATHS.map(|path| Watcher::new(agent, with_token(path))));
+        }
+    }
+
+    let rounds = std::env::var("ROUNDS").map_or(60, |text| text.parse().expect("a number"));
+    for round in 1..=rounds {
+        change_data(&cluster["A"], &mut random);
+        match random.below(30) {
+            0..=2 => drop(send(
+                &cluster["A"],
+                "PUT",
+                &policy_path,
+                &policy(&mut random),
+            )),
+            3 => drop(
+                cluster["A"]
+                    .cli(&["snapshot", "restore", &snapshot])
+                    .success(),
+            ),
+            4 => {
+                let name = *random.pick(&SERVERS);
+                cluster[name].kill();
+                cluster[name].start(&["-server"]);
+                cluster[name].wait_for_token(ROOT);
+                cluster.wait_for_voters(&SERVERS);
+            }
+            _ => {}
+        }
+
+        // The others are slow, and skip this version.
+        for watcher in &mut watchers {
+            if round == rounds || random.below(3) == 0 {
+                watcher.catch_up(&cluster);
+            }
+        }
+    }
+
+    for watcher in &mut watchers {
+        watcher.catch_up(&cluster);
+    }
+    assert!(replies_with_changes(&cluster, &SERVERS) > 0);
+    assert!(replies_with_changes(&cluster, &["E"]) > 0);
+}
+
+/// The server A, and the client B.
+fn server_and_client(cluster: &mut Cluster) {
+    let metrics = r#"-hcl=telemetry { prometheus_retention_time = "1h" }"#;
+    let a = cluster.address("A");
+    cluster["A"].start(&["-server", "-bootstrap", metrics]);
+    cluster["A"].wait_for_leader();
+    cluster["B"].start(&["-retry-join", &a]);
+    cluster["B"].wait_for_leader();
+    for key in ["a", "b", "c"] {
+        cluster["A"].put(&format!("/v1/kv/app/{key}"), "1");
+    }
+}
+
+fn watch_three_changes(cluster: &Cluster) {
+    let mut watcher = Watcher::new("B", "/v1/kv/app/?recurse".to_owned());
+    watcher.catch_up(cluster);
+    for value in ["2", "3", "4"] {
+        cluster["A"].put("/v1/kv/app/b", value);
+        watcher.catch_up(cluster);
+    }
+}
+
+#[test]
+fn a_client_gets_only_the_changes_after_its_first_blocking_query() {
+    let mut cluster = Cluster::new();
+    server_and_client(&mut cluster);
+    watch_three_changes(&cluster);
+    assert_eq!(replies_with_changes(&cluster, &["A"]), 3);
+}
+
+#[test]
+#[ignore = "make test-e2e"]
+fn watches_and_pages_work_with_agents_of_the_last_release() {
+    for old in ["A", "B"] {
+        let mut cluster = Cluster::new();
+        cluster[old].set_program(&released_agent(LAST_RELEASE));
+        server_and_client(&mut cluster);
+        watch_three_changes(&cluster);
+
+        if old == "A" {
+            let page = cluster["B"].json("/v1/kv/app/?keys&page-after=app/a&page-size=1");
+            assert_eq!(
+                (&page["Keys"], &page["Next"]),
+                (&json!(["app/b"]), &json!("app/b"))
+            );
+        }
+    }
+}
+
+#[test]
+fn programs_can_ask_for_pages_and_changes_of_a_prefix() {
+    let mut cluster = Cluster::new();
+    server_and_client(&mut cluster);
+    let client = &cluster["B"];
+
+    let first = client.json("/v1/kv/app/?keys&page-size=2");
+    assert_eq!(first["Keys"], json!(["app/a", "app/b"]));
+    let second = client.json("/v1/kv/app/?keys&page-after=app/b");
+    assert_eq!(
+        (&second["Keys"], &second["Next"]),
+        (&json!(["app/c"]), &json!(""))
+    );
+    for invalid in [
+        "page-size=0",
+        "changes-since=7",
+        "changes-since=1-1&page-after=a",
+    ] {
+        assert_eq!(
+            client.get(&format!("/v1/kv/app/?keys&{invalid}")).status,
+            400
+        );
+    }
+
+    let mut command = Command::new(binary("agent"));
+    let address = format!("-http-addr={}", client.http().address);
+    command.args([
+        "watch",
+        &address,
+        "-type=keyprefix",
+        "-prefix=app/",
+        "-changes",
+        "cat",
+    ]);
+    let watch = Process::start("watch", command);
+    watch.wait_for_line(r#""Whole":true"#);
+    let operations = json!([
+        {"KV": {"Verb": "delete", "Key": "app/a"}},
+        {"KV": {"Verb": "set", "Key": "app/d"}},
+    ]);
+    send(client, "PUT", "/v1/txn", &operations);
+
+    let line = watch.wait_for_line(r#""Whole":false"#);
+    let changes: Value = serde_json::from_str(&line.text).expect("JSON");
+    assert_eq!(changes["Deleted"], json!(["app/a"]));
+    assert_eq!(changes["Entries"].as_array().map(Vec::len), Some(1));
+    assert_eq!(changes["Entries"][0]["Key"], "app/d");
+}
