@@ -204,13 +204,13 @@ fn servers(
         if let Process::Running(running) = &mut process {
             if let Some(pod) = pod {
                 resize::observe(running, pod, &desired.revision, &facts.resizable, *now);
+                lost_nodes::explain_refusal(snapshot, pod, running);
             }
             if !running.start_problem.is_empty()
                 && let Some(why) = objects.claim_refusals.get(&names::claim(own, number))
             {
                 running.start_problem = format!("{why} ({})", running.start_problem);
             }
-            lost_nodes::explain_refusal(snapshot, running);
             // Kubernetes deletes pods that are no replicas any more in a moment.
             running.stopping |= is_hibernated && number >= objects.replicas(Mode::Server);
             let is_replaced = pod.is_some_and(|pod| lost_nodes::is_replaced(snapshot, pod));

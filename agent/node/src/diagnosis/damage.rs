@@ -38,7 +38,7 @@ pub(super) fn own_files(observed: &ClusterObservations) -> Option<Problem> {
         ),
         FileState::Failing(damage) => (
             format!(
-                "The disk of server {node} keeps failing, so damaged files are no longer repaired: {damage}."
+                "The disk of server {node} keeps failing, so most damage is no longer repaired. The latest: {damage}."
             ),
             format!(
                 "Replace the disk of {node}, and start it with an empty data directory while the other servers have a quorum. If it is the only server, first run `agent snapshot save`: the state in its memory is intact."

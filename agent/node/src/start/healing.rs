@@ -72,11 +72,11 @@ pub enum NotHealed {
         "Nothing was changed, because no leader commits without this server, so its data may be the last copy. Bring the other servers back, and start this one again: it then heals itself. If too few of them are intact, or this is the only server, see docs/operate/recovery.md."
     )]
     NoLeader,
-    /// `raft/` cannot be renamed.
+    /// `raft/` is a mount point, or in a directory that the agent cannot write.
     #[error(
-        "Nothing was changed, because raft/ is a mount point, which cannot be renamed. If the other servers have a quorum, move its content elsewhere, and start this server again without -bootstrap. To let the server heal itself, mount the disk on the data directory."
+        "The data was not changed, because the Raft directory cannot be renamed: {0}. If the other servers have a quorum, move its content elsewhere, and start this server again without -bootstrap. To heal itself, a server needs a Raft directory that is no mount point, in a directory that it may write."
     )]
-    MountPoint,
+    Immovable(io::Error),
     /// A file operation failed.
     #[error("The data cannot be set aside: {0}. Check or replace the disk.")]
     Disk(#[from] io::Error),
@@ -115,7 +115,9 @@ impl Healing<'_> {
 
         let aside = damaged::set_aside(self.env, &self.config.data_dir, cluster);
         let aside = aside.map_err(|error| match error.kind() {
-            io::ErrorKind::ResourceBusy => refuse(NotHealed::MountPoint),
+            io::ErrorKind::ResourceBusy | io::ErrorKind::PermissionDenied => {
+                refuse(NotHealed::Immovable(error))
+            }
             _ => refuse(error.into()),
         })?;
         tracing::warn!(

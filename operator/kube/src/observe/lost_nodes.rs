@@ -80,17 +80,23 @@ pub(super) fn observe(snapshot: &Snapshot, desired: &Desired) -> BTreeMap<String
 }
 
 /// Adds to the problem of a server that the operator cannot tell whether its node is lost.
-pub(super) fn explain_refusal(snapshot: &Snapshot, running: &mut Running) {
-    let Some(refusal) = &snapshot.nodes.refusal else {
-        return;
+pub(super) fn explain_refusal(snapshot: &Snapshot, pod: &Pod, running: &mut Running) {
+    let problem = if has_node(pod) {
+        &mut running.lost
+    } else {
+        &mut running.start_problem
     };
-    for problem in [&mut running.lost, &mut running.start_problem] {
-        if !problem.is_empty() {
-            *problem = format!(
-                "the operator replaces no lost server until it may read nodes and PersistentVolumes, which the chart's value readNodes allows ({refusal}); {problem}"
-            );
-        }
+    if let Some(refusal) = &snapshot.nodes.refusal
+        && !problem.is_empty()
+    {
+        *problem = format!(
+            "the operator replaces no lost server until it may read nodes and PersistentVolumes, which the chart's value readNodes allows ({refusal}); {problem}"
+        );
     }
+}
+
+fn has_node(pod: &Pod) -> bool {
+    pod.spec.iter().any(|spec| spec.node_name.is_some())
 }
 
 fn after_seconds(snapshot: &Snapshot) -> Option<u32> {
@@ -108,7 +114,7 @@ fn lost_by_ordinal(
 
         let mut since = node_lost_since(snapshot, placement)?;
         // A pod that tolerates the taints of a lost node can be scheduled there again.
-        if pod.spec.iter().any(|spec| spec.node_name.is_some()) {
+        if has_node(pod) {
             since = since.max(pod.metadata.creation_timestamp.as_ref()?.0);
         }
 
