@@ -1,6 +1,7 @@
 //! Reads the keys with a prefix page by page, and follows their changes. Needs an agent of release 0.7.0 or later.
 
-use serde::de::DeserializeOwned;
+use hyper::StatusCode;
+use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Serialize};
 
 use super::{Client, Error, KvPair, escape_path, query};
@@ -63,7 +64,7 @@ impl Client {
     ) -> Result<KvPage, Error> {
         let size = size.to_string();
         let own = [("page-after", after), ("page-size", size.as_str())];
-        self.get_json(&path(prefix, &own, params)).await
+        Ok(self.get_page(&path(prefix, &own, params)).await?.0)
     }
 
     /// Waits up to five minutes for changes below `prefix`, and moves `position` past them. There may be none. The first call
@@ -83,20 +84,22 @@ impl Client {
             ("index", index.as_str()),
             ("wait", WAIT),
         ];
-        let first_path = path(prefix, &own, params);
-        let response = self.get(&first_path).await?.success()?;
-        let mut first: PageJson<E> = self.decode(&first_path, &response)?;
+        let (mut first, index): (PageJson<E>, _) =
+            self.get_page(&path(prefix, &own, params)).await?;
 
+        // A page from an older state than the cursor would lack changes for good.
+        let mut params = params.to_vec();
+        params.retain(|(name, _)| *name != "stale");
         while !first.next.is_empty() {
-            let path = path(prefix, &[("page-after", &first.next)], params);
-            let page: PageJson<E> = self.get_json(&path).await?;
+            let path = path(prefix, &[("page-after", &first.next)], &params);
+            let (page, _): (PageJson<E>, _) = self.get_page(&path).await?;
             first.entries.extend(page.entries);
             first.next = page.next;
         }
 
         // The next call repeats what has changed while the later pages were read.
         *position = KvPosition {
-            index: response.index().unwrap_or(0),
+            index,
             cursor: first.cursor,
         };
         Ok(KvChanges {
@@ -104,6 +107,23 @@ impl Client {
             entries: first.entries,
             deleted: first.deleted,
         })
+    }
+
+    /// The page and its index.
+    async fn get_page<T: DeserializeOwned>(&self, path: &str) -> Result<(T, u64), Error> {
+        let response = self.get(path).await?;
+        // Older agents ignore the parameters.
+        if response.status == StatusCode::NOT_FOUND || response.body.starts_with(b"[") {
+            return Err(Error::Decode {
+                url: self.inner.endpoint.url(path),
+                source: serde_json::Error::custom(
+                    "pages and changes of keys need an agent of consulcluster 0.7.0 or later",
+                ),
+            });
+        }
+
+        let response = response.success()?;
+        Ok((self.decode(path, &response)?, response.index().unwrap_or(0)))
     }
 }
 

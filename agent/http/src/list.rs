@@ -142,6 +142,52 @@ pub(super) fn json<T: Send + Sync + 'static>(
         filter,
         pretty,
     };
+    response_with(rows, memory)
+}
+
+/// A response with an object that has the fields of `head`, and then the array `name`.
+pub(super) fn json_in_object<T: Serialize + Send + Sync + 'static>(
+    head: &impl Serialize,
+    name: &str,
+    rows: Vec<T>,
+    pretty: bool,
+    memory: &Memory,
+) -> Response {
+    let mut head = response::encode(head, false);
+    // The closing brace.
+    head.pop();
+    head.extend_from_slice(format!(",\"{name}\":").as_bytes());
+
+    let array = RowsOf {
+        rows,
+        prefetch: |_| {},
+        show: |row: &T, elements: &mut Elements<'_>| elements.push(row),
+        filter: ResultFilter::default(),
+        pretty,
+    };
+    response_with(InObject { head, array }, memory)
+}
+
+/// An array as the last field of an object.
+struct InObject<R> {
+    /// The JSON before the array.
+    head: Vec<u8>,
+    array: R,
+}
+
+impl<R: Rows> Rows for InObject<R> {
+    fn encode(&self, first: usize) -> Piece {
+        let piece = self.array.encode(first);
+        let head = if first == 0 { &self.head[..] } else { b"" };
+        let tail = if piece.next.is_none() { &b"}"[..] } else { b"" };
+        Piece {
+            bytes: [head, &piece.bytes, tail].concat().into(),
+            ..piece
+        }
+    }
+}
+
+fn response_with(rows: impl Rows + 'static, memory: &Memory) -> Response {
     let first = rows.encode(0);
     response::with_json(match first.next {
         None => Body::Whole(first.bytes),

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -84,6 +85,8 @@ pub(crate) struct Router {
     /// Shared blocking queries and the agent cache.
     forwarded: ForwardedReads,
     copies: Copies,
+    /// How often the watches on other datacenters have moved to the next server.
+    remote_watch_moves: AtomicUsize,
 }
 
 impl Router {
@@ -106,6 +109,7 @@ impl Router {
             monitors: Monitors::default(),
             forwarded: ForwardedReads::default(),
             copies: Copies::default(),
+            remote_watch_moves: AtomicUsize::new(0),
         })
     }
 

@@ -711,7 +711,7 @@ impl Tables {
             Query::KvGet { key } => Answer::Kv(kv.entries.get(key)),
             Query::KvList { prefix } => Answer::KvList(kv.entries.with_prefix(prefix).collect()),
             Query::KvKeys { prefix, separator } => Answer::Keys(kv.keys(prefix, separator)),
-            Query::KvPage(query) => Answer::KvPage(Box::new(self.kv_page(query, &[], &|_| true).0)),
+            Query::KvPage(query) => Answer::KvPage(Box::new(self.kv_page(query, &[], &|_| true))),
             Query::Nodes { meta } => Answer::Nodes(catalog.nodes_with(meta)),
             Query::Node { node } => {
                 Answer::Node(catalog.node_row(node).map(|row| row.node.clone()))

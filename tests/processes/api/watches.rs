@@ -294,7 +294,18 @@ fn programs_can_ask_for_pages_and_changes_of_a_prefix() {
         (&second["Keys"], &second["Next"]),
         (&json!(["app/c"]), &json!(""))
     );
+    assert_eq!(
+        (&first["Whole"], &second["Whole"]),
+        (&json!(true), &json!(false))
+    );
+    for key in ["a", "b", "c"] {
+        client.put(&format!("/v1/kv/large/{key}"), &"x".repeat(200_000));
+    }
+    let streamed = client.json("/v1/kv/large/?recurse&pretty&changes-since");
+    assert_eq!(streamed["Entries"], client.json("/v1/kv/large/?recurse"));
+
     for invalid in [
+        "page-size=-1",
         "page-size=0",
         "changes-since=7",
         "changes-since=1-1&page-after=a",

@@ -4,31 +4,29 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use crate::blocking::{Headers, Read};
+use crate::blocking::Read;
 use crate::error::Error;
+use crate::list::json_in_object;
 use crate::request::Params;
-use crate::response::Response;
+use crate::response::{Body, Response};
 use crate::{Api, Server};
 use agent_node::{self as node, Found};
 use agent_state::{
-    Answer, KV_PAGE_KEYS_MAX, KvCursor, KvEntry, KvForm, KvPage, KvPageQuery, KvStart, Query,
+    Answer, KV_PAGE_KEYS_MAX, KvCursor, KvForm, KvPage, KvPageQuery, KvStart, Query,
 };
 
 const CHANGES_SINCE: &str = "changes-since";
 const PAGE_AFTER: &str = "page-after";
 const PAGE_SIZE: &str = "page-size";
 
+/// The response without its entries or keys.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct PageView<'a> {
+struct Head {
     whole: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    entries: Option<&'a [KvEntry]>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    keys: Option<&'a [Arc<str>]>,
-    deleted: &'a [Arc<str>],
-    next: &'a str,
     cursor: String,
+    next: Arc<str>,
+    deleted: Vec<Arc<str>>,
 }
 
 /// Whether a read of a prefix asks for a page or for changes.
@@ -60,7 +58,7 @@ pub(super) async fn read<A: Api>(
         }
         found => found?,
     };
-    let _memory = reserve_memory(server, &found, &query).await;
+    let memory = reserve_memory(server, &found, &query).await;
     let headers = read.headers(server, &found, found.index(&query));
     let reply = found.reply(&query).await;
 
@@ -68,8 +66,11 @@ pub(super) async fn read<A: Api>(
         Answer::KvPage(page) => *page,
         all => page_query.page_of(all),
     };
-    let headers = headers.filtered(server, reply.filtered);
-    Ok(show(server, &params, &page_query.form, &page, headers))
+    let response = show(server, &params, &page_query.form, page);
+    if let (Body::List(list), Some(memory)) = (&response.body, memory) {
+        list.hold(memory, None);
+    }
+    Ok(headers.filtered(server, reply.filtered).add_to(response))
 }
 
 async fn reserve_memory<A: Api>(
@@ -86,26 +87,19 @@ async fn reserve_memory<A: Api>(
     Some(memory)
 }
 
-fn show<A: Api>(
-    server: &Server<A>,
-    params: &Params,
-    form: &KvForm,
-    page: &KvPage,
-    headers: Headers,
-) -> Response {
-    let (entries, keys) = match form {
-        KvForm::Entries => (Some(&page.entries[..]), None),
-        KvForm::Keys { .. } => (None, Some(&page.keys[..])),
-    };
-    let view = PageView {
+fn show<A: Api>(server: &Server<A>, params: &Params, form: &KvForm, page: KvPage) -> Response {
+    let head = Head {
         whole: page.is_whole,
-        entries,
-        keys,
-        deleted: &page.deleted,
-        next: page.next.as_deref().unwrap_or_default(),
         cursor: format!("{}-{:x}", page.cursor.index, page.cursor.view),
+        next: page.next.unwrap_or_default(),
+        deleted: page.deleted,
     };
-    headers.add_to(server.json(params, &view))
+
+    let (pretty, memory) = (server.is_pretty(params), server.memory());
+    match form {
+        KvForm::Entries => json_in_object(&head, "Entries", page.entries, pretty, memory),
+        KvForm::Keys { .. } => json_in_object(&head, "Keys", page.keys, pretty, memory),
+    }
 }
 
 fn start(params: &Params) -> Result<KvStart, Error> {
@@ -133,12 +127,10 @@ fn start(params: &Params) -> Result<KvStart, Error> {
 }
 
 fn page_size(params: &Params) -> Result<usize, Error> {
-    let Some(size) = params.number(PAGE_SIZE)? else {
-        return Ok(KV_PAGE_KEYS_MAX);
-    };
-    match usize::try_from(size) {
-        Ok(size @ 1..=KV_PAGE_KEYS_MAX) => Ok(size),
-        _ => Err(Error::bad_request(format!(
+    match params.get(PAGE_SIZE).map(str::parse) {
+        None => Ok(KV_PAGE_KEYS_MAX),
+        Some(Ok(size @ 1..=KV_PAGE_KEYS_MAX)) => Ok(size),
+        Some(_) => Err(Error::bad_request(format!(
             "Invalid page-size: pass a number from 1 to {KV_PAGE_KEYS_MAX}"
         ))),
     }

@@ -260,8 +260,9 @@ impl Operation {
             Query::Txn(ops) if ops.is_empty() => return exempt("Txn.Read"),
             Query::Revisions(_) => "History.Get",
             Query::KvGet { .. } => "KVS.Get",
-            Query::KvList { .. } | Query::KvPage(_) => "KVS.List",
-            Query::KvKeys { .. } => "KVS.ListKeys",
+            Query::KvList { .. } => "KVS.List",
+            Query::KvPage(query) if query.form == agent_state::KvForm::Entries => "KVS.List",
+            Query::KvKeys { .. } | Query::KvPage(_) => "KVS.ListKeys",
             Query::Nodes { .. } | Query::AddressOwners { .. } => "Catalog.ListNodes",
             Query::Services { .. } => "Catalog.ListServices",
             Query::ServiceNodes { .. } | Query::Merged(Mergeable::Instances { .. }) => {

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::hash;
 use super::kept::Kept;
-use crate::route::found::REPLY_ROW_BYTES;
+use crate::route::found::decoded_bytes;
 use crate::route::read_answer;
 use crate::{Error, Reply};
 use agent_raft::transport::{self, Pool};
@@ -88,7 +88,7 @@ impl Copies {
         };
 
         let rows = answer.rows();
-        if let Some(memory) = self.0.reserve((rows + 1) * REPLY_ROW_BYTES) {
+        if let Some(memory) = self.0.reserve(decoded_bytes(rows + 1, &answer)) {
             let copy = ListCopy {
                 version: reply.version,
                 answer: Arc::new(answer.clone()),

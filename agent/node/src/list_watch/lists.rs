@@ -18,9 +18,8 @@ use agent_state::{Query, SMALL_ROWS_MAX};
 /// A shorter list gains nothing from patches.
 const ROWS_MIN: usize = 2;
 
-/// Estimated memory of a list apart from its rows, and of a row in a patch, which may outlive the row in the state.
+/// Estimated memory of a list apart from its rows.
 const LIST_BYTES: usize = 1024;
-const PATCH_ROW_BYTES: usize = 1024;
 
 pub(crate) struct WatchedLists {
     lists: Kept<List>,
@@ -156,7 +155,7 @@ impl Server {
         // A large list must not be built only to find that it does not fit.
         let lists = &self.watched_lists.lists;
         if rows > SMALL_ROWS_MAX {
-            drop(lists.reserve(LIST_BYTES + rows * found.row_bytes())?);
+            drop(lists.reserve(LIST_BYTES + found.bytes(query))?);
         }
         let list = List {
             content: Mutex::default(),
@@ -174,6 +173,7 @@ impl Server {
         found: &Found,
     ) -> Option<Content> {
         let (answer, filtered) = found.answer(query);
+        let answer_bytes = found.bytes_of(query, &answer);
         let versions = match before.map(|content| content.versions) {
             Some(mut versions) => {
                 versions.push(answer);
@@ -182,8 +182,7 @@ impl Server {
             None => Versions::new(answer, self.env.random.next_u64()),
         };
 
-        let (rows, patch_rows) = versions.rows();
-        let bytes = LIST_BYTES + rows * found.row_bytes() + patch_rows * PATCH_ROW_BYTES;
+        let bytes = LIST_BYTES + answer_bytes + versions.patch_bytes();
         Some(Content {
             versions,
             origin,

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::route::found::decoded_bytes;
 use agent_rpc::ListUpdate;
 use agent_state::{Answer, Patch};
 
@@ -11,23 +12,22 @@ const PATCHES_MAX: usize = 256;
 
 pub(super) struct Versions {
     newest: Arc<Answer>,
-    /// [`Answer::rows`] of the newest version.
-    rows: usize,
     /// The number of the newest version.
     number: u64,
     /// Oldest first. Together, they are no larger than the list.
     patches: VecDeque<Arc<Patch>>,
     patch_rows: usize,
+    patch_bytes: usize,
 }
 
 impl Versions {
     pub(super) fn new(answer: Answer, number: u64) -> Self {
         Self {
-            rows: answer.rows(),
             newest: Arc::new(answer),
             number,
             patches: VecDeque::new(),
             patch_rows: 0,
+            patch_bytes: 0,
         }
     }
 
@@ -35,9 +35,9 @@ impl Versions {
         self.number
     }
 
-    /// The sizes of the newest version and of the patches.
-    pub(super) fn rows(&self) -> (usize, usize) {
-        (self.rows, self.patch_rows)
+    /// About how much memory the patches take. Their rows may no longer be in the state.
+    pub(super) fn patch_bytes(&self) -> usize {
+        self.patch_bytes
     }
 
     /// Makes `answer` the newest version. It may be the same as an earlier one.
@@ -51,15 +51,17 @@ impl Versions {
             return;
         }
 
-        self.rows = answer.rows();
+        let rows = answer.rows();
         self.newest = Arc::new(answer);
         self.number = number;
         self.patch_rows += patch.rows();
+        self.patch_bytes += decoded_bytes(patch.rows(), &patch);
         self.patches.push_back(Arc::new(patch));
-        while (self.patches.len() > PATCHES_MAX || self.patch_rows > self.rows)
+        while (self.patches.len() > PATCHES_MAX || self.patch_rows > rows)
             && let Some(oldest) = self.patches.pop_front()
         {
             self.patch_rows -= oldest.rows();
+            self.patch_bytes -= decoded_bytes(oldest.rows(), &oldest);
         }
     }
 

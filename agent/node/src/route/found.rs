@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use serde::Serialize;
 use tokio::sync::OwnedSemaphorePermit;
 
 use agent_acl::{Denied, Permissions};
@@ -15,7 +16,13 @@ use agent_state::{Answer, Node, Query, SMALL_ROWS_MAX, Service, ServiceHealth, S
 
 /// Estimated memory of a row in an answer: pointers into the state or the name of a key, and a decoded copy.
 const STATE_ROW_BYTES: usize = 48;
-pub(crate) const REPLY_ROW_BYTES: usize = 640;
+const REPLY_ROW_BYTES: usize = 640;
+
+/// About how much memory so many decoded rows take, with their texts, which may have any length.
+pub(crate) fn decoded_bytes(rows: usize, content: &impl Serialize) -> usize {
+    let size = postcard::ser_flavors::Size::default();
+    rows * REPLY_ROW_BYTES + postcard::serialize_with_flavor(content, size).unwrap_or(0)
+}
 
 /// The source of the answer to a query. Each method takes the query that it was found for.
 pub struct Found {
@@ -117,14 +124,18 @@ impl Found {
 
     /// About how much memory the answer takes at most.
     pub fn bytes(&self, query: &Query) -> usize {
-        self.rows(query) * self.row_bytes()
+        match &self.source {
+            Source::State(..) => self.rows(query) * STATE_ROW_BYTES,
+            Source::Reply(_) => self.rows(query) * REPLY_ROW_BYTES,
+        }
     }
 
-    /// About how much memory a row of the answer takes.
-    pub(crate) fn row_bytes(&self) -> usize {
+    /// About how much memory the answer takes that was built from this.
+    pub(crate) fn bytes_of(&self, query: &Query, answer: &Answer) -> usize {
+        let copies_rows = matches!(query, Query::KvKeys { .. } | Query::Merged(_));
         match &self.source {
-            Source::State(..) => STATE_ROW_BYTES,
-            Source::Reply(_) => REPLY_ROW_BYTES,
+            Source::State(..) if !copies_rows => answer.rows() * STATE_ROW_BYTES,
+            Source::State(..) | Source::Reply(_) => decoded_bytes(answer.rows(), answer),
         }
     }
 

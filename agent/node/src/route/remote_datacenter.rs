@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -43,15 +44,35 @@ impl Route<'_> {
         deadline: Instant,
     ) -> Result<Answer, Error> {
         let (mut servers, forwarded) = self.next_servers(datacenter)?;
-        if !forwarded
-            && let first = request()
-            && is_watch(&first)
-        {
-            servers.sort_unstable();
-            let pick = self.router.pick_server(servers.len(), &first);
-            servers.rotate_left(pick);
+        let first = request();
+        if forwarded || !is_watch(&first) {
+            let answer = self.ask_in_turn(&servers, forwarded, datacenter, request, deadline);
+            return answer.await;
         }
 
+        // A client keeps its watches on one server, until that server fails to forward one.
+        let moves = &self.router.remote_watch_moves;
+        let moved = moves.load(Ordering::Relaxed);
+        let pick = (self.router.pick_server(servers.len(), &first) + moved) % servers.len();
+        servers.sort_unstable();
+        servers.rotate_left(pick);
+
+        let answer = self.ask_in_turn(&servers, forwarded, datacenter, request, deadline);
+        let answer = answer.await;
+        if !matches!(answer, Ok(_) | Err(Error::Denied(_))) {
+            moves.fetch_max(moved + 1, Ordering::Relaxed);
+        }
+        answer
+    }
+
+    async fn ask_in_turn(
+        &self,
+        servers: &[SocketAddr],
+        forwarded: bool,
+        datacenter: &str,
+        request: &(impl Fn() -> Request + Sync),
+        deadline: Instant,
+    ) -> Result<Answer, Error> {
         let sender = self.without_local_token();
         let mut attempts = Attempts::new(self.with(&sender), deadline);
         let mut lacks_path = false;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::super::cut_off::LEADERLESS_TIME_MAX;
-use super::super::found::REPLY_ROW_BYTES;
+use super::super::found::decoded_bytes;
 use super::super::stale::is_current;
 use crate::Reply;
 
@@ -58,12 +58,9 @@ impl Known {
         }
     }
 
-    /// About how much memory the result takes: its rows, and their texts, which may have any length.
+    /// About how much memory the result takes.
     pub(super) fn bytes(&self) -> usize {
-        let answer = &self.reply.answer;
-        let encoded =
-            postcard::serialize_with_flavor(answer, postcard::ser_flavors::Size::default());
-        answer.rows() * REPLY_ROW_BYTES + encoded.unwrap_or(0)
+        decoded_bytes(self.reply.answer.rows(), &self.reply.answer)
     }
 
     pub(super) fn is_current(&self) -> bool {

@@ -1,6 +1,5 @@
 //! Reads a part of the keys with a prefix: one page of them, or those that have changed since an earlier read.
 
-use std::cell::Cell;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -60,7 +59,7 @@ pub struct KvCursor {
 /// The answer to a [`KvPageQuery`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KvPage {
-    /// Whether this is a page of the whole result, and not a list of changes.
+    /// Whether this is the first page of the whole result, which replaces all that the reader has.
     pub is_whole: bool,
     /// For [`KvForm::Entries`].
     pub entries: Vec<KvEntry>,
@@ -90,7 +89,7 @@ impl KvPageQuery {
     /// The page that this query asks for, from the answer to [`Self::of_all_keys`]. Its cursor is never known.
     pub fn page_of(&self, all: Answer) -> KvPage {
         let mut page = KvPage {
-            is_whole: true,
+            is_whole: !matches!(&self.start, KvStart::After(name) if !name.is_empty()),
             ..KvPage::default()
         };
         match all {
@@ -117,15 +116,21 @@ impl KvPageQuery {
 }
 
 impl Store {
-    /// Answers the query with only the keys that `may_read` accepts. `permissions` identifies that function. Also returns
-    /// whether a key was hidden.
+    /// Answers the query with only the keys that `may_read` accepts. `permissions` identifies that function, and is
+    /// empty if it accepts all. Also returns whether any key with the prefix is hidden: if that depended on the page, a caller
+    /// could search for hidden names.
     pub fn kv_page(
         &self,
         query: &KvPageQuery,
         permissions: &[u8],
         may_read: &dyn Fn(&str) -> bool,
     ) -> (KvPage, bool) {
-        self.tables.kv_page(query, permissions, may_read)
+        let mut entries = self.tables.kv.entries.with_prefix(&query.prefix);
+        let has_hidden = !permissions.is_empty() && entries.any(|entry| !may_read(entry.key()));
+        (
+            self.tables.kv_page(query, permissions, may_read),
+            has_hidden,
+        )
     }
 }
 
@@ -135,7 +140,7 @@ impl crate::store::Tables {
         query: &KvPageQuery,
         permissions: &[u8],
         may_read: &dyn Fn(&str) -> bool,
-    ) -> (KvPage, bool) {
+    ) -> KvPage {
         let mut view = Vec::new();
         let parts = (self.cluster_id, &query.prefix, &query.form, permissions);
         crate::encoding::append(&parts, &mut view);
@@ -148,7 +153,6 @@ impl crate::store::Tables {
             table: &self.kv,
             query,
             may_read,
-            has_hidden: Cell::new(false),
         };
         let page = match &query.start {
             KvStart::After(name) => reader.whole(name),
@@ -160,7 +164,7 @@ impl crate::store::Tables {
                 changes.flatten().unwrap_or_else(|| reader.whole(""))
             }
         };
-        (KvPage { cursor, ..page }, reader.has_hidden.get())
+        KvPage { cursor, ..page }
     }
 }
 
@@ -174,13 +178,12 @@ struct Reader<'a> {
     table: &'a KvTable,
     query: &'a KvPageQuery,
     may_read: &'a dyn Fn(&str) -> bool,
-    has_hidden: Cell<bool>,
 }
 
 impl Reader<'_> {
     fn whole(&self, after: &str) -> KvPage {
         KvPage {
-            is_whole: true,
+            is_whole: after.is_empty(),
             ..self.list(after, 0, self.query.page_size.clamp(1, KV_PAGE_KEYS_MAX))
         }
     }
@@ -223,7 +226,7 @@ impl Reader<'_> {
             let name = folder.unwrap_or(entry.key());
             let is_listed = match folder {
                 Some(folder) => name > after && self.is_new_folder(folder, since),
-                None => name > after && entry.meta().modify_index > since && self.is_readable(name),
+                None => name > after && entry.meta().modify_index > since && (self.may_read)(name),
             };
             if let Some(folder) = folder {
                 rest = entries.starting_at(prefix, &successor(folder));
@@ -272,13 +275,7 @@ impl Reader<'_> {
 
     fn readable_below<'s>(&'s self, folder: &'s str) -> impl Iterator<Item = KvEntry> {
         let entries = self.table.entries.with_prefix(folder);
-        entries.filter(|entry| self.is_readable(entry.key()))
-    }
-
-    fn is_readable(&self, key: &str) -> bool {
-        let is_readable = (self.may_read)(key);
-        self.has_hidden.set(self.has_hidden.get() || !is_readable);
-        is_readable
+        entries.filter(|entry| (self.may_read)(entry.key()))
     }
 }
 

@@ -3,8 +3,6 @@
 import { get, path } from "../../lib/http.js";
 import { Live } from "../../lib/live.js";
 
-const FILTERED = "X-Consul-Results-Filtered-By-ACLs";
-
 /**
  * @typedef {object} NamesPage
  * @property {boolean} Whole
@@ -34,29 +32,23 @@ function namesQuery() {
   /** @type {string[]} */
   let names = [];
   let cursor = "";
-  let isFiltered = false;
 
   return async (url, { query = {}, signal } = {}) => {
     const response = await get(url, { query: { ...query, "changes-since": cursor || true }, signal });
     /** @type {NamesPage} */
     const first = response.data;
     const found = [...first.Keys];
-    // A response only says whether keys are hidden in the part that it covers.
-    let hidesKeys = (isFiltered && !first.Whole) || response.headers.has(FILTERED);
 
     for (let next = first.Next; next !== ""; ) {
       const pageQuery = { ...query, index: undefined, wait: undefined, "page-after": next };
       const page = await get(url, { query: pageQuery, signal });
       found.push(...page.data.Keys);
-      hidesKeys ||= page.headers.has(FILTERED);
       next = page.data.Next;
     }
 
     names = first.Whole ? found : merge(names, found, first.Deleted);
     cursor = first.Cursor;
-    isFiltered = hidesKeys;
-    const headers = new Headers(isFiltered ? { [FILTERED]: "true" } : {});
-    return { data: names, index: response.index, headers };
+    return { ...response, data: names };
   };
 }
 

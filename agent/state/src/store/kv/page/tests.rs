@@ -61,11 +61,11 @@ fn update(store: &Store, form: &KvForm, since: KvCursor, copy: &mut Copy) -> KvC
     let read = |start| store.kv_page(&query(form, start), b"", &may_read).0;
     let mut page = read(KvStart::Since(since));
     let cursor = page.cursor;
-    if page.is_whole {
-        copy.clear();
-    }
     loop {
-        assert!(!page.is_whole || page.entries.len() + page.keys.len() <= 2);
+        if page.is_whole {
+            assert!(page.entries.len() + page.keys.len() <= 2);
+            copy.clear();
+        }
         copy.retain(|name, _| !page.deleted.contains(&name.as_str().into()));
         copy.extend(page.keys.iter().map(|name| (name.to_string(), None)));
         let entries = page.entries.into_iter();
@@ -126,4 +126,14 @@ fn changes_are_only_listed_for_the_same_permissions_and_an_earlier_index() {
     assert_eq!((changes.is_whole, &names[..]), (false, &["a/new"][..]));
     assert!(read(&store, cursor, b"other").is_whole);
     assert!(read(&store, KvCursor { index: 9, ..cursor }, b"").is_whole);
+}
+
+#[test]
+fn every_page_reports_a_hidden_key() {
+    let mut store = Store::default();
+    let last_page = query(&KvForm::Entries, KvStart::After("a/d".to_owned()));
+    for (key, has_hidden) in [("a/b", false), ("a/c", true)] {
+        apply(&mut store, set(key, 1));
+        assert_eq!(store.kv_page(&last_page, b"team", &may_read).1, has_hidden);
+    }
 }
