@@ -20,7 +20,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use openraft::type_config::alias::InstantOf;
-use openraft::{RaftMetrics, ServerState};
+use openraft::{Instant as _, RaftMetrics, ServerState};
 use tokio::time::Instant;
 
 use super::TypeConfig;
@@ -88,8 +88,7 @@ impl Lease {
         self.waived.load(Ordering::SeqCst) >= term
     }
 
-    /// The lease of this leader. `None` if it has not applied an entry of its term, is being removed, or is the only
-    /// voter and so needs none.
+    /// The lease of this leader. `None` if it has not applied an entry of its term, or is being removed.
     pub(super) fn active(
         &self,
         metrics: &RaftMetrics<TypeConfig>,
@@ -100,13 +99,17 @@ impl Lease {
         if !stays_voter || !leads_with_own_entry(metrics) {
             return None;
         }
-        match quorum(metrics, contacts) {
-            Quorum::At(confirmed) => Some(ActiveLease {
-                term: metrics.current_term,
-                confirmed,
-            }),
-            Quorum::OnlyVoter | Quorum::Missing => None,
-        }
+        let confirmed = match quorum(metrics, contacts) {
+            Quorum::At(confirmed) => confirmed,
+            // The only voter is its own quorum. A second voter cannot be elected without this server's vote, which
+            // waives the lease.
+            Quorum::OnlyVoter => InstantOf::<TypeConfig>::now(),
+            Quorum::Missing => return None,
+        };
+        Some(ActiveLease {
+            term: metrics.current_term,
+            confirmed,
+        })
     }
 
     /// Whether a confirmation by a quorum is all that a linearizable read at `now` needs, and may be asked for without
@@ -149,7 +152,6 @@ mod tests {
     use std::collections::BTreeSet;
     use std::sync::Arc;
 
-    use openraft::Instant as _;
     use openraft::type_config::alias::StoredMembershipOf;
 
     use super::*;
@@ -223,6 +225,22 @@ mod tests {
             ));
             assert_eq!(lease.active(&metrics, &contacts).is_some(), has_lease);
         }
+    }
+
+    #[test]
+    fn only_voter_has_a_lease_without_contacts_until_it_votes() {
+        let (lease, before) = (Lease::new(LENGTH), now());
+        let membership = openraft::Membership::new_with_defaults(vec![[1].into()], [2]);
+        let mut metrics = leader();
+        metrics.membership_config = Arc::new(StoredMembershipOf::<TypeConfig>::new(
+            Some(log_id(3)),
+            membership,
+        ));
+        let active = lease.active(&metrics, &Contacts::default()).unwrap();
+        assert!(lease.is_valid(&active, before));
+
+        lease.waive_before(4);
+        assert!(!lease.is_valid(&active, before));
     }
 
     #[test]
