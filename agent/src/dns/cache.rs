@@ -1,15 +1,18 @@
-//! Cache of encoded answers to address queries. Pure.
+//! Cache of encoded answers to A, AAAA and SRV queries. Pure.
 //!
-//! A service's addresses are queried far more often than they change, and each answer lists them in another random
-//! order. Their records have equal lengths and refer to no name but the question's, so they can be shuffled as blocks
-//! of bytes without encoding the answer again. The caller checks whether a cached answer is still valid.
+//! A service's instances are queried far more often than they change, and each answer lists them in another random
+//! order. The records of one instance do not refer to those of another, so they can be shuffled as blocks of bytes
+//! without encoding the answer again. The caller checks whether a cached answer is still valid.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 
-use hickory_proto::rr::RecordType;
+use hickory_proto::op::Query as Question;
+use hickory_proto::rr::{RData, Record, RecordType};
 
 use super::answer::{Basis, Content, Group};
+use super::records::{OFFSET_MAX, POINTER, Writer};
 use super::size::{Head, Limits, encode_first};
 
 /// Largest size of the cache in bytes, questions included. When it is full, all entries are dropped: frequent questions
@@ -22,103 +25,177 @@ const ENTRY_OVERHEAD_BYTES: usize = 256;
 /// Longest question that is cached, in bytes. One with a name of full length and EDNS has 286.
 pub(super) const QUESTION_MAX: usize = 320;
 
+/// Offsets in the header of a message (RFC 1035, section 4.1.1), and the offset of the question that follows it.
+const FLAGS_OFFSET: usize = 2;
+const ANSWER_COUNT_OFFSET: usize = 6;
+const ADDITIONAL_COUNT_OFFSET: usize = 10;
+const QUESTION_OFFSET: u16 = 12;
+
+/// The flag TC in the byte at [`FLAGS_OFFSET`].
+const TRUNCATED: u8 = 0x02;
+
+/// Offset of the target in an SRV record whose name is a pointer.
+const SRV_TARGET_OFFSET: usize = 18;
+
 /// An encoded answer whose records can be put into a new order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ShuffledAnswer {
-    /// Header and question, with the id of the first query.
+    /// The header and the question.
     start: Vec<u8>,
-    /// The records, all of the same length.
-    blocks: Vec<u8>,
-    block_len: usize,
-    /// Order of the records in the last answer.
-    order: Vec<u16>,
-    /// Number of records in an answer.
-    shown: usize,
-    /// Bytes after the records.
+    /// The encoded records of all instances.
+    records: Vec<u8>,
+    /// The instances, in the order of the last answer.
+    instances: Vec<Instance>,
+    /// The EDNS record, if the client supports EDNS.
     end: Vec<u8>,
+    limits: Limits,
+}
+
+/// The positions of one instance's records in [`ShuffledAnswer::records`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Instance {
+    answer: Range<usize>,
+    /// The address of an SRV record's target. Empty for other answers.
+    additional: Range<usize>,
+}
+
+impl Instance {
+    fn len(&self) -> usize {
+        self.answer.len() + self.additional.len()
+    }
 }
 
 impl ShuffledAnswer {
-    /// The same answer as [`super::size::encode`] makes; `None` unless it has addresses of one type and nothing else.
+    /// Prepares answers that are equivalent to those of [`super::size::encode`]. `None` unless the content has only
+    /// addresses of one type, or only SRV records with the addresses of their targets.
     pub(super) fn of(head: &Head<'_>, content: &Content, limits: Limits) -> Option<Self> {
-        let groups = &content.groups;
-        if !are_addresses(groups) || !content.authorities.is_empty() {
+        let question = head.question?;
+        let is_plain = |group| is_plain_instance(group, question);
+        if !content.authorities.is_empty() || !content.groups.iter().all(is_plain) {
             return None;
         }
-        let encode = |head: &Head<'_>, count| encode_first(head, content, limits, count, true).ok();
-        let start = encode(
-            &Head {
-                edns: false,
-                ..*head
-            },
-            0,
-        )?
-        .len();
-        let end = encode(head, 0)?.len() - start;
-        let all = encode(head, groups.len())?;
-        let blocks = &all[start..all.len() - end];
-        let block_len = blocks.len() / groups.len();
-        let fit = limits.bytes.checked_sub(start + end)? / block_len;
-        let shown = groups.len().min(limits.answers).min(fit);
-        let whole = encode(head, shown)?;
-        let shuffled = Self {
-            start: whole[..start].to_vec(),
-            blocks: blocks.to_vec(),
-            block_len,
-            order: (0..u16::try_from(groups.len()).ok()?).collect(),
-            shown,
-            end: whole[whole.len() - end..].to_vec(),
+
+        let empty = Content::without_records(content.code);
+        let without_edns = Head {
+            edns: false,
+            ..*head
         };
-        (shown > 0 && shuffled.bytes() == whole).then_some(shuffled)
-    }
+        let start = encode_first(&without_edns, &empty, limits, 0, true).ok()?;
+        let with_edns = encode_first(head, &empty, limits, 0, true).ok()?;
+        let end = with_edns[start.len()..].to_vec();
 
-    /// The answer with the records in their current order.
-    fn bytes(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        self.write(&mut bytes);
-        bytes
-    }
+        let mut writer = Writer::new(Vec::new(), false);
+        let mut write = |records: &[Record]| {
+            let from = writer.len();
+            for record in records {
+                if limits.compress {
+                    // `Self::next` points the name of an additional record to its SRV record instead.
+                    writer.numbers(&[POINTER | QUESTION_OFFSET]);
+                } else {
+                    writer.name(&record.name);
+                }
+                writer.record_without_name(record).ok()?;
+            }
+            Some(from..writer.len())
+        };
+        let instances = content.groups.iter().map(|group| {
+            Some(Instance {
+                answer: write(&group.answers)?,
+                additional: write(&group.additionals)?,
+            })
+        });
+        let instances = instances.collect::<Option<Vec<_>>>()?;
+        let records = writer.finish();
 
-    fn write(&self, into: &mut Vec<u8>) {
-        into.clear();
-        into.extend_from_slice(&self.start);
-        for at in &self.order[..self.shown] {
-            let from = usize::from(*at) * self.block_len;
-            into.extend_from_slice(&self.blocks[from..from + self.block_len]);
+        let longest = instances.iter().map(Instance::len).max()?;
+        let each_fits = limits.answers > 0 && start.len() + longest + end.len() <= limits.bytes;
+        let has_pointers = limits.compress && question.query_type() == RecordType::SRV;
+        let exceeds_pointers = limits.bytes.min(start.len() + records.len()) > OFFSET_MAX;
+        if !each_fits || (has_pointers && exceeds_pointers) {
+            return None;
         }
-        into.extend_from_slice(&self.end);
+        Some(Self {
+            start,
+            records,
+            instances,
+            end,
+            limits,
+        })
     }
 
     /// Writes the answer to a question with this id, in a new order that `below(n)`, a number smaller than n, chooses.
-    pub(super) fn next(
-        &mut self,
-        id: [u8; 2],
-        mut below: impl FnMut(u64) -> u64,
-        into: &mut Vec<u8>,
-    ) {
-        // Only the records that are shown need a random order.
-        for at in 0..self.shown.min(self.order.len() - 1) {
-            let other = at + below((self.order.len() - at) as u64) as usize;
-            self.order.swap(at, other);
+    pub(super) fn next(&mut self, id: [u8; 2], below: impl FnMut(u64) -> u64, into: &mut Vec<u8>) {
+        let count = self.shuffle(below);
+        let shown = &self.instances[..count];
+
+        into.clear();
+        into.extend_from_slice(&self.start);
+        for instance in shown {
+            into.extend_from_slice(&self.records[instance.answer.clone()]);
         }
-        self.write(into);
+
+        let mut additionals = usize::from(!self.end.is_empty());
+        let mut answer_offset = self.start.len();
+        for instance in shown.iter().filter(|shown| !shown.additional.is_empty()) {
+            let name_offset = into.len();
+            into.extend_from_slice(&self.records[instance.additional.clone()]);
+            if self.limits.compress {
+                let target = (answer_offset + SRV_TARGET_OFFSET) as u16;
+                set_number(into, name_offset, POINTER | target);
+            }
+            answer_offset += instance.answer.len();
+            additionals += 1;
+        }
+        into.extend_from_slice(&self.end);
+
         into[..2].copy_from_slice(&id);
+        set_number(into, ANSWER_COUNT_OFFSET, count as u16);
+        set_number(into, ADDITIONAL_COUNT_OFFSET, additionals as u16);
+        if self.limits.report_truncation && count < self.instances.len() {
+            into[FLAGS_OFFSET] |= TRUNCATED;
+        }
+    }
+
+    /// Moves random instances to the front until the answer is full, and returns their number.
+    fn shuffle(&mut self, mut below: impl FnMut(u64) -> u64) -> usize {
+        let count_max = self.instances.len().min(self.limits.answers);
+        let mut bytes = self.start.len() + self.end.len();
+        for position in 0..count_max {
+            let remaining = self.instances.len() - position;
+            let drawn = position + below(remaining as u64) as usize;
+            self.instances.swap(position, drawn);
+            bytes += self.instances[position].len();
+            if bytes > self.limits.bytes {
+                return position;
+            }
+        }
+        count_max
     }
 
     fn size(&self) -> usize {
-        self.start.len() + self.blocks.len() + 2 * self.order.len() + self.end.len()
+        self.start.len() + self.records.len() + size_of_val(&*self.instances) + self.end.len()
     }
 }
 
-/// Whether there are groups, and each has exactly one address record of the same type.
-fn are_addresses(groups: &[Group]) -> bool {
-    let kind = |group: &Group| match (&*group.answers, &*group.additionals) {
-        ([record], []) => Some(record.record_type()),
-        _ => None,
+/// Whether a group is one record of the requested name and type: an address, or an SRV record with its target's address.
+fn is_plain_instance(group: &Group, question: &Question) -> bool {
+    let [answer] = &*group.answers else {
+        return false;
     };
-    let first = groups.first().and_then(kind);
-    matches!(first, Some(RecordType::A | RecordType::AAAA))
-        && groups.iter().all(|group| kind(group) == first)
+    if answer.record_type() != question.query_type() || !answer.name.eq_case(question.name()) {
+        return false;
+    }
+    match (&answer.data, &*group.additionals) {
+        (RData::A(_) | RData::AAAA(_), []) => true,
+        (RData::SRV(srv), [address]) => {
+            address.record_type().is_ip_addr() && address.name.eq_case(&srv.target)
+        }
+        _ => false,
+    }
+}
+
+fn set_number(message: &mut [u8], offset: usize, number: u16) {
+    message[offset..offset + 2].copy_from_slice(&number.to_be_bytes());
 }
 
 /// A cached answer, and the state that it was made from.
@@ -168,9 +245,9 @@ impl AnswerCache {
 mod tests {
     use std::collections::BTreeSet;
 
-    use hickory_proto::op::{Edns, Message, Query as Question, ResponseCode};
-    use hickory_proto::rr::rdata::{A, AAAA, CNAME};
-    use hickory_proto::rr::{Name, RData, Record};
+    use hickory_proto::op::{Edns, Message, ResponseCode};
+    use hickory_proto::rr::Name;
+    use hickory_proto::rr::rdata::{A, AAAA, CNAME, SRV};
 
     use super::super::size::{encode, head};
     use super::*;
@@ -181,8 +258,12 @@ mod tests {
     }
 
     fn request(payload: Option<u16>) -> Message {
+        request_for(RecordType::A, payload)
+    }
+
+    fn request_for(kind: RecordType, payload: Option<u16>) -> Message {
         let mut request = Message::query();
-        request.add_query(Question::query(name(), RecordType::A));
+        request.add_query(Question::query(name(), kind));
         if let Some(payload) = payload {
             let mut edns = Edns::new();
             edns.set_max_payload(payload);
@@ -215,21 +296,67 @@ mod tests {
         }
     }
 
+    /// SRV records whose targets differ in length.
+    fn services(count: u8) -> Content {
+        let group = |n: u8| {
+            let padding = "x".repeat(usize::from(n % 60));
+            let target = Name::from_ascii(format!("n{padding}.{n}.node.dc1.consul.")).unwrap();
+            let srv = RData::SRV(SRV::new(1, 1, n.into(), target.clone()));
+            Group {
+                answers: vec![Record::from_rdata(name(), 5, srv)],
+                additionals: vec![Record::from_rdata(target, 5, RData::A(A::new(10, 0, 0, n)))],
+            }
+        };
+        Content {
+            groups: (0..count).map(group).collect(),
+            ..Content::without_records(ResponseCode::NoError)
+        }
+    }
+
+    /// Draws three answers, and compares each with the encoding of the content in that order.
+    fn assert_equals_encode(request: &Message, mut content: Content, limits: Limits) {
+        let head = head(request);
+        let mut shuffled = ShuffledAnswer::of(&head, &content, limits).expect("plain instances");
+        for step in 0..3 {
+            let mut position = 0;
+            let below = |bound: u64| {
+                let drawn = step * 7 % bound;
+                content.groups.swap(position, position + drawn as usize);
+                position += 1;
+                drawn
+            };
+            let mut bytes = Vec::new();
+            shuffled.next(request.metadata.id.to_be_bytes(), below, &mut bytes);
+            assert_eq!(bytes, encode(&head, &content, limits).unwrap());
+        }
+    }
+
     #[test]
-    fn shuffled_answer_equals_encode_for_every_size() {
+    fn shuffled_answer_equals_encode_for_every_size_and_order() {
         for (payload, compress) in [(None, true), (Some(1232), true), (None, false)] {
-            let request = request(payload);
-            let head = head(&request);
             for count in [1, 2, 9, 40] {
-                for (bytes, answers) in [(512, 3), (512, 100), (200, 100), (4096, 100)] {
+                for (bytes, answers) in [(512, 3), (512, 100), (300, 100), (4096, 100)] {
                     let limits = limits(bytes, answers, compress);
-                    let content = addresses(count);
-                    let shuffled =
-                        ShuffledAnswer::of(&head, &content, limits).expect("plain addresses");
-                    assert_eq!(shuffled.bytes(), encode(&head, &content, limits).unwrap());
+                    assert_equals_encode(&request(payload), addresses(count), limits);
+                    let request = request_for(RecordType::SRV, payload);
+                    assert_equals_encode(&request, services(count), limits);
                 }
             }
         }
+    }
+
+    #[test]
+    fn srv_answer_is_cached_only_if_each_instance_fits_and_pointers_reach_it() {
+        let request = request_for(RecordType::SRV, Some(u16::MAX));
+        let is_cached = |count, bytes| {
+            ShuffledAnswer::of(&head(&request), &services(count), limits(bytes, 999, true))
+                .is_some()
+        };
+        assert!(is_cached(1, 120));
+        assert!(!is_cached(50, 120));
+        assert!(is_cached(250, 4096));
+        assert!(is_cached(50, 60_000));
+        assert!(!is_cached(250, 60_000));
     }
 
     #[test]

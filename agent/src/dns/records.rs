@@ -9,10 +9,10 @@ use hickory_proto::rr::{Name, RData, Record};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder, NameEncoding};
 
 /// Largest offset that a pointer can have.
-const OFFSET_MAX: usize = 0x3fff;
+pub(super) const OFFSET_MAX: usize = 0x3fff;
 
 /// Marks two bytes as a pointer.
-const POINTER: u16 = 0xc000;
+pub(super) const POINTER: u16 = 0xc000;
 
 /// A message that is being written.
 pub(super) struct Writer {
@@ -83,6 +83,14 @@ impl Writer {
     /// When its data cannot be encoded.
     pub(super) fn record(&mut self, record: &Record) -> Result<(), ProtoError> {
         self.name(&record.name);
+        self.record_without_name(record)
+    }
+
+    /// Writes the part of a record that follows its name.
+    ///
+    /// # Errors
+    /// When its data cannot be encoded.
+    pub(super) fn record_without_name(&mut self, record: &Record) -> Result<(), ProtoError> {
         self.numbers(&[record.record_type().into(), record.dns_class.into()]);
         self.bytes.extend(record.ttl.to_be_bytes());
         let length_at = self.bytes.len();

@@ -452,20 +452,6 @@ impl<A: Api> Resolver<A> {
         }
     }
 
-    /// Caches an answer, unless the question has EDNS options: these differ from question to question.
-    fn cache_answer(&self, request: &Message, packet: &[u8], cached: CachedAnswer) {
-        let has_no_options = request
-            .edns
-            .as_ref()
-            .map(|edns| edns.options().as_ref().is_empty());
-        let Some((_, question)) = packet.split_first_chunk::<2>() else {
-            return;
-        };
-        if has_no_options.unwrap_or(true) && question.len() <= QUESTION_MAX {
-            self.cache().put(question, cached);
-        }
-    }
-
     fn cache(&self) -> MutexGuard<'_, AnswerCache> {
         // After a panic, at worst the records are in another order.
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
@@ -531,6 +517,8 @@ impl<A: Api> Resolver<A> {
                     // Boxed, to keep the future of an immediate answer small.
                     let follow = alias::follow(lookup, &self.recursors, groups, kind, client);
                     Box::pin(follow).await;
+                    // The addresses of a host name change independently of the service.
+                    content.basis = None;
                 }
                 content
             }
@@ -554,6 +542,8 @@ impl<A: Api> Resolver<A> {
         }
         if let (Transport::Udp, Some(basis)) = (over, &content.basis)
             && lookup.reader == Reader::Dns
+            && let Some(key) = cache_key(request, packet)
+            && lookup.is_current(basis)
             && let Some(shuffled) = ShuffledAnswer::of(&head, &content, limits)
         {
             let cached = CachedAnswer {
@@ -561,12 +551,21 @@ impl<A: Api> Resolver<A> {
                 answer: shuffled,
                 service,
             };
-            self.cache_answer(request, packet, cached);
+            self.cache().put(key, cached);
         }
         encode(&head, &content, limits)
             .or_else(|_| refuse(&head, ResponseCode::ServFail))
             .ok()
     }
+}
+
+/// The bytes of a query without its id. `None` if the query is too long to cache, or has EDNS options, which differ from
+/// query to query.
+fn cache_key<'a>(request: &Message, packet: &'a [u8]) -> Option<&'a [u8]> {
+    let (_id, question) = packet.split_first_chunk::<2>()?;
+    let edns = request.edns.as_ref();
+    let has_options = edns.is_some_and(|edns| !edns.options().as_ref().is_empty());
+    (!has_options && question.len() <= QUESTION_MAX).then_some(question)
 }
 
 /// Notes a valid query for `agent top`. The error is the response if its address or token is over its limit.

@@ -216,6 +216,7 @@ impl TestServer {
         // If not all instances are shown, the selection may differ.
         if self.instances(message) == answer.answers.len() {
             assert_eq!(lines(&cached.answers), lines(&answer.answers));
+            assert_eq!(lines(&cached.additionals), lines(&answer.additionals));
         }
     }
 
@@ -517,6 +518,26 @@ async fn cached_answer_is_used_until_the_state_changes() {
         let cached = dns.cached(&ask).expect("cached again");
         assert_eq!(lines(&cached.answers), wanted);
     }
+}
+
+#[tokio::test]
+async fn srv_answer_is_cached_unless_a_target_is_a_host_name() {
+    let dns = TestServer::new("");
+    let passing = CheckStatus::Passing;
+    let ask = question("web.service.consul.", RecordType::SRV);
+    dns.web("n1", "10.0.0.1", service("", 80, &[]), passing);
+    dns.send(&ask, Transport::Udp).await;
+    let cached = dns.cached(&ask).expect("nothing has changed");
+    assert_eq!(
+        lines(&cached.additionals),
+        ["n1.node.dc1.consul. 0 A 10.0.0.1"]
+    );
+
+    dns.register(node("host", "10.0.0.9"), vec![], vec![]);
+    dns.web("n2", "host.node.consul", service("", 80, &[]), passing);
+    let resolved = dns.send(&ask, Transport::Udp).await;
+    assert_eq!(resolved.additionals.len(), 2);
+    assert!(dns.cached(&ask).is_none());
 }
 
 #[tokio::test]
