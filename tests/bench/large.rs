@@ -7,10 +7,11 @@ use std::time::Instant;
 
 use tests::{Agent, Cluster, LargeCatalog, write_until_accepted};
 
+use crate::reader::Reader;
 use crate::servers::{choose_program, consul, consul_config};
 use crate::table::{Row, Who, median, row};
 use crate::usage::memory;
-use loads::{Load, Reader, beside};
+use loads::{Load, beside};
 
 /// The environment variable with another number of instances, for a quick trial.
 const SIZE: &str = "BENCH_LARGE_INSTANCES";

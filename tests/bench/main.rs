@@ -17,13 +17,16 @@ mod kv;
 mod large;
 mod mesh;
 mod page;
+mod reader;
 mod release;
 mod secure;
 mod servers;
+mod slow_disk;
 mod table;
 mod usage;
 mod value;
 mod waiting;
+mod watches;
 
 use std::fs;
 use std::path::Path;
@@ -43,18 +46,20 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(20);
 type Part = (&'static str, fn() -> Vec<Row>);
 
 /// The parts of the summary, which run without BENCH.
-const SUMMARY: [Part; 6] = [
+const SUMMARY: [Part; 7] = [
     ("cluster", cluster::measure),
     ("secure", kv::measure_secure),
     ("kv", kv::measure),
+    ("disk", slow_disk::measure),
     ("watchers", waiting::measure),
     ("dns", dns::measure),
     ("catalog", catalog::measure),
 ];
 
 /// The parts that have their own section of the page.
-const ALONE: [Part; 8] = [
+const ALONE: [Part; 9] = [
     ("health", health::measure),
+    ("watches", watches::measure),
     ("large", large::measure),
     ("production", large::production::measure),
     ("mesh", mesh::measure),

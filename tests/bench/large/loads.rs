@@ -1,72 +1,17 @@
 //! Readers, watchers and changes of a large catalog, and small requests beside them.
 
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use hickory_proto::rr::RecordType;
-use tests::{Agent, DEADLINE, Http, LargeCatalog, resolve};
+use tests::{Agent, Http, LargeCatalog, resolve};
 
+use crate::reader::Reader;
 use crate::usage::cpu_with_ended_threads;
 
 const TIME: Duration = Duration::from_secs(8);
 const CHANGE_INTERVAL: Duration = Duration::from_millis(50);
 const SMALL_REQUEST_INTERVAL: Duration = Duration::from_millis(5);
-
-/// A connection that discards what it reads, so that the load generator takes little of the cores.
-pub(super) struct Reader(BufReader<TcpStream>);
-
-impl Reader {
-    pub(super) fn new(server: Http) -> Self {
-        Self::open(server).expect("a connection")
-    }
-
-    fn open(server: Http) -> io::Result<Self> {
-        let stream = TcpStream::connect(server.address)?;
-        stream.set_read_timeout(Some(DEADLINE))?;
-        Ok(Self(BufReader::with_capacity(256 << 10, stream)))
-    }
-
-    /// Reads a response with the status 200, and returns its index.
-    pub(super) fn get(&mut self, path: &str) -> io::Result<u64> {
-        self.0
-            .get_mut()
-            .write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes())?;
-        let status = self.line()?;
-        if !status.starts_with("http/1.1 200") {
-            return Err(io::Error::other(format!("{path}: {status}")));
-        }
-        let (mut index, mut length) = (0, None);
-        while let Some((name, value)) = self.line()?.split_once(": ") {
-            match name {
-                "x-consul-index" => index = value.parse().map_err(io::Error::other)?,
-                "content-length" => length = value.parse().ok(),
-                _ => {}
-            }
-        }
-        if let Some(length) = length {
-            return self.skip(length).map(|()| index);
-        }
-        loop {
-            let length = u64::from_str_radix(&self.line()?, 16).map_err(io::Error::other)?;
-            self.skip(length + "\r\n".len() as u64)?;
-            if length == 0 {
-                return Ok(index);
-            }
-        }
-    }
-
-    fn line(&mut self) -> io::Result<String> {
-        let mut line = String::new();
-        self.0.read_line(&mut line)?;
-        Ok(line.trim_end().to_lowercase())
-    }
-
-    fn skip(&mut self, bytes: u64) -> io::Result<()> {
-        io::copy(&mut (&mut self.0).take(bytes), &mut io::sink()).map(drop)
-    }
-}
 
 /// What one client does. It goes on after errors, as during a failover.
 #[derive(Clone, Copy)]

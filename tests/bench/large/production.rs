@@ -4,8 +4,9 @@ use std::time::Instant;
 
 use tests::{LargeCatalog, SERVERS, eventually, write_until_accepted};
 
-use super::loads::{Load, Reader, during, small_requests};
+use super::loads::{Load, during, small_requests};
 use super::{NAMES, SERVICES_PAGE, megabytes};
+use crate::reader::Reader;
 use crate::servers::servers;
 use crate::table::{Row, row};
 use crate::usage::size_of_directory;

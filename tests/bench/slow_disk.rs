@@ -1,0 +1,37 @@
+//! Write latency while the leader's disk is slow. Needs `strace`, and permission to trace the servers.
+
+use std::time::{Duration, Instant};
+
+use tests::{Agent, SlowDisk, write_until_accepted};
+
+use crate::servers::System;
+use crate::table::{Row, median, row};
+
+const SYNC_DELAY: Duration = Duration::from_millis(500);
+const DURATION: Duration = Duration::from_secs(10);
+
+pub(crate) fn measure() -> Vec<Row> {
+    let label = format!(
+        "KV write latency with the leader's syncs {} s slower, median",
+        SYNC_DELAY.as_secs_f64()
+    );
+    let mut row = row(label, "ms");
+    for system in System::start_all() {
+        // Not `System::record`: a slow disk is a fault, so an election does not show an overload.
+        row = row.with(system.who, median_write_millis(system.leader()));
+    }
+    vec![row]
+}
+
+fn median_write_millis(leader: &Agent) -> f64 {
+    let _slow_disk = SlowDisk::delay(leader.pid(), SYNC_DELAY);
+    let begun = Instant::now();
+    let mut millis = Vec::new();
+    while begun.elapsed() < DURATION {
+        // Consul skips a write that changes nothing, so each write has its own key.
+        let key = format!("slow/{}", millis.len());
+        let latency = write_until_accepted(&[leader.http()], &key);
+        millis.push(latency.as_secs_f64() * 1e3);
+    }
+    median(millis)
+}
