@@ -70,6 +70,7 @@ fn every_key_that_has_an_effect_is_validated() {
             "acl.enable_insecure_jwks"
                 | "join_before_bootstrap"
                 | "limits.state_quota"
+                | "raft_self_heal"
                 | "recursor"
                 | "performance.request_threads"
         ) || key.starts_with("audit.")

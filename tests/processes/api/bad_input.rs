@@ -131,7 +131,7 @@ fn a_server_with_data_of_another_cluster_is_not_added() {
 }
 
 #[test]
-fn a_corrupt_log_prevents_the_start_and_stays_unchanged() {
+fn without_self_healing_a_corrupt_log_prevents_the_start_and_stays_unchanged() {
     let mut cluster = Cluster::bootstrapped();
     for number in 0..50 {
         cluster["A"].put(
@@ -147,7 +147,8 @@ fn a_corrupt_log_prevents_the_start_and_stays_unchanged() {
     let mut bytes = fs::read(&file).expect("readable");
     bytes[offset] ^= 0x40;
     fs::write(&file, &bytes).expect("writable");
-    let error = start_error(&mut cluster, "A", &["-server"]);
+    let flags = ["-server", "-hcl", "raft_self_heal = false"];
+    let error = start_error(&mut cluster, "A", &flags);
     assert!(
         error.contains(&file.display().to_string()),
         "names the file: {error}"
