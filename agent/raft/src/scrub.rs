@@ -132,9 +132,12 @@ enum DataFile {
 struct Findings(Vec<(DataFile, String)>);
 
 impl Findings {
-    /// Notes the error of reading a file as damage. Returns an error that says nothing about the file.
-    fn add(&mut self, file: DataFile, error: io::Error) -> io::Result<()> {
-        if Shortage::of(&error).is_some() || error.kind() == io::ErrorKind::PermissionDenied {
+    /// Notes the error of reading a file as damage. Returns an error that says nothing about the file's content.
+    ///
+    /// A file that the agent may not read is replaced only for a follower, which would otherwise never catch up.
+    fn add(&mut self, file: DataFile, error: io::Error, cause: Cause) -> io::Result<()> {
+        let is_denied = error.kind() == io::ErrorKind::PermissionDenied;
+        if Shortage::of(&error).is_some() || (is_denied && cause == Cause::Check) {
             return Err(error);
         }
         self.0.push((file, error.to_string()));
@@ -198,7 +201,7 @@ impl Scrubber {
             let is_failing = matches!(self.scrub.state(), FileState::Failing(_));
             let periodic = async {
                 sleep(INTERVAL).await;
-                self.find_damage(Pace::Slow).await
+                self.find_damage(Pace::Slow, Cause::Check).await
             };
             let (cause, found) = tokio::select! {
                 biased;
@@ -210,7 +213,7 @@ impl Scrubber {
                 Some(found) => found,
                 None => {
                     served = *requests.borrow();
-                    self.find_damage(Pace::Full).await
+                    self.find_damage(Pace::Full, cause).await
                 }
             };
 
@@ -238,12 +241,12 @@ impl Scrubber {
         }
     }
 
-    async fn find_damage(&self, pace: Pace) -> io::Result<Findings> {
+    async fn find_damage(&self, pace: Pace, cause: Cause) -> io::Result<Findings> {
         let mut findings = Findings::default();
 
         // The snapshot comes first, because a repair of the log depends on it.
         if let Err(error) = self.verify_snapshot(pace).await {
-            findings.add(DataFile::Snapshot, error)?;
+            findings.add(DataFile::Snapshot, error, cause)?;
         }
 
         for number in self.log.segments() {
@@ -252,17 +255,17 @@ impl Scrubber {
             let verify = move || Ok(log.verify_segment(&*disk, &directory, number)?);
             match self.blocking(verify).await {
                 Ok(bytes) => pace.pause_after(bytes).await,
-                Err(error) => findings.add(DataFile::Segment(number), error)?,
+                Err(error) => findings.add(DataFile::Segment(number), error, cause)?,
             }
         }
 
         let identity = self.identity.clone();
         if let Err(error) = self.blocking(move || Ok(identity.verify()?)).await {
-            findings.add(DataFile::Identity, error)?;
+            findings.add(DataFile::Identity, error, cause)?;
         }
         let epochs = self.epochs.clone();
         if let Err(error) = self.blocking(move || Ok(epochs.verify()?)).await {
-            findings.add(DataFile::Epochs, error)?;
+            findings.add(DataFile::Epochs, error, cause)?;
         }
         Ok(findings)
     }
@@ -414,4 +417,20 @@ fn read_step(mut reader: SnapshotReader) -> Result<Option<SnapshotReader>, snaps
         }
     }
     Ok(Some(reader))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_without_read_permission_is_replaced_only_for_a_follower() {
+        for (cause, is_replaced) in [(Cause::Check, false), (Cause::Follower, true)] {
+            let mut findings = Findings::default();
+            let denied = io::ErrorKind::PermissionDenied.into();
+            let added = findings.add(DataFile::Snapshot, denied, cause);
+            assert_eq!(added.is_ok(), is_replaced);
+            assert_eq!(findings.summary().is_some(), is_replaced);
+        }
+    }
 }

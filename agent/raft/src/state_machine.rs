@@ -232,8 +232,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let file = match shortage::latest(&self.snapshots).await {
             Ok(Some(file)) => file,
             Ok(None) => return Ok(None),
-            // A new snapshot is no remedy for that.
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Err(error),
             // An error would stop this server, whose state in memory is intact. The follower waits for the repair.
             Err(_) if self.applied.last.is_some() => return Ok(Some(self.unreadable_snapshot())),
             Err(error) => return Err(error),
