@@ -85,8 +85,9 @@ pub(crate) struct Router {
     /// Shared blocking queries and the agent cache.
     forwarded: ForwardedReads,
     copies: Copies,
-    /// How often the watches on other datacenters have moved to the next server.
-    remote_watch_moves: AtomicUsize,
+    /// How often the watches on each other datacenter have moved to the next server. Indexed by a hash of its name,
+    /// because callers may name any number of datacenters.
+    remote_watch_moves: [AtomicUsize; 32],
 }
 
 impl Router {
@@ -109,7 +110,7 @@ impl Router {
             monitors: Monitors::default(),
             forwarded: ForwardedReads::default(),
             copies: Copies::default(),
-            remote_watch_moves: AtomicUsize::new(0),
+            remote_watch_moves: Default::default(),
         })
     }
 

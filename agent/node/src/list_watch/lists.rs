@@ -155,7 +155,7 @@ impl Server {
         // A large list must not be built only to find that it does not fit.
         let lists = &self.watched_lists.lists;
         if rows > SMALL_ROWS_MAX {
-            drop(lists.reserve(LIST_BYTES + found.bytes(query))?);
+            drop(lists.reserve(LIST_BYTES + rows * found.row_bytes(query))?);
         }
         let list = List {
             content: Mutex::default(),

@@ -20,8 +20,12 @@ const REPLY_ROW_BYTES: usize = 640;
 
 /// About how much memory so many decoded rows take, with their texts, which may have any length.
 pub(crate) fn decoded_bytes(rows: usize, content: &impl Serialize) -> usize {
+    rows * REPLY_ROW_BYTES + encoded_bytes(content)
+}
+
+fn encoded_bytes(content: &impl Serialize) -> usize {
     let size = postcard::ser_flavors::Size::default();
-    rows * REPLY_ROW_BYTES + postcard::serialize_with_flavor(content, size).unwrap_or(0)
+    postcard::serialize_with_flavor(content, size).unwrap_or(0)
 }
 
 /// The source of the answer to a query. Each method takes the query that it was found for.
@@ -130,13 +134,20 @@ impl Found {
         }
     }
 
+    /// The memory of a row of the answer, without its texts.
+    pub(crate) fn row_bytes(&self, query: &Query) -> usize {
+        match (&self.source, query) {
+            (Source::Reply(_), _) | (_, Query::Merged(_)) => REPLY_ROW_BYTES,
+            (Source::State(..), _) => STATE_ROW_BYTES,
+        }
+    }
+
     /// About how much memory the answer takes that was built from this.
     pub(crate) fn bytes_of(&self, query: &Query, answer: &Answer) -> usize {
-        let copies_rows = matches!(query, Query::KvKeys { .. } | Query::Merged(_));
-        match &self.source {
-            Source::State(..) if !copies_rows => answer.rows() * STATE_ROW_BYTES,
-            Source::State(..) | Source::Reply(_) => decoded_bytes(answer.rows(), answer),
-        }
+        let owns_texts = matches!(self.source, Source::Reply(_))
+            || matches!(query, Query::KvKeys { .. } | Query::Merged(_));
+        let text_bytes = if owns_texts { encoded_bytes(answer) } else { 0 };
+        answer.rows() * self.row_bytes(query) + text_bytes
     }
 
     pub(crate) fn source(&self) -> &Source {

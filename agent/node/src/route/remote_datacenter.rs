@@ -51,7 +51,8 @@ impl Route<'_> {
         }
 
         // A client keeps its watches on one server, until that server fails to forward one.
-        let moves = &self.router.remote_watch_moves;
+        let all_moves = &self.router.remote_watch_moves;
+        let moves = &all_moves[crc32c::crc32c(datacenter.as_bytes()) as usize % all_moves.len()];
         let moved = moves.load(Ordering::Relaxed);
         let pick = (self.router.pick_server(servers.len(), &first) + moved) % servers.len();
         servers.sort_unstable();
