@@ -5,7 +5,6 @@
 //! without encoding the answer again. The caller checks whether a cached answer is still valid.
 
 use std::collections::HashMap;
-use std::ops::Range;
 use std::sync::Arc;
 
 use hickory_proto::op::Query as Question;
@@ -51,23 +50,29 @@ pub(super) struct ShuffledAnswer {
     limits: Limits,
 }
 
-/// The positions of one instance's records in [`ShuffledAnswer::records`].
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The position of one instance's records in [`ShuffledAnswer::records`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Instance {
-    answer: Range<usize>,
-    /// The address of an SRV record's target. Empty for other answers.
-    additional: Range<usize>,
+    offset: u32,
+    answer_len: u16,
+    /// Of the address of an SRV record's target, which follows the answer. 0 for other answers.
+    additional_len: u16,
 }
 
 impl Instance {
-    fn len(&self) -> usize {
-        self.answer.len() + self.additional.len()
+    fn len(self) -> usize {
+        usize::from(self.answer_len) + usize::from(self.additional_len)
+    }
+
+    /// The answer record and the additional record.
+    fn records(self, all: &[u8]) -> (&[u8], &[u8]) {
+        all[self.offset as usize..][..self.len()].split_at(self.answer_len.into())
     }
 }
 
 impl ShuffledAnswer {
     /// Prepares answers that are equivalent to those of [`super::size::encode`]. `None` unless the content has only
-    /// addresses of one type, or only SRV records with the addresses of their targets.
+    /// addresses, or SRV records with the addresses of their targets.
     pub(super) fn of(head: &Head<'_>, content: &Content, limits: Limits) -> Option<Self> {
         let question = head.question?;
         let is_plain = |group| is_plain_instance(group, question);
@@ -85,29 +90,17 @@ impl ShuffledAnswer {
         let end = with_edns[start.len()..].to_vec();
 
         let mut writer = Writer::new(Vec::new(), false);
-        let mut write = |records: &[Record]| {
-            let from = writer.len();
-            for record in records {
-                if limits.compress {
-                    // `Self::next` points the name of an additional record to its SRV record instead.
-                    writer.numbers(&[POINTER | QUESTION_OFFSET]);
-                } else {
-                    writer.name(&record.name);
-                }
-                writer.record_without_name(record).ok()?;
-            }
-            Some(from..writer.len())
-        };
-        let instances = content.groups.iter().map(|group| {
-            Some(Instance {
-                answer: write(&group.answers)?,
-                additional: write(&group.additionals)?,
-            })
-        });
-        let instances = instances.collect::<Option<Vec<_>>>()?;
+        let mut instances = Vec::with_capacity(content.groups.len());
+        for group in &content.groups {
+            instances.push(Instance {
+                offset: writer.len().try_into().ok()?,
+                answer_len: write_records(&mut writer, &group.answers, limits.compress)?,
+                additional_len: write_records(&mut writer, &group.additionals, limits.compress)?,
+            });
+        }
         let records = writer.finish();
 
-        let longest = instances.iter().map(Instance::len).max()?;
+        let longest = instances.iter().copied().map(Instance::len).max()?;
         let each_fits = limits.answers > 0 && start.len() + longest + end.len() <= limits.bytes;
         let has_pointers = limits.compress && question.query_type() == RecordType::SRV;
         let exceeds_pointers = limits.bytes.min(start.len() + records.len()) > OFFSET_MAX;
@@ -131,19 +124,20 @@ impl ShuffledAnswer {
         into.clear();
         into.extend_from_slice(&self.start);
         for instance in shown {
-            into.extend_from_slice(&self.records[instance.answer.clone()]);
+            into.extend_from_slice(instance.records(&self.records).0);
         }
 
         let mut additionals = usize::from(!self.end.is_empty());
         let mut answer_offset = self.start.len();
-        for instance in shown.iter().filter(|shown| !shown.additional.is_empty()) {
+        for instance in shown.iter().filter(|shown| shown.additional_len > 0) {
+            let (answer, additional) = instance.records(&self.records);
             let name_offset = into.len();
-            into.extend_from_slice(&self.records[instance.additional.clone()]);
+            into.extend_from_slice(additional);
             if self.limits.compress {
                 let target = (answer_offset + SRV_TARGET_OFFSET) as u16;
                 set_number(into, name_offset, POINTER | target);
             }
-            answer_offset += instance.answer.len();
+            answer_offset += answer.len();
             additionals += 1;
         }
         into.extend_from_slice(&self.end);
@@ -177,12 +171,12 @@ impl ShuffledAnswer {
     }
 }
 
-/// Whether a group is one record of the requested name and type: an address, or an SRV record with its target's address.
+/// Whether a group is one record of the requested name: an address, or an SRV record with its target's address.
 fn is_plain_instance(group: &Group, question: &Question) -> bool {
     let [answer] = &*group.answers else {
         return false;
     };
-    if answer.record_type() != question.query_type() || !answer.name.eq_case(question.name()) {
+    if !answer.name.eq_case(question.name()) {
         return false;
     }
     match (&answer.data, &*group.additionals) {
@@ -192,6 +186,22 @@ fn is_plain_instance(group: &Group, question: &Question) -> bool {
         }
         _ => false,
     }
+}
+
+/// Appends records, and returns their length.
+///
+/// With compression, each name points to the question. [`ShuffledAnswer::next`] corrects that for additional records.
+fn write_records(writer: &mut Writer, records: &[Record], compress: bool) -> Option<u16> {
+    let before = writer.len();
+    for record in records {
+        if compress {
+            writer.numbers(&[POINTER | QUESTION_OFFSET]);
+        } else {
+            writer.name(&record.name);
+        }
+        writer.record_without_name(record).ok()?;
+    }
+    (writer.len() - before).try_into().ok()
 }
 
 fn set_number(message: &mut [u8], offset: usize, number: u16) {
@@ -346,6 +356,16 @@ mod tests {
     }
 
     #[test]
+    fn addresses_of_both_families_are_shuffled_together() {
+        let mixed = content([
+            RData::A(A::new(10, 0, 0, 1)),
+            RData::AAAA(AAAA::new(1, 0, 0, 0, 0, 0, 0, 1)),
+        ]);
+        let request = request_for(RecordType::ANY, None);
+        assert_equals_encode(&request, mixed, limits(512, 9, true));
+    }
+
+    #[test]
     fn srv_answer_is_cached_only_if_each_instance_fits_and_pointers_reach_it() {
         let request = request_for(RecordType::SRV, Some(u16::MAX));
         let is_cached = |count, bytes| {
@@ -396,11 +416,6 @@ mod tests {
             None
         );
         assert_eq!(of(&content([alias("a.example.")])), None);
-        let mixed = [
-            RData::A(A::new(10, 0, 0, 1)),
-            RData::AAAA(AAAA::new(1, 0, 0, 0, 0, 0, 0, 1)),
-        ];
-        assert_eq!(of(&content(mixed)), None);
         assert_eq!(of(&content([])), None);
         let mut with_extras = addresses(2);
         with_extras.groups[0].additionals = with_extras.groups[1].answers.clone();
