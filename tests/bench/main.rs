@@ -48,9 +48,10 @@ type Part = (&'static str, fn() -> Vec<Row>);
 /// The parts of the summary, which run without BENCH.
 const SUMMARY: [Part; 7] = [
     ("cluster", cluster::measure),
+    // Early, because it fails without the permission to trace.
+    ("disk", slow_disk::measure),
     ("secure", kv::measure_secure),
     ("kv", kv::measure),
-    ("disk", slow_disk::measure),
     ("watchers", waiting::measure),
     ("dns", dns::measure),
     ("catalog", catalog::measure),
@@ -242,7 +243,7 @@ mod unit_tests {
     }
 
     #[test]
-    #[should_panic(expected = "BENCH=dsn is none of cluster, secure, ")]
+    #[should_panic(expected = "BENCH=dsn is none of cluster, disk, ")]
     fn an_unknown_part_is_refused_with_the_known_ones() {
         chosen("dsn");
     }

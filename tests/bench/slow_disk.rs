@@ -1,6 +1,7 @@
 //! Write latency while the leader's disk is slow. Needs `strace`, and permission to trace the servers.
 
-use std::time::{Duration, Instant};
+use std::thread::sleep;
+use std::time::Duration;
 
 use tests::{Agent, SlowDisk, write_until_accepted};
 
@@ -8,7 +9,10 @@ use crate::servers::System;
 use crate::table::{Row, median, row};
 
 const SYNC_DELAY: Duration = Duration::from_millis(500);
-const DURATION: Duration = Duration::from_secs(10);
+
+/// The writes are spread out, so that many fast writes after a change of the leader cannot outweigh the slow ones.
+const WRITES: usize = 21;
+const WRITE_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) fn measure() -> Vec<Row> {
     let label = format!(
@@ -25,13 +29,11 @@ pub(crate) fn measure() -> Vec<Row> {
 
 fn median_write_millis(leader: &Agent) -> f64 {
     let _slow_disk = SlowDisk::delay(leader.pid(), SYNC_DELAY);
-    let begun = Instant::now();
-    let mut millis = Vec::new();
-    while begun.elapsed() < DURATION {
+    let write = |number| {
         // Consul skips a write that changes nothing, so each write has its own key.
-        let key = format!("slow/{}", millis.len());
-        let latency = write_until_accepted(&[leader.http()], &key);
-        millis.push(latency.as_secs_f64() * 1e3);
-    }
-    median(millis)
+        let latency = write_until_accepted(&[leader.http()], &format!("slow/{number}"));
+        sleep(WRITE_INTERVAL.saturating_sub(latency));
+        latency.as_secs_f64() * 1e3
+    };
+    median((0..WRITES).map(write))
 }
