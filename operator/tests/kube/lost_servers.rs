@@ -123,11 +123,9 @@ async fn wait_begins_again_when_the_other_servers_return_from_an_outage() {
 
     let mut timeline = Timeline::new(&platform);
     timeline
-        .during("the wait", 40, |world| records(world).is_null())
-        .await;
-    timeline
         .until("the replacement", 200, |world| !records(world).is_null())
         .await;
+    assert!(timeline.seconds() >= 60, "{}", timeline.story());
 }
 
 #[tokio::test]

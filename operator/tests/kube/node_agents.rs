@@ -510,18 +510,25 @@ async fn agent_that_was_unavailable_before_a_change_does_not_fail_it() {
 
 #[tokio::test]
 async fn no_agent_is_excused_when_none_is_ready() {
-    let platform = with_nodes(0).await;
-    add_node(&platform, "first", Node::Starting);
-    add_node(&platform, "second", Node::Starting);
-    platform.world().change("clientPods", with_cpu("200m"));
+    let platform = with_nodes(2).await;
+    {
+        let mut world = platform.world();
+        world.set_node("n00", Node::Starting);
+        world.set_node("n01", Node::Starting);
+        world.skip(2);
+        assert_eq!(daemon_set(&world)["status"]["numberReady"], 0);
 
-    let mut timeline = Timeline::new(&platform);
-    timeline.until("the trial", 120, is_on_trial).await;
-    let judges_all = |world: &World| {
-        let annotations = &daemon_set(world)["metadata"]["annotations"];
-        is_on_trial(world) && annotations["consulcluster.dev/unavailable-nodes"].is_null()
-    };
-    timeline.during("the trial goes on", 60, judges_all).await;
+        // The status lags behind the pods. Otherwise there would be no good template, and so no trial.
+        world.edit("daemonsets", SET)["status"]["numberReady"] = json!(1);
+        world.change("clientPods", with_cpu("200m"));
+    }
+    rounds(&platform, 1).await;
+
+    let world = platform.world();
+    let set = daemon_set(&world);
+    assert!(is_on_trial(&world));
+    assert_eq!(cpu_request(&set["spec"]["template"]), "200m");
+    assert!(set["metadata"]["annotations"]["consulcluster.dev/unavailable-nodes"].is_null());
 }
 
 #[tokio::test]

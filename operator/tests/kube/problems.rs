@@ -345,6 +345,7 @@ async fn the_remedy_for_a_claim_with_a_bad_class_keeps_it_from_returning() {
         world.edit("pods", pod)["spec"]["containers"][0]["image"] = json!("bad");
         let pending = world.edit("persistentvolumeclaims", claim);
         pending["status"] = json!({"phase": "Pending"});
+        pending["spec"]["volumeName"] = json!(null);
         pending["metadata"]["annotations"] = json!({});
         pending["metadata"]["labels"][operator_api::names::CLUSTER_UID] = json!("earlier");
         world.change("storage", json!({"storageClassName": "fast"}));
