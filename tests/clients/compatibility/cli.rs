@@ -116,7 +116,11 @@ const ROWS: &[(&str, Status, &str)] = &[
         Differs,
         "the second line, and `Release` in JSON, have the consulcluster version",
     ),
-    ("watch", Differs, "prints the JSON of the API as it is"),
+    (
+        "watch",
+        Differs,
+        "prints the JSON of the API as it is; adds [`-changes`](endpoints.md#pages-and-changes-of-keys)",
+    ),
     (
         "acl",
         Differs,
