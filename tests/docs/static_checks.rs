@@ -99,7 +99,7 @@ fn unknown_target(root: &Path, words: &[&str]) -> Option<String> {
 }
 
 /// Compares arguments with the help of their program, and returns the first problem. The command itself is never run,
-/// because the agent accepts `-help` as a flag only in its first argument.
+/// because some commands take `-help` as an argument.
 fn invalid_argument(bin: &Path, program: &str, words: &[&str]) -> Option<String> {
     let help = |verbs: &[&str]| {
         let output = Command::new(bin.join(program))

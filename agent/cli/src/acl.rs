@@ -1,12 +1,14 @@
 //! `agent acl`: ACL tokens, policies, roles, auth methods and binding rules.
 
 use bytes::Bytes;
-use clap::{Args, Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use hyper::Method;
 use serde_json::{Map, Value, json};
 
 use super::api::{ApiFlags, IgnoredServerFlags, ServerFlags};
-use super::{CommandResult, Failure, Io, command, escape, flags, ignored};
+use super::help::Example as _;
+use super::ignored::{self, Rule};
+use super::{CommandResult, Failure, Io, Line, escape, flags};
 use agent_client::{Client, Response, escape_path, query};
 
 mod auth_method;
@@ -21,40 +23,48 @@ mod templated_policy;
 mod token;
 
 use id::Kind;
-pub(super) use login::{login, logout};
+pub(super) use login::{LoginFlags, LogoutFlags, login, logout};
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+#[command(defer = true)]
+pub(crate) enum Command {
     /// Manages auth methods, which issue tokens to identities of Kubernetes or a JWT issuer
-    AuthMethod,
+    #[command(subcommand, example = "acl auth-method list")]
+    AuthMethod(auth_method::Command),
     /// Manages binding rules, which grant privileges to the tokens of auth methods
-    BindingRule,
+    #[command(subcommand, example = "acl binding-rule list -method=ci")]
+    BindingRule(binding_rule::Command),
     /// Bootstraps the ACL system and prints the initial management token
-    Bootstrap,
+    #[command(example = "acl bootstrap -format=json")]
+    Bootstrap(token::BootstrapFlags),
     /// Manages policies
-    Policy,
+    #[command(subcommand, example = "acl policy create -name=app -rules=@app.hcl")]
+    Policy(policy::Command),
     /// Manages roles
-    Role,
+    #[command(subcommand, example = "acl role create -name=deploy -policy-name=app")]
+    Role(role::Command),
     /// Sets a token that an agent uses for its own requests
-    SetAgentToken,
+    #[command(example = "acl set-agent-token agent @agent.token")]
+    SetAgentToken(SetAgentTokenFlags),
     /// Manages templated policies
-    TemplatedPolicy,
+    #[command(subcommand, example = "acl templated-policy list")]
+    TemplatedPolicy(templated_policy::Command),
     /// Manages tokens
-    Token,
+    #[command(subcommand, example = "acl token create -policy-name=app")]
+    Token(token::Command),
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, args) = command::parse("acl", args)?;
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     match command {
-        Command::AuthMethod => auth_method::run(args, io).await,
-        Command::BindingRule => binding_rule::run(args, io).await,
-        Command::Bootstrap => token::bootstrap(args, io).await,
-        Command::Policy => policy::run(args, io).await,
-        Command::Role => role::run(args, io).await,
-        Command::SetAgentToken => set_agent_token(args, io).await,
-        Command::TemplatedPolicy => templated_policy::run(args, io).await,
-        Command::Token => token::run(args, io).await,
+        Command::AuthMethod(command) => auth_method::run(command, line, io).await,
+        Command::BindingRule(command) => binding_rule::run(command, line, io).await,
+        Command::Bootstrap(flags) => token::bootstrap(flags, line, io).await,
+        Command::Policy(command) => policy::run(command, line, io).await,
+        Command::Role(command) => role::run(command, line, io).await,
+        Command::SetAgentToken(flags) => set_agent_token(flags, line, io).await,
+        Command::TemplatedPolicy(command) => templated_policy::run(command, line, io).await,
+        Command::Token(command) => token::run(command, line, io).await,
     }
 }
 
@@ -456,19 +466,23 @@ impl<'a> Call<'a> {
 
 /// Sets a token that the agent uses for its own requests. TYPE is agent, default, dns, config_file_service_registration,
 /// replication or recovery.
-#[derive(Parser)]
-struct SetAgentTokenFlags {
+#[derive(Args)]
+pub(crate) struct SetAgentTokenFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
     _server: IgnoredServerFlags,
     /// Type and secret ID of the token; `@FILE` reads the secret ID from a file, and `-` from standard input
-    #[arg(value_name = "TYPE_AND_SECRET")]
+    #[arg(value_name = "TYPE SECRET")]
     words: Vec<String>,
 }
 
-async fn set_agent_token(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: SetAgentTokenFlags = ignored::parse("acl set-agent-token", args, io)?;
+async fn set_agent_token(
+    flags: SetAgentTokenFlags,
+    line: &Line<'_>,
+    io: &mut Io<'_>,
+) -> CommandResult {
+    ignored::check(line, &[Rule::LOCAL_REQUEST], io)?;
     let (kind, secret) = match &flags.words[..] {
         [kind, secret] => (kind.as_str(), content(secret, io)?),
         _ => {

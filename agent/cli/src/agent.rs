@@ -2,18 +2,18 @@
 
 use std::path::PathBuf;
 
-use clap::{CommandFactory as _, Parser};
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 use super::{Failure, flags};
-use agent_config::keys::FlagKind;
+use agent_config::keys::{Finding, FlagKind};
 use agent_config::layer::{Layer, Number};
 use agent_config::{FlagSettings, Options, keys};
 use agent_types::duration::GoDuration;
 
 /// Runs an agent as a server or a client until it leaves or is stopped. All flags except -config-*, -hcl, -dev and
 /// -bootstrap-permit are also settings in configuration files; flags take precedence.
-#[derive(Debug, Default, Parser)]
-struct AgentFlags {
+#[derive(Debug, Default, Args)]
+pub(crate) struct Flags {
     /// Address that other agents use to reach this one [default: -bind]
     #[arg(long)]
     advertise: Option<String>,
@@ -200,48 +200,94 @@ struct AgentFlags {
     /// Serve the files of this directory as the web interface, instead of the built-in one
     #[arg(long)]
     ui_dir: Option<String>,
+    #[command(flatten)]
+    unsupported: UnsupportedFlags,
+    /// Refused, with a better message than clap's
+    #[arg(hide = true)]
+    arguments: Vec<String>,
 }
 
-/// The kind of an agent's flag (without dashes), supported or not; `None` if there is no such flag.
-pub(super) fn kind(name: &str) -> Option<FlagKind> {
-    flags::kind(&AgentFlags::command(), name).or_else(|| keys::flag(name))
-}
+/// Consul's flags that are not supported, as findings about those that were given.
+#[derive(Debug, Default)]
+struct UnsupportedFlags(Vec<Finding>);
 
 /// Parses the command line of the agent.
 pub fn parse(args: &[String]) -> Result<Options, Failure> {
-    let normal = flags::normalise(args, &AgentFlags::command(), keys::flag)
-        .map_err(|error| flags::explain::<AgentFlags>("agent", &error))?;
-    if let Some(extra) = normal.first_argument() {
-        return Err(Failure::Usage(format!(
-            "unexpected argument {extra:?}: flags start with a dash"
-        )));
+    flags::parse::<Flags>(args)?.options()
+}
+
+/// The flags of the agent for another command, which collects them for [`parse`].
+pub(super) fn collected_flags() -> Vec<Arg> {
+    let command = Flags::augment_args(Command::new("agent"));
+    let args = command.get_arguments().filter(|arg| !arg.is_positional());
+    let collected = args.map(|flag| {
+        let kind = if flags::is_switch(flag) {
+            FlagKind::Switch
+        } else {
+            FlagKind::WithValue
+        };
+        flags::collected(flag.clone(), kind)
+    });
+    collected.collect()
+}
+
+impl Flags {
+    /// The options with which the agent starts.
+    pub(super) fn options(mut self) -> Result<Options, Failure> {
+        if let Some(extra) = self.arguments.first() {
+            return Err(Failure::Usage(format!(
+                "unexpected argument {extra:?}: flags start with a dash"
+            )));
+        }
+
+        let format = self
+            .config_format
+            .as_deref()
+            .filter(|text| !text.is_empty());
+        let format = format.map(str::parse).transpose().map_err(Failure::Usage)?;
+        let paths = self.config_file.clone();
+        let hcl = self.hcl.clone();
+        let permit = self.bootstrap_permit.as_deref().map(permit).transpose()?;
+        let findings = std::mem::take(&mut self.unsupported.0);
+        let layer = layer(self)?;
+        Ok(Options {
+            paths,
+            format,
+            settings: FlagSettings {
+                layer,
+                findings,
+                hcl,
+            },
+            permit,
+            ..Options::default()
+        })
     }
-    let flags: AgentFlags = flags::parse_normal(&normal)?;
-    let format = flags
-        .config_format
-        .as_deref()
-        .filter(|text| !text.is_empty());
-    let format = format.map(str::parse).transpose().map_err(Failure::Usage)?;
-    let paths = flags.config_file.clone();
-    let hcl = flags.hcl.clone();
-    let permit = flags.bootstrap_permit.as_deref().map(permit).transpose()?;
-    let findings = normal
-        .unsupported
-        .iter()
-        .filter_map(|(name, value)| keys::check_flag(name, value))
-        .collect();
-    let layer = layer(flags)?;
-    Ok(Options {
-        paths,
-        format,
-        settings: FlagSettings {
-            layer,
-            findings,
-            hcl,
-        },
-        permit,
-        ..Options::default()
-    })
+}
+
+impl Args for UnsupportedFlags {
+    fn augment_args(command: Command) -> Command {
+        command.args(
+            keys::flags().map(|(name, kind)| flags::collected(Arg::new(name).long(name), kind)),
+        )
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for UnsupportedFlags {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let findings = keys::flags().flat_map(|(name, _)| {
+            flags::given(matches, name).filter_map(|value| keys::check_flag(name, value))
+        });
+        Ok(Self(findings.collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
 }
 
 /// Parses the value of `-bootstrap-permit`.
@@ -257,9 +303,9 @@ fn permit(text: &str) -> Result<(String, String), Failure> {
 }
 
 /// Converts the flags into a layer of the configuration.
-fn layer(flags: AgentFlags) -> Result<Layer, Failure> {
+fn layer(flags: Flags) -> Result<Layer, Failure> {
     // Destructured without `..`, so that the compiler reports a flag that is not used.
-    let AgentFlags {
+    let Flags {
         advertise,
         advertise_wan,
         allow_write_http_from,
@@ -322,6 +368,8 @@ fn layer(flags: AgentFlags) -> Result<Layer, Failure> {
         ui,
         ui_content_path,
         ui_dir,
+        unsupported: _,
+        arguments: _,
     } = flags;
     let mut layer = Layer {
         advertise_addr: advertise,
@@ -561,12 +609,9 @@ pub(crate) mod tests {
 
     #[test]
     fn every_flag_of_consul_is_known() {
-        let help = crate::completion::help(&["agent"]);
+        let command = Flags::augment_args(Command::new("agent"));
         for flag in FLAGS.split_whitespace() {
-            let shown = help.contains(&format!("  -{flag}"));
-            // Two names of the same flag share a line.
-            let known = shown || keys::flag(flag).is_some() || flag == "config-dir";
-            assert!(known, "-{flag}");
+            assert!(flags::find(&command, flag).is_some(), "-{flag}");
         }
     }
 }

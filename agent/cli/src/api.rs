@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::help::CONNECTION;
 use super::{Failure, Io};
 use agent_client::Client;
 use agent_client::tls::ClientTls;
@@ -15,34 +16,34 @@ use agent_types::go_bool;
 pub(crate) struct ApiFlags {
     /// HTTP address of the agent: HOST:PORT, http://HOST:PORT, https://HOST:PORT or unix://PATH; a URL may have the path
     /// of a reverse proxy [environment: CONSUL_HTTP_ADDR] [default: 127.0.0.1:8500]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     pub(super) http_addr: Option<String>,
     /// Token to send with each request, unless -token-file is given [environment: CONSUL_HTTP_TOKEN]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     pub(super) token: Option<String>,
     /// File that holds the token; takes precedence over -token [environment: CONSUL_HTTP_TOKEN_FILE]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     pub(super) token_file: Option<String>,
     /// PEM file with the CA certificates that verify the agent's certificate [environment: CONSUL_CACERT]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     pub(super) ca_file: Option<String>,
     /// Directory of PEM files with CA certificates [environment: CONSUL_CAPATH]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     pub(super) ca_path: Option<String>,
     /// PEM file with the client certificate for TLS [environment: CONSUL_CLIENT_CERT]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     pub(super) client_cert: Option<String>,
     /// PEM file with the private key of the client certificate [environment: CONSUL_CLIENT_KEY]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     pub(super) client_key: Option<String>,
     /// Server name (SNI) that the agent's certificate must contain [environment: CONSUL_TLS_SERVER_NAME]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     pub(super) tls_server_name: Option<String>,
     /// Admin partition; only "default" is supported [environment: CONSUL_PARTITION]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     pub(super) partition: Option<String>,
     /// Namespace; only "default" is supported [environment: CONSUL_NAMESPACE]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     pub(super) namespace: Option<String>,
 }
 
@@ -50,10 +51,10 @@ pub(crate) struct ApiFlags {
 #[derive(Debug, Default, Args)]
 pub(crate) struct ServerFlags {
     /// Datacenter to query [default: the agent's]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
     /// Allow any server to answer, not only the leader; the result may be stale
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     stale: Option<bool>,
 }
 

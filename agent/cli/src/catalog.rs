@@ -2,49 +2,53 @@
 
 use std::collections::BTreeMap;
 
-use clap::{Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use hyper::HeaderMap;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::api::{ApiFlags, ServerFlags};
-use super::{CommandResult, Failure, Io, command, escape, flags, ignored, table};
+use super::help::Example as _;
+use super::ignored::{self, Rule};
+use super::{CommandResult, Failure, Io, Line, escape, table};
 use agent_client::{Client, Response, escape_path, query};
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+#[command(defer = true)]
+pub(crate) enum Command {
     /// Lists the known datacenters
-    Datacenters,
+    #[command(example = "catalog datacenters")]
+    Datacenters(DatacentersFlags),
     /// Lists the nodes of a datacenter
-    Nodes,
+    #[command(example = "catalog nodes -service=web")]
+    Nodes(NodesFlags),
     /// Lists the services of a datacenter
-    Services,
+    #[command(example = "catalog services -tags")]
+    Services(ServicesFlags),
 }
 
 const NO_NODES: &str = "No nodes match the given query - try expanding your search.";
 const NO_SERVICES: &str = "No services match the given query - try expanding your search.";
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, args) = command::parse("catalog", args)?;
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     match command {
-        Command::Datacenters => datacenters(args, io).await,
-        Command::Nodes => nodes(args, io).await,
-        Command::Services => services(args, io).await,
+        Command::Datacenters(flags) => datacenters(flags, io).await,
+        Command::Nodes(flags) => nodes(flags, io).await,
+        Command::Services(flags) => services(flags, line, io).await,
     }
 }
 
 /// Lists the known datacenters.
-#[derive(Parser)]
-struct DatacentersFlags {
+#[derive(Args)]
+pub(crate) struct DatacentersFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
     server: ServerFlags,
 }
 
-async fn datacenters(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: DatacentersFlags = flags::parse("catalog datacenters", args)?;
+async fn datacenters(flags: DatacentersFlags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let path = format!("/v1/catalog/datacenters{}", query(flags.server.params()));
     let names: Vec<String> = client
@@ -58,8 +62,8 @@ async fn datacenters(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 /// Lists the nodes of a datacenter.
-#[derive(Parser)]
-struct NodesFlags {
+#[derive(Args)]
+pub(crate) struct NodesFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -97,8 +101,7 @@ struct Node {
     meta: Option<BTreeMap<String, String>>,
 }
 
-async fn nodes(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: NodesFlags = flags::parse("catalog nodes", args)?;
+async fn nodes(flags: NodesFlags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let (nodes, may_be_filtered) = find_nodes(&flags, &client).await?;
     if nodes.is_empty() {
@@ -193,8 +196,8 @@ fn pairs(map: Option<BTreeMap<String, String>>) -> String {
 }
 
 /// Lists the services of a datacenter.
-#[derive(Parser)]
-struct ServicesFlags {
+#[derive(Args)]
+pub(crate) struct ServicesFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -210,8 +213,8 @@ struct ServicesFlags {
     tags: Option<bool>,
 }
 
-async fn services(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: ServicesFlags = ignored::parse("catalog services", args, io)?;
+async fn services(flags: ServicesFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::with("-node-meta", "-node")], io)?;
     let client = flags.api.client(io)?;
     let (services, may_be_filtered) = find_services(&flags, &client).await?;
     if services.is_empty() {

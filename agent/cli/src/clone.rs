@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Parser;
+use clap::Args;
 use uuid::Uuid;
 
-use super::{CommandResult, Failure, Io, flags};
+use super::{CommandResult, Failure, Io};
 use agent_data_dir as data_dir;
 use agent_data_dir::clone::{BEFORE_CLONE, Role};
 use agent_env::Env;
@@ -14,9 +14,10 @@ use agent_raft::Position;
 /// Turns copies of the data directories of a cluster into a new cluster with the same data, a new
 /// cluster ID, and no record of the original's agents. The server with the most complete log
 /// becomes the only voter; the others join it as new servers. Nothing is deleted.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     /// Copied data directories of stopped servers and clients
+    #[arg(value_name = "DIRECTORY...")]
     directories: Vec<PathBuf>,
 }
 
@@ -29,8 +30,8 @@ struct Source<'a> {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let Flags { directories } = flags::parse("clone", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
+    let directories = flags.directories;
     check_directories(&directories)?;
     let locks = directories.iter().map(|directory| lock(directory));
     let _locks = locks.collect::<Result<Vec<_>, _>>()?;

@@ -1,94 +1,50 @@
 //! Shell completion, as in Consul: the shell runs this program with `COMP_LINE`, and `-autocomplete-install` configures
 //! the shells to do so. `agent completion` prints a script for those who install it themselves.
-//!
-//! Commands and flags are read from the help texts, so that a new one is completed without a change here.
 
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use super::{CommandResult, Failure, Io};
+use clap::{Arg, Command};
+
+use super::{CommandResult, Failure, Io, Place, flags};
 
 mod script;
 
-pub(super) use script::run;
+pub(super) use script::{Shell, run};
 
 /// Prints the completions of a command line.
-pub(super) fn answer(line: &str, io: &mut Io<'_>) -> CommandResult {
-    for word in complete(line, &help) {
+pub(super) fn answer(tree: &Command, line: &str, io: &mut Io<'_>) -> CommandResult {
+    for word in complete(tree, line) {
         writeln!(io.out, "{word}")?;
     }
     Ok(0)
 }
 
-/// The help of a command, as it would be printed.
-pub(super) fn help(path: &[&str]) -> String {
-    let mut args: Vec<String> = path.iter().map(|&word| word.to_owned()).collect();
-    args.push("-help".to_owned());
-    let (mut out, mut err) = (Vec::new(), Vec::new());
-    let mut io = Io {
-        out: &mut out,
-        err: &mut err,
-        input: &mut std::io::empty(),
-        env: &|_| None,
-    };
-    super::run(&args, &mut io, &super::Binary::WITHOUT_DAEMON);
-    String::from_utf8_lossy(&out).into_owned()
-}
-
 /// The completions of the last word of a line.
-fn complete(line: &str, help: &dyn Fn(&[&str]) -> String) -> Vec<String> {
-    let mut words: Vec<&str> = line.split_whitespace().collect();
-    let prefix = match line.ends_with(char::is_whitespace) {
-        true => "",
-        false => words.pop().unwrap_or_default(),
-    };
-    let text = help(&command_path(words.into_iter().skip(1), help));
-    let mut found = match prefix.starts_with('-') {
-        true => flags(&text),
-        false => commands(&text),
+fn complete(tree: &Command, line: &str) -> Vec<String> {
+    let (before, prefix) = line.rsplit_once(char::is_whitespace).unwrap_or(("", line));
+
+    let mut place = Place::root(tree);
+    for word in before.split_whitespace().skip(1) {
+        let Some(child) = place.child(word) else {
+            break;
+        };
+        place = child;
+    }
+
+    let mut found: Vec<_> = if prefix.starts_with('-') {
+        let names = flags::listed(place.definition()).filter_map(Arg::get_long);
+        names.map(|name| format!("-{name}")).collect()
+    } else {
+        let commands = place.listed();
+        commands
+            .map(|command| command.get_name().to_owned())
+            .collect()
     };
     found.retain(|word| word.starts_with(prefix));
     found.sort();
-    found.dedup();
     found
-}
-
-/// The first words of a command line, which select the command: `kv get`.
-pub(super) fn command_path<'a>(
-    words: impl Iterator<Item = &'a str>,
-    help: &dyn Fn(&[&str]) -> String,
-) -> Vec<&'a str> {
-    let mut path = Vec::new();
-    for word in words {
-        // Sub-commands come before flags; after a flag, a word may be its value.
-        if word.starts_with('-') || !commands(&help(&path)).contains(&word.to_owned()) {
-            break;
-        }
-        path.push(word);
-    }
-    path
-}
-
-/// The sub-commands that a help text lists.
-pub(super) fn commands(help: &str) -> Vec<String> {
-    let listed = help
-        .lines()
-        .skip_while(|line| *line != "Commands:")
-        .skip(1)
-        .take_while(|line| line.starts_with("    "));
-    let names = listed.filter_map(|line| line.split_whitespace().next());
-    names.map(str::to_owned).collect()
-}
-
-/// The flags that a help text lists.
-fn flags(help: &str) -> Vec<String> {
-    let lines = help.lines().filter(|line| line.starts_with("  -"));
-    let names = lines.filter_map(|line| {
-        let name = line.trim_start().split([' ', ',', '=']).next()?;
-        Some(format!("-{}", name.trim_start_matches('-')))
-    });
-    names.collect()
 }
 
 /// A startup file of a shell, and the lines that enable completion in it.
@@ -237,7 +193,7 @@ mod tests {
     use super::*;
 
     fn offered(line: &str) -> Vec<String> {
-        complete(line, &help)
+        complete(&crate::command::tree("agent"), line)
     }
 
     #[test]
@@ -265,6 +221,8 @@ mod tests {
         assert_eq!(offered("agent lock -n"), ["-n", "-name", "-namespace"]);
         assert_eq!(offered("agent zz "), offered("agent "));
         assert!(offered("agent ").len() > 25);
+        assert!(offered("agent peer").is_empty());
+        assert!(offered("agent acl token list -policy").is_empty());
         assert_eq!(offered("agent kv get some/key "), offered("agent kv get "));
     }
 

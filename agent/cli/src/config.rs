@@ -1,51 +1,59 @@
 //! `agent config`: config entries.
 
 use bytes::Bytes;
-use clap::{Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use serde::Serialize as _;
 use serde_json::Value;
 use serde_json::ser::PrettyFormatter;
 
 use super::api::{ApiFlags, ServerFlags};
 use super::document_file::DocumentFile;
-use super::{CommandResult, Failure, Io, command, escape, flags, ignored};
+use super::help::Example as _;
+use super::ignored::{self, Rule};
+use super::{CommandResult, Failure, Io, Line, escape, flags, history};
 use agent_client::{Client, Response, escape_path, query};
 
 /// Begins the message about an entry that cannot be parsed.
 pub(super) const UNREADABLE: &str = "Failed to decode config entry input";
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+#[command(defer = true)]
+pub(crate) enum Command {
     /// Deletes a config entry
-    Delete,
+    #[command(example = "config delete -kind=service-defaults -name=web")]
+    Delete(DeleteFlags),
     /// Prints the earlier versions of config entries
-    History,
+    #[command(example = "config history -kind=service-defaults -name=web")]
+    History(history::Flags<history::Entries>),
     /// Lists the names of the config entries of a kind
-    List,
+    #[command(example = "config list -kind=service-defaults")]
+    List(ListFlags),
     /// Prints a config entry as JSON
-    Read,
+    #[command(example = "config read -kind=service-defaults -name=web")]
+    Read(ReadFlags),
     /// Takes config entries back to an earlier state
-    Undo,
+    #[command(example = "config undo -kind=service-defaults -name=web -time=10m")]
+    Undo(history::undo::Flags<history::Entries>),
     /// Creates or updates a config entry from a file or standard input
-    Write,
+    #[command(example = "config write web-defaults.hcl")]
+    Write(WriteFlags),
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, args) = command::parse("config", args)?;
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     match command {
-        Command::Delete => delete(args, io).await,
-        Command::History => super::history::of_entries(args, io).await,
-        Command::Undo => super::history::undo_entries(args, io).await,
-        Command::List => list(args, io).await,
-        Command::Read => read(args, io).await,
-        Command::Write => write(args, io).await,
+        Command::Delete(flags) => delete(flags, line, io).await,
+        Command::History(flags) => history::run(flags, line, io).await,
+        Command::Undo(flags) => history::undo::run(flags, io).await,
+        Command::List(flags) => list(flags, io).await,
+        Command::Read(flags) => read(flags, io).await,
+        Command::Write(flags) => write(flags, line, io).await,
     }
 }
 
 /// Prints a config entry as JSON.
-#[derive(Parser)]
-struct ReadFlags {
+#[derive(Args)]
+pub(crate) struct ReadFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -58,8 +66,7 @@ struct ReadFlags {
     name: String,
 }
 
-async fn read(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: ReadFlags = flags::parse("config read", args)?;
+async fn read(flags: ReadFlags, io: &mut Io<'_>) -> CommandResult {
     require(&flags.kind, "Must specify the -kind parameter")?;
     require(&flags.name, "Must specify the -name parameter")?;
     let client = flags.api.client(io)?;
@@ -79,8 +86,8 @@ async fn read(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 /// Lists the names of the config entries of a kind.
-#[derive(Parser)]
-struct ListFlags {
+#[derive(Args)]
+pub(crate) struct ListFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -93,8 +100,7 @@ struct ListFlags {
     filter: String,
 }
 
-async fn list(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: ListFlags = flags::parse("config list", args)?;
+async fn list(flags: ListFlags, io: &mut Io<'_>) -> CommandResult {
     require(&flags.kind, "Must specify the -kind parameter")?;
     let client = flags.api.client(io)?;
     let mut params = flags.server.params();
@@ -114,8 +120,8 @@ async fn list(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 /// Creates or updates a config entry from an HCL or JSON file, or with `-` from standard input.
-#[derive(Parser)]
-struct WriteFlags {
+#[derive(Args)]
+pub(crate) struct WriteFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -131,8 +137,8 @@ struct WriteFlags {
     files: Vec<String>,
 }
 
-async fn write(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: WriteFlags = ignored::parse("config write", args, io)?;
+async fn write(flags: WriteFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let [file] = &flags.files[..] else {
         let text =
             "Must provide exactly one positional argument to specify the config entry to write";
@@ -170,8 +176,8 @@ async fn write(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 /// Deletes a config entry, selected by -kind and -name or by a file.
-#[derive(Parser)]
-struct DeleteFlags {
+#[derive(Args)]
+pub(crate) struct DeleteFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -193,8 +199,8 @@ struct DeleteFlags {
     modify_index: Option<u64>,
 }
 
-async fn delete(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: DeleteFlags = ignored::parse("config delete", args, io)?;
+async fn delete(flags: DeleteFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let (kind, name) = match flags.filename.as_str() {
         "" => (flags.kind.clone(), flags.name.clone()),
         _ if !flags.kind.is_empty() || !flags.name.is_empty() => {

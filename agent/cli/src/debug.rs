@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::Parser;
+use clap::Args;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::api::ApiFlags;
-use super::{CommandResult, Failure, Io, flags};
+use super::{CommandResult, Failure, Io};
 use agent_client::{Client, Error, Response};
 use agent_types::duration::{self, GoDuration};
 
@@ -27,8 +27,8 @@ const LAYOUT: u8 = 1;
 
 /// Collects diagnostics of an agent into an archive: configuration, members, host information, and
 /// metrics, logs and profiles over a period of time.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Create a .tar.gz archive; -archive=false leaves a directory of files [default: true]
@@ -58,8 +58,7 @@ struct Plan {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("debug", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let (duration, interval) = times(&flags)?;
     let client = flags.api.client(io)?;
     let own: Value = client.get_json("/v1/agent/self").await.map_err(|error| {

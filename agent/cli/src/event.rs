@@ -1,16 +1,17 @@
 //! `agent event`: fires a user event.
 
 use bytes::Bytes;
-use clap::Parser;
+use clap::Args;
 use serde::Deserialize;
 
 use super::api::{ApiFlags, ServerFlags};
-use super::{CommandResult, Failure, Io, ignored};
+use super::ignored::{self, Rule};
+use super::{CommandResult, Failure, Io, Line};
 use agent_client::{escape_path, query};
 
 /// Fires a user event to all nodes, or to those that match the filters.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -28,12 +29,13 @@ struct Flags {
     #[arg(long, default_value = "")]
     tag: String,
     /// Payload of the event
+    #[arg(value_name = "[PAYLOAD]")]
     payload: Vec<String>,
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("event", args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
     if flags.name.is_empty() {
         return Err(Failure::Usage("Event name must be specified".into()));
     }

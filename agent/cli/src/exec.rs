@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use clap::Parser;
+use clap::Args;
 use hyper::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -15,7 +15,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::api::{ApiFlags, IgnoredStale};
 use super::child_process::StopSignals;
-use super::{CommandResult, Failure, Io, escape, flags, ignored};
+use super::ignored::{self, Rule};
+use super::{CommandResult, Failure, Io, Line, escape, flags};
 use agent_client::{Client, Error, KvPut, Response, escape_path, query};
 use agent_types::duration::GoDuration;
 use agent_types::remote_exec::{ACK, EVENT, EXIT, JOB, OUTPUT, Spec};
@@ -27,8 +28,8 @@ const SESSION_TTL: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs a command on remote nodes and prints its output. Nodes need disable_remote_exec = false.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Datacenter in which to run the command [default: the agent's]
@@ -61,6 +62,7 @@ struct Flags {
     #[arg(long, default_value = "200ms")]
     wait_repl: GoDuration,
     /// Command to run; `-` reads a script from standard input
+    #[arg(value_name = "COMMAND...", trailing_var_arg = true)]
     words: Vec<String>,
 }
 
@@ -72,8 +74,8 @@ struct Job<'a> {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("exec", args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let wrong = |text: &str| Err(Failure::Usage(text.to_owned()));
     if flags.service.is_empty() && !flags.tag.is_empty() {
         return wrong("Cannot provide tag filter without service filter.");

@@ -1,93 +1,128 @@
 //! Flags with the syntax of Go's `flag` package: one dash or two, `-flag value` or `-flag=value`, `-switch` or
 //! `-switch=false`. Pure.
 //!
-//! [`normalise`] rewrites them for clap: `--flag=value` for each flag, then `--`, then the other arguments. As in Go,
-//! flags end at the first argument that is not a flag.
+//! [`normalise`] separates flags from arguments, and [`Normal::matches`] passes both to clap. As in Go, flags end at the
+//! first argument that is not a flag.
 
 use std::any::TypeId;
-use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue};
-use clap::{Arg, ArgAction, ArgMatches, Command, Parser};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command};
 
 use super::Failure;
 use agent_config::keys::FlagKind;
 use agent_types::{go_bool, suggest};
 
-/// A command line in the form that clap reads.
+/// The flags and arguments of a command.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Normal {
-    /// Arguments without the program's name.
-    pub(crate) args: Vec<String>,
-    /// Flags that the command itself does not have, with their values: those of Consul that are not supported here, or of
-    /// another command.
-    pub(crate) unsupported: Vec<(String, String)>,
+    /// Names without dashes, and values. A switch has the value `true` or `false`.
+    flags: Vec<(String, String)>,
+    pub(crate) arguments: Vec<String>,
+    /// Whether `--` has ended the flags.
+    pub(crate) has_separator: bool,
+}
+
+/// Why a command line was not normalised. The messages are Go's.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("flag: help requested")]
+    Help,
+    #[error("flag provided but not defined: -{0}")]
+    Unknown(String),
+    #[error("flag needs an argument: -{0}")]
+    MissingValue(String),
+    #[error("invalid boolean value {value:?} for -{flag}: expected true or false")]
+    NotBool { flag: String, value: String },
 }
 
 impl Normal {
     /// The last value of a flag, which is named without dashes.
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
-        let given = self.args.iter().take_while(|arg| *arg != "--");
-        given
-            .filter_map(|arg| {
-                arg.strip_prefix("--")?
-                    .strip_prefix(name)?
-                    .strip_prefix('=')
-            })
-            .last()
-    }
-
-    /// The first argument that is not a flag.
-    pub(crate) fn first_argument(&self) -> Option<&String> {
-        self.args.iter().skip_while(|arg| *arg != "--").nth(1)
+        let (_, value) = self.flags.iter().rfind(|(given, _)| given == name)?;
+        Some(value)
     }
 
     /// Whether a flag is given with a value that is not empty, or as a switch that is on.
     pub(crate) fn sets(&self, flag: &Arg) -> bool {
         let unset = if is_switch(flag) { "false" } else { "" };
-        let given = self.args.iter().take_while(|arg| *arg != "--");
-        let mut given = given.filter_map(|arg| arg.strip_prefix("--")?.split_once('='));
+        let mut given = self.flags.iter();
         given.any(|(name, value)| is_called(flag, name) && value != unset)
     }
+
+    /// Lets clap parse the values. `words` select the command within `parser`.
+    pub(crate) fn matches(&self, parser: Command, words: &[&str]) -> Result<ArgMatches, Failure> {
+        let mut line: Vec<_> = words.iter().map(|&word| word.to_owned()).collect();
+        let flags = self.flags.iter();
+        line.extend(flags.map(|(name, value)| format!("--{name}={value}")));
+        line.push("--".to_owned());
+        line.extend_from_slice(&self.arguments);
+
+        // Go takes the last of a repeated flag; clap would refuse the second.
+        let parser = parser.no_binary_name(true).args_override_self(true);
+        let parser = parser.disable_help_flag(true).disable_help_subcommand(true);
+        Ok(parser.try_get_matches_from(line)?)
+    }
 }
 
-/// Why a command line was not normalised. The messages are Go's.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum FlagError {
-    /// The help was asked for.
-    Help,
-    /// There is no such flag.
-    Unknown(String),
-    /// The last flag has no value.
-    MissingValue(String),
-    /// The value of a switch is neither true nor false.
-    NotBool { flag: String, value: String },
-}
-
-impl FlagError {
-    fn message(&self) -> String {
-        match self {
-            FlagError::Help => String::new(),
-            FlagError::Unknown(flag) => format!("flag provided but not defined: -{flag}"),
-            FlagError::MissingValue(flag) => format!("flag needs an argument: -{flag}"),
-            FlagError::NotBool { flag, value } => {
-                format!("invalid boolean value {value:?} for -{flag}: expected true or false")
-            }
+impl Error {
+    /// The failure of a command, with the flag that was probably meant.
+    pub(crate) fn explain(&self, command: &Command) -> Failure {
+        if let Self::Unknown(flag) = self
+            && let Some(meant) = suggest::closest(flag, listed(command).filter_map(Arg::get_long))
+        {
+            return Failure::Usage(format!("{self}\nDid you mean -{meant}?"));
         }
+        Failure::Usage(self.to_string())
     }
 }
 
-/// Parses the arguments of a command into `T`. `command` is what is typed after the program's name: `kv get`.
-pub(crate) fn parse<T: Parser>(command: &str, args: &[String]) -> Result<T, Failure> {
-    from_matches(&matches(T::command(), command, args)?)
+impl From<clap::Error> for Failure {
+    fn from(error: clap::Error) -> Self {
+        Failure::Usage(message(&error))
+    }
 }
 
-/// The part of [`parse`] that is not generic, so that it is compiled once and not for each command.
-fn matches(parser: Command, command: &str, args: &[String]) -> Result<ArgMatches, Failure> {
-    match normalise(args, &parser, |_| None) {
-        Ok(normal) => normal_matches(parser, &normal),
-        Err(error) => Err(explain_with(parser, command, &error)),
+/// Parses flags that are not this process's command line, such as those of a file or of Consul's process.
+pub(crate) fn parse<T: Args>(args: &[String]) -> Result<T, Failure> {
+    let command = T::augment_args(Command::new("agent"));
+    let normal = normalise(args, &command).map_err(|error| error.explain(&command))?;
+    Ok(T::from_arg_matches(&normal.matches(command, &[])?)?)
+}
+
+/// Separates the flags of a command from its arguments.
+pub(crate) fn normalise(args: &[String], command: &Command) -> Result<Normal, Error> {
+    let mut normal = Normal::default();
+    let mut rest = args.iter().peekable();
+
+    // A single dash is an argument, which stands for standard input.
+    while let Some(word) = rest.next_if(|word| word.starts_with('-') && *word != "-") {
+        if word == "--" {
+            normal.has_separator = true;
+            break;
+        }
+
+        let (name, value) = split(word);
+        let flag = match find(command, name) {
+            Some(flag) => flag,
+            None if matches!(name, "h" | "help") => return Err(Error::Help),
+            None => return Err(Error::Unknown(name.to_owned())),
+        };
+        let value = match value {
+            Some(value) => Some(value),
+            None => rest.next_if(|next| takes(flag, next)).map(String::as_str),
+        };
+        let value = if is_switch(flag) {
+            switch_value(name, value)?.to_string()
+        } else {
+            let value = value.ok_or_else(|| Error::MissingValue(name.to_owned()))?;
+            as_decimal(flag, value).unwrap_or_else(|| value.to_owned())
+        };
+        normal.flags.push((name.to_owned(), value));
     }
+
+    normal.arguments = rest.cloned().collect();
+    Ok(normal)
 }
 
 /// Whether a switch is on.
@@ -95,63 +130,121 @@ pub(crate) fn on(switch: Option<bool>) -> bool {
     switch == Some(true)
 }
 
-/// Parses a normalised command line. [`parse`] is enough for commands without unsupported flags.
-pub(crate) fn parse_normal<T: Parser>(normal: &Normal) -> Result<T, Failure> {
-    from_matches(&normal_matches(T::command(), normal)?)
+/// Whether a word is a flag that asks for help.
+pub(crate) fn is_help(word: &str) -> bool {
+    matches!(word, "-h" | "-help" | "--help")
 }
 
-fn normal_matches(parser: Command, normal: &Normal) -> Result<ArgMatches, Failure> {
-    // Go takes the last of a repeated flag; clap would refuse the second.
-    let parser = parser.no_binary_name(true).args_override_self(true);
-    let matches = parser.try_get_matches_from(normal.args.iter().map(OsString::from));
-    matches.map_err(|error| Failure::Usage(message(&error)))
+/// Whether a flag for help stands anywhere before `--`, which is when Consul prints the help.
+pub(crate) fn mentions_help(args: &[String]) -> bool {
+    let mut words = args.iter().take_while(|word| *word != "--");
+    words.any(|word| is_help(word))
 }
 
-fn from_matches<T: Parser>(matches: &ArgMatches) -> Result<T, Failure> {
-    T::from_arg_matches(matches).map_err(|error| Failure::Usage(message(&error)))
-}
-
-/// Turns an error of [`normalise`] into a failure, or into the help text when that was asked for.
-pub(crate) fn explain<T: Parser>(command: &str, error: &FlagError) -> Failure {
-    explain_with(T::command(), command, error)
-}
-
-/// As [`explain`], for a parser that was adapted.
-pub(crate) fn explain_with(parser: Command, command: &str, error: &FlagError) -> Failure {
-    match error {
-        FlagError::Help => Failure::Help(help(parser, command)),
-        FlagError::Unknown(flag) => {
-            let shown = parser.get_arguments().filter(|arg| !arg.is_hide_set());
-            let meant = suggest::closest(flag, shown.filter_map(Arg::get_long));
-            let meant = meant.map(|name| format!("\nDid you mean -{name}?"));
-            Failure::Usage(error.message() + &meant.unwrap_or_default())
-        }
-        other => Failure::Usage(other.message()),
+/// The name without dashes of a word that is written as a flag, and its value.
+pub(crate) fn split(word: &str) -> (&str, Option<&str>) {
+    let flag = word.strip_prefix("--").or_else(|| word.strip_prefix('-'));
+    let flag = flag.unwrap_or(word);
+    match flag.split_once('=') {
+        Some((name, value)) => (name, Some(value)),
+        None => (flag, None),
     }
 }
 
-fn help(parser: Command, command: &str) -> String {
-    // Clap is given `--switch=true`, but people type `-switch`: the help shows no value. An empty default says nothing.
-    let adapt = |arg: Arg| match is_switch(&arg) {
-        true => arg.action(ArgAction::SetTrue),
-        false => {
-            let is_empty = arg
-                .get_default_values()
-                .iter()
-                .all(|value| value.is_empty());
-            arg.hide_default_value(is_empty)
-        }
+/// Adds the flags that the tree has deferred to a command.
+pub(crate) fn build(command: Command) -> Command {
+    let mut command = command.disable_help_flag(true);
+    command.build();
+    command
+}
+
+/// The flag with this name or alias.
+pub(crate) fn find<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
+    command.get_arguments().find(|arg| is_called(arg, name))
+}
+
+/// The flags that help, completion and suggestions offer.
+pub(crate) fn listed(command: &Command) -> impl Iterator<Item = &Arg> {
+    let args = command.get_arguments();
+    args.filter(|arg| !arg.is_positional() && !arg.is_hide_set())
+}
+
+/// Whether a flag is on or off, and needs no value.
+pub(crate) fn is_switch(arg: &Arg) -> bool {
+    arg.get_value_parser().type_id() == TypeId::of::<bool>()
+}
+
+/// Makes a flag one that the help omits, and whose values are only collected for [`given`].
+pub(crate) fn collected(flag: Arg, kind: FlagKind) -> Arg {
+    let flag = flag.hide(true).action(ArgAction::Append);
+    match kind {
+        FlagKind::Switch => flag.value_parser(clap::value_parser!(bool)),
+        FlagKind::WithValue => flag.value_parser(clap::value_parser!(String)),
+    }
+}
+
+/// The values of a flag as they were given.
+pub(crate) fn given<'a>(
+    matches: &'a ArgMatches,
+    id: &str,
+) -> impl Iterator<Item = &'a str> + use<'a> {
+    let values = matches.get_raw(id).into_iter().flatten();
+    values.filter_map(|value| value.to_str())
+}
+
+fn is_called(arg: &Arg, name: &str) -> bool {
+    arg.get_long() == Some(name)
+        || arg
+            .get_all_aliases()
+            .is_some_and(|aliases| aliases.contains(&name))
+}
+
+/// Whether the word after a flag is its value. A switch takes one only if it has `num_args = 0..=1`.
+fn takes(flag: &Arg, next: &str) -> bool {
+    if !is_switch(flag) {
+        return true;
+    }
+    let is_optional = flag
+        .get_num_args()
+        .is_some_and(|count| count.min_values() == 0);
+    is_optional && go_bool::parse(next).is_some()
+}
+
+/// The value of an integer flag in decimal, if it is written as in Go source: `0x1f`, `0o17`, `0b11` or `1_000`.
+///
+/// A leading zero does not mean octal, because releases have read `010` as ten.
+fn as_decimal(flag: &Arg, value: &str) -> Option<String> {
+    let integers = [
+        TypeId::of::<u8>(),
+        TypeId::of::<u16>(),
+        TypeId::of::<u32>(),
+        TypeId::of::<u64>(),
+        TypeId::of::<usize>(),
+        TypeId::of::<i64>(),
+    ];
+    let parsed = flag.get_value_parser().type_id();
+    if !integers.iter().any(|integer| parsed == *integer) {
+        return None;
+    }
+
+    let value = value.to_ascii_lowercase().replace('_', "");
+    let (radix, digits) = match value.split_at_checked(2) {
+        Some(("0x", digits)) => (16, digits),
+        Some(("0o", digits)) => (8, digits),
+        Some(("0b", digits)) => (2, digits),
+        _ => (10, value.as_str()),
     };
-    let help = parser
-        .mut_args(adapt)
-        .bin_name(format!("agent {command}"))
-        .disable_help_flag(true)
-        .render_help()
-        .to_string();
-    // Consul writes flags with one dash.
-    help.replace("      --", "  -")
-        .replace("[OPTIONS]", "[FLAGS]")
-        .replace("Options:", "Flags:")
+    Some(u64::from_str_radix(digits, radix).ok()?.to_string())
+}
+
+fn switch_value(flag: &str, value: Option<&str>) -> Result<bool, Error> {
+    let Some(value) = value else {
+        return Ok(true);
+    };
+    go_bool::parse(value).ok_or_else(|| Error::NotBool {
+        flag: flag.to_owned(),
+        value: value.to_owned(),
+    })
 }
 
 /// An error of clap in one line, with the flag as it was typed.
@@ -179,91 +272,16 @@ fn message(error: &clap::Error) -> String {
     }
 }
 
-/// Rewrites `args` for clap. Flags that `unsupported` knows are returned apart.
-pub(crate) fn normalise(
-    args: &[String],
-    command: &Command,
-    unsupported: impl Fn(&str) -> Option<FlagKind>,
-) -> Result<Normal, FlagError> {
-    let mut normal = Normal::default();
-    let mut rest = args.iter();
-    while let Some(arg) = rest.next() {
-        let Some(flag) = arg.strip_prefix('-').filter(|flag| !flag.is_empty()) else {
-            // The first argument that is not a flag. A single dash stands for standard input.
-            normal.args.push("--".into());
-            normal.args.push(arg.clone());
-            break;
-        };
-        let flag = flag.strip_prefix('-').unwrap_or(flag);
-        if flag.is_empty() {
-            normal.args.push("--".into());
-            break;
-        }
-        let (name, value) = match flag.split_once('=') {
-            Some((name, value)) => (name, Some(value)),
-            None => (flag, None),
-        };
-        let ours = kind(command, name);
-        let takes = match ours {
-            Some(kind) => kind,
-            None if matches!(name, "h" | "help") => return Err(FlagError::Help),
-            None => unsupported(name).ok_or_else(|| FlagError::Unknown(name.to_owned()))?,
-        };
-        let value = match (takes, value) {
-            (FlagKind::Switch, None) => "true",
-            (FlagKind::Switch, Some(value)) => match go_bool::parse(value) {
-                Some(true) => "true",
-                Some(false) => "false",
-                None => {
-                    return Err(FlagError::NotBool {
-                        flag: name.to_owned(),
-                        value: value.to_owned(),
-                    });
-                }
-            },
-            (FlagKind::WithValue, Some(value)) => value,
-            (FlagKind::WithValue, None) => rest
-                .next()
-                .ok_or_else(|| FlagError::MissingValue(name.to_owned()))?,
-        };
-        match ours {
-            Some(_) => normal.args.push(format!("--{name}={value}")),
-            None => normal.unsupported.push((name.to_owned(), value.to_owned())),
-        }
-    }
-    normal.args.extend(rest.cloned());
-    Ok(normal)
-}
-
-/// The kind of a command's flag (without dashes); `None` if it has no such flag.
-pub(crate) fn kind(command: &Command, name: &str) -> Option<FlagKind> {
-    let arg = command.get_arguments().find(|arg| is_called(arg, name))?;
-    Some(match is_switch(arg) {
-        true => FlagKind::Switch,
-        false => FlagKind::WithValue,
-    })
-}
-
-fn is_called(arg: &Arg, name: &str) -> bool {
-    arg.get_long() == Some(name)
-        || arg
-            .get_all_aliases()
-            .is_some_and(|aliases| aliases.contains(&name))
-}
-
-/// Whether a flag is on or off, and needs no value.
-fn is_switch(arg: &Arg) -> bool {
-    arg.get_value_parser().type_id() == TypeId::of::<bool>()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[derive(Debug, Parser, PartialEq)]
+    #[derive(Debug, Args, PartialEq)]
     struct Sample {
         #[arg(long)]
         server: Option<bool>,
+        #[arg(long, num_args = 0..=1)]
+        passing: Option<bool>,
         #[arg(long)]
         node: Option<String>,
         #[arg(long, alias = "config-dir")]
@@ -273,123 +291,92 @@ mod tests {
         rest: Vec<String>,
     }
 
-    fn read(args: &[&str]) -> Result<Normal, FlagError> {
-        let args: Vec<_> = args.iter().map(|&a| a.to_owned()).collect();
-        normalise(
-            &args,
-            &<Sample as clap::CommandFactory>::command(),
-            |name| match name {
-                "ui" => Some(FlagKind::Switch),
-                "encrypt" => Some(FlagKind::WithValue),
-                _ => None,
-            },
-        )
+    fn words(line: &str) -> Vec<String> {
+        line.split(' ').map(str::to_owned).collect()
+    }
+
+    fn read(line: &str) -> Result<Normal, Error> {
+        normalise(&words(line), &Sample::augment_args(Command::new("sample")))
     }
 
     #[test]
-    fn every_spelling_becomes_one() {
-        for (args, wanted) in [
-            (&["-server"][..], &["--server=true"][..]),
-            (&["--server"], &["--server=true"]),
+    fn flags_are_read_as_go_reads_them() {
+        for (line, flags, arguments) in [
+            ("-server", "server=true", ""),
+            ("--server", "server=true", ""),
+            ("-server=false -node=a", "server=false node=a", ""),
+            ("-server=F --node a", "server=false node=a", ""),
+            ("-node -1", "node=-1", ""),
+            ("-node --", "node=--", ""),
+            ("-node ", "node=", ""),
             (
-                &["-server=false", "-node=a"],
-                &["--server=false", "--node=a"],
+                "-cas=0x1F -cas 1_000 -cas=010 -node=0x1",
+                "cas=31 cas=1000 cas=10 node=0x1",
+                "",
             ),
+            ("-node=a=b", "node=a=b", ""),
             (
-                &["-server=F", "--node", "a"],
-                &["--server=false", "--node=a"],
+                "-config-dir x -config-file=y",
+                "config-dir=x config-file=y",
+                "",
             ),
-            (&["-node", "-1"], &["--node=-1"]),
-            (&["-node", ""], &["--node="]),
-            (&["-node=a=b"], &["--node=a=b"]),
+            ("-server false", "server=true", "false"),
+            ("-passing false run", "passing=false", "run"),
             (
-                &["-config-dir", "x", "-config-file=y"],
-                &["--config-dir=x", "--config-file=y"],
+                "-passing run -passing true",
+                "passing=true",
+                "run -passing true",
             ),
-            (&["-server", "false"], &["--server=true", "--", "false"]),
-            (&["a", "-node", "b"], &["--", "a", "-node", "b"]),
-            (
-                &["-server", "--", "-node"],
-                &["--server=true", "--", "-node"],
-            ),
-            (&["-"], &["--", "-"]),
-            (&[], &[]),
+            ("a -node b", "", "a -node b"),
+            ("-server -- -node --", "server=true", "-node --"),
+            ("- -server", "", "- -server"),
         ] {
-            let wanted: Vec<_> = wanted.iter().map(|&a| a.to_owned()).collect();
-            assert_eq!(read(args).map(|n| n.args), Ok(wanted), "{args:?}");
+            let normal = read(line).expect(line);
+            let found = normal
+                .flags
+                .iter()
+                .map(|(name, value)| format!("{name}={value}"));
+            assert_eq!(found.collect::<Vec<_>>().join(" "), flags, "{line}");
+            assert_eq!(normal.arguments.join(" "), arguments, "{line}");
         }
     }
 
     #[test]
     fn wrong_flags_are_named_as_go_names_them() {
-        for (args, wanted) in [
-            (&["-zz"][..], "flag provided but not defined: -zz"),
-            (&["--zz=1"], "flag provided but not defined: -zz"),
-            (&["-node"], "flag needs an argument: -node"),
+        for (line, wanted) in [
+            ("-zz", "flag provided but not defined: -zz"),
+            ("--zz=1", "flag provided but not defined: -zz"),
+            ("-node", "flag needs an argument: -node"),
             (
-                &["-server=maybe"],
+                "-server=maybe",
                 "invalid boolean value \"maybe\" for -server: expected true or false",
             ),
         ] {
-            assert_eq!(read(args).expect_err("should be refused").message(), wanted);
+            assert_eq!(read(line).expect_err(line).to_string(), wanted);
         }
-        assert_eq!(read(&["-server", "-h"]), Err(FlagError::Help));
-        assert_eq!(read(&["--help"]), Err(FlagError::Help));
+        assert_eq!(read("-server -h"), Err(Error::Help));
+        assert_eq!(read("--help"), Err(Error::Help));
     }
 
     #[test]
-    fn unsupported_flags_are_taken_out() {
-        let normal = read(&["-ui", "-encrypt", "abc", "-node=a"]).expect("known");
-        assert_eq!(normal.args, ["--node=a"]);
-        let wanted = [("ui", "true"), ("encrypt", "abc")];
-        assert_eq!(
-            normal.unsupported,
-            wanted.map(|(a, b)| (a.to_owned(), b.to_owned()))
-        );
-    }
-
-    #[test]
-    fn clap_reads_the_one_form() {
-        let parse = |args: &[&str]| {
-            let args: Vec<_> = args.iter().map(|&a| a.to_owned()).collect();
-            super::parse::<Sample>("sample", &args)
-        };
-        let sample = parse(&[
-            "-server",
-            "-node",
-            "a",
-            "-node",
-            "b",
-            "-config-file=1",
-            "-config-dir=2",
-            "x",
-            "-y",
-        ]);
+    fn clap_parses_the_values() {
+        let line = "-server -node a -node b -config-file=1 -config-dir=2 x -y";
         let wanted = Sample {
             server: Some(true),
+            passing: None,
             node: Some("b".into()),
-            config_file: vec!["1".into(), "2".into()],
+            config_file: words("1 2"),
             cas: None,
-            rest: vec!["x".into(), "-y".into()],
+            rest: words("x -y"),
         };
-        assert_eq!(sample.expect("valid"), wanted);
-        let Err(Failure::Usage(text)) = parse(&["-cas", "x"]) else {
+        assert_eq!(parse::<Sample>(&words(line)).expect("valid"), wanted);
+
+        let Err(Failure::Usage(text)) = parse::<Sample>(&words("-cas x")) else {
             panic!("should be refused");
         };
         assert_eq!(
             text,
             "invalid value \"x\" for flag -cas: invalid digit found in string"
-        );
-        let Err(Failure::Help(text)) = parse(&["-help"]) else {
-            panic!("should be the help");
-        };
-        assert!(
-            text.contains("  -node <NODE>") && !text.contains("--"),
-            "{text}"
-        );
-        assert!(
-            text.contains("  -server") && !text.contains("SERVER"),
-            "a switch has no value: {text}"
         );
     }
 }

@@ -1,13 +1,13 @@
 //! `agent force-leave`: forces a failed member into the left state.
 
-use clap::Parser;
+use clap::Args;
 
 use super::api::ApiFlags;
 use super::{CommandResult, Failure, Io, flags};
 
 /// Forces a failed member into the left state, so that other members stop trying to reconnect to it.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Remove the member from the member list immediately
@@ -17,12 +17,12 @@ struct Flags {
     #[arg(long)]
     wan: Option<bool>,
     /// Name of the node
+    #[arg(value_name = "NODE")]
     nodes: Vec<String>,
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("force-leave", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let [node] = &flags.nodes[..] else {
         return Err(Failure::Usage(
             "A single node name must be specified to force leave.".into(),

@@ -2,32 +2,35 @@
 
 pub(super) mod difference;
 mod purge;
-mod undo;
+pub(super) mod undo;
 
-use clap::{Args, Parser};
+use clap::Args;
 use jiff::Timestamp;
 use serde::Deserialize;
 
 use super::api::ApiFlags;
+use super::help::CONNECTION;
+use super::ignored::{self, Rule};
 use super::omissions::Omissions;
 use super::status::Format;
-use super::{CommandResult, Failure, Io, escape, flags, ignored};
+use super::{CommandResult, Failure, Io, Line, escape, flags};
 use agent_client::{Client, escape_path, query};
 use difference::Difference;
 
 /// The key or the prefix that a command is about.
 #[derive(Args)]
-struct Keys {
+pub(crate) struct Keys {
     /// All keys with the prefix KEY
     #[arg(long)]
     recurse: Option<bool>,
     /// The key, or the prefix
+    #[arg(value_name = "KEY")]
     key: Vec<String>,
 }
 
 /// The config entries that a command is about.
 #[derive(Args)]
-struct Entries {
+pub(crate) struct Entries {
     /// Kind of the entries; intentions are service-intentions [default: all kinds]
     #[arg(long, default_value = "")]
     kind: String,
@@ -37,14 +40,14 @@ struct Entries {
 }
 
 /// Rows with a history, as the API names them.
-struct Target {
+pub(crate) struct Target {
     /// `kv` or `config`.
     table: &'static str,
     name: String,
     is_prefix: bool,
 }
 
-trait Selection: Args {
+pub(crate) trait Selection: Args {
     /// The command that it belongs to, which is also its table.
     const TABLE: &'static str;
 
@@ -117,12 +120,12 @@ impl Target {
 
 /// Prints the latest changes with time, index, the writer's accessor ID and the difference, also those of deleted keys
 /// and entries. Needs write permission, and history.enabled on the servers.
-#[derive(Parser)]
-struct Flags<S: Selection> {
+#[derive(Args)]
+pub(crate) struct Flags<S: Selection> {
     #[command(flatten)]
     api: ApiFlags,
     /// Datacenter to query [default: the agent's]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
     /// Number of changes, at most 100
     #[arg(long, default_value_t = 20)]
@@ -149,28 +152,18 @@ struct Edit {
     differences: Vec<Difference>,
 }
 
-/// Runs `kv history`.
-pub(super) async fn of_keys(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    run::<Keys>(args, io).await
-}
+/// Runs `kv history` or `config history`.
+pub(super) async fn run<S: Selection>(
+    flags: Flags<S>,
+    line: &Line<'_>,
+    io: &mut Io<'_>,
+) -> CommandResult {
+    let rules = [
+        Rule::with("-format", "-purge"),
+        Rule::refused_with("-n", "-purge"),
+    ];
+    ignored::check(line, &rules, io)?;
 
-/// Runs `config history`.
-pub(super) async fn of_entries(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    run::<Entries>(args, io).await
-}
-
-/// Runs `kv undo`.
-pub(super) async fn undo_keys(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    undo::run::<Keys>(args, io).await
-}
-
-/// Runs `config undo`.
-pub(super) async fn undo_entries(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    undo::run::<Entries>(args, io).await
-}
-
-async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags<S> = ignored::parse(&format!("{} history", S::TABLE), args, io)?;
     let target = flags.selection.target()?;
     let client: Client = flags
         .api

@@ -1,20 +1,19 @@
 //! `agent info`: runtime information about an agent.
 
-use clap::Parser;
+use clap::Args;
 
 use super::api::ApiFlags;
-use super::{CommandResult, Failure, Io, escape, flags};
+use super::{CommandResult, Failure, Io, escape};
 
 /// Prints runtime information about an agent, grouped by subsystem.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("info", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let stats = client
         .stats()

@@ -3,35 +3,45 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use clap::{Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::api::{ApiFlags, ServerFlags};
 use super::document_file::DocumentFile;
+use super::help::Example as _;
+use super::ignored::{self, Rule};
 use super::table::{self, row};
-use super::{CommandResult, Failure, Io, command, config, escape, flags, ignored};
+use super::{CommandResult, Failure, Io, Line, config, escape, flags};
 use agent_client::{Client, Response, escape_path, query};
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+#[command(defer = true)]
+pub(crate) enum Command {
     /// Checks whether a connection between two services is allowed
-    Check,
+    #[command(example = "intention check web db")]
+    Check(CheckFlags),
     /// Creates intentions
-    Create,
+    #[command(example = "intention create web db")]
+    #[command(example = "intention create -deny '*' db")]
+    Create(CreateFlags),
     /// Deletes an intention
-    Delete,
+    #[command(example = "intention delete web db")]
+    Delete(DeleteFlags),
     /// Prints an intention
-    Get,
+    #[command(example = "intention get web db")]
+    Get(GetFlags),
     /// Lists all intentions
-    List,
+    #[command(example = "intention list")]
+    List(ListFlags),
     /// Lists the intentions that match a source or destination
-    Match,
+    #[command(example = "intention match -source web")]
+    Match(MatchFlags),
 }
 
 /// Exit codes of `check` when the connection is denied, and when that is not known. Source: Consul.
 const DENIED: u8 = 1;
-const CHECK_FAILED: u8 = 2;
+pub(super) const CHECK_FAILED: u8 = 2;
 
 /// Exit code of `list` when there are no intentions.
 const NEGATIVE: u8 = 2;
@@ -67,37 +77,30 @@ impl Intention {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, args) = command::parse("intention", args)?;
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     match command {
-        Command::Check => match check(args, io).await {
-            result @ (Ok(_) | Err(Failure::Help(_))) => result,
-            failed => {
-                io.finish("intention check", failed);
-                Ok(CHECK_FAILED)
-            }
-        },
-        Command::Create => create(args, io).await,
-        Command::Delete => delete(args, io).await,
-        Command::Get => get(args, io).await,
-        Command::List => list(args, io).await,
-        Command::Match => matching(args, io).await,
+        Command::Check(flags) => check(flags, io).await,
+        Command::Create(flags) => create(flags, line, io).await,
+        Command::Delete(flags) => delete(flags, line, io).await,
+        Command::Get(flags) => get(flags, io).await,
+        Command::List(flags) => list(flags, io).await,
+        Command::Match(flags) => matching(flags, io).await,
     }
 }
 
 /// Checks whether a connection between two services is allowed. The exit code is 0 for Allowed, 1 for Denied and 2 for an error.
-#[derive(Parser)]
-struct CheckFlags {
+#[derive(Args)]
+pub(crate) struct CheckFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
     server: ServerFlags,
     /// Source and destination service
+    #[arg(value_name = "SOURCE DESTINATION")]
     services: Vec<String>,
 }
 
-async fn check(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: CheckFlags = flags::parse("intention check", args)?;
+async fn check(flags: CheckFlags, io: &mut Io<'_>) -> CommandResult {
     let [source, destination] = &flags.services[..] else {
         let text = "Error: command requires exactly two arguments: src and dst";
         return Err(Failure::Usage(text.into()));
@@ -126,8 +129,8 @@ async fn check(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 /// Creates an intention between two services, or with -file the intentions in files.
-#[derive(Parser)]
-struct CreateFlags {
+#[derive(Args)]
+pub(crate) struct CreateFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -148,11 +151,17 @@ struct CreateFlags {
     #[arg(long)]
     meta: Vec<String>,
     /// Source and destination service, or files
+    #[arg(value_name = "SOURCE DESTINATION | FILE...")]
     arguments: Vec<String>,
 }
 
-async fn create(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: CreateFlags = ignored::parse("intention create", args, io)?;
+async fn create(flags: CreateFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    let rules = [
+        Rule::with("-allow -meta", "-file"),
+        Rule::without("-stale", "-replace"),
+    ];
+    ignored::check(line, &rules, io)?;
+
     if flags::on(flags.allow) && flags::on(flags.deny) {
         let text = "Only one of -allow or -deny may be specified.";
         return Err(Failure::Usage(text.into()));
@@ -292,15 +301,28 @@ async fn find(
     client.get_json(&path).await.map(Some)
 }
 
-/// Prints or deletes an intention, selected by its source and destination or by its ID.
-#[derive(Parser)]
+/// Prints an intention, selected by its source and destination or by its ID.
+#[derive(Args)]
+pub(crate) struct GetFlags {
+    #[command(flatten)]
+    selection: SelectFlags,
+}
+
+/// Deletes an intention, selected by its source and destination or by its ID.
+#[derive(Args)]
+pub(crate) struct DeleteFlags {
+    #[command(flatten)]
+    selection: SelectFlags,
+}
+
+#[derive(Args)]
 struct SelectFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
     server: ServerFlags,
     /// Source and destination service, or the ID
-    #[arg(value_name = "SERVICES_OR_ID")]
+    #[arg(value_name = "SOURCE DESTINATION | ID")]
     selector: Vec<String>,
 }
 
@@ -321,8 +343,8 @@ impl SelectFlags {
     }
 }
 
-async fn get(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: SelectFlags = flags::parse("intention get", args)?;
+async fn get(flags: GetFlags, io: &mut Io<'_>) -> CommandResult {
+    let flags = flags.selection;
     let path = flags.path()?;
     let client = flags.api.client(io)?;
     let found = client.get_json(&path).await;
@@ -350,8 +372,9 @@ async fn get(args: &[String], io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-async fn delete(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: SelectFlags = ignored::parse("intention delete", args, io)?;
+async fn delete(flags: DeleteFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
+    let flags = flags.selection;
     let path = flags.path()?;
     let client = flags.api.client(io)?;
     let deleted = client.delete_json(&path).await;
@@ -361,16 +384,15 @@ async fn delete(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 /// Lists all intentions.
-#[derive(Parser)]
-struct ListFlags {
+#[derive(Args)]
+pub(crate) struct ListFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
     server: ServerFlags,
 }
 
-async fn list(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: ListFlags = flags::parse("intention list", args)?;
+async fn list(flags: ListFlags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let path = format!("/v1/connect/intentions{}", query(flags.server.params()));
     let found = client.get_json(&path).await;
@@ -395,8 +417,8 @@ async fn list(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 /// Lists the intentions that match a service as source or destination, in order of precedence.
-#[derive(Parser)]
-struct MatchFlags {
+#[derive(Args)]
+pub(crate) struct MatchFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -408,11 +430,11 @@ struct MatchFlags {
     #[arg(long)]
     destination: Option<bool>,
     /// Name of the service
+    #[arg(value_name = "SERVICE")]
     service: Vec<String>,
 }
 
-async fn matching(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: MatchFlags = flags::parse("intention match", args)?;
+async fn matching(flags: MatchFlags, io: &mut Io<'_>) -> CommandResult {
     let [service] = &flags.service[..] else {
         let text = "Error: command requires exactly one argument: src or dst";
         return Err(Failure::Usage(text.into()));

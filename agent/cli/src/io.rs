@@ -25,8 +25,6 @@ pub enum Failure {
     Message(String),
     /// The command line is invalid. The message is followed by a hint at the help.
     Usage(String),
-    /// The help was asked for, which is not a failure.
-    Help(String),
     /// The output cannot be written.
     Output(io::Error),
 }
@@ -101,16 +99,13 @@ impl Io<'_> {
         }
     }
 
-    /// Prints the help or the error of a command, and returns the exit code.
-    pub(crate) fn finish(&mut self, command: &str, result: CommandResult) -> u8 {
+    /// Prints the error of a command, and returns the exit code. `invocation` is the command as it is typed: `agent kv get`.
+    pub(crate) fn finish(&mut self, invocation: &str, result: CommandResult) -> u8 {
         let result = match result {
-            Err(Failure::Help(text)) => self.out.write_all(text.as_bytes()).map(|()| 0),
             Err(Failure::Output(error)) => Err(error),
             Err(Failure::Message(text)) => return self.fail(text),
             Err(Failure::Usage(text)) => {
-                return self.fail(format!(
-                    "{text}\nRun 'agent {command} -help' for its flags."
-                ));
+                return self.fail(format!("{text}\nRun '{invocation} -help' for its flags."));
             }
             Ok(code) => Ok(code),
         };

@@ -1,14 +1,14 @@
 //! `agent join`: joins an agent to a cluster.
 
-use clap::Parser;
+use clap::Args;
 
 use super::api::ApiFlags;
 use super::{CommandResult, Failure, Io, flags};
 use agent_config::discovery;
 
 /// Joins an agent to the cluster of the given members.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Join a server to the WAN pool, which contains the servers of all datacenters
@@ -18,12 +18,12 @@ struct Flags {
     #[arg(long)]
     accept_primary: Option<bool>,
     /// Addresses of members: HOST or HOST:PORT
+    #[arg(value_name = "ADDRESS...")]
     addresses: Vec<String>,
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("join", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     if flags.addresses.is_empty() {
         return Err(Failure::Usage(
             "At least one address to join must be specified.".into(),

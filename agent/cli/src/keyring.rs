@@ -1,7 +1,7 @@
 //! `agent keyring`: the gossip encryption keys of a cluster.
 
 use bytes::Bytes;
-use clap::Parser;
+use clap::Args;
 use hyper::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -9,12 +9,13 @@ use serde_json::json;
 use std::collections::BTreeMap;
 
 use super::api::ApiFlags;
-use super::{CommandResult, Failure, Io, escape, flags, ignored};
+use super::ignored::{self, Rule};
+use super::{CommandResult, Failure, Io, Line, escape, flags};
 use agent_client::{Response, query};
 
 /// Manages the gossip encryption keys of a cluster. To rotate a key: -install the new one, -use it, -remove the old one.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// List all installed keys, each with the number of members that have it
@@ -53,8 +54,13 @@ struct Pool {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("keyring", args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    let rules = [
+        Rule::with("-list", "-list-primary"),
+        Rule::always("-relay-factor", "members respond directly"),
+    ];
+    ignored::check(line, &rules, io)?;
+
     let (list, primary) = (flags::on(flags.list), flags::on(flags.list_primary));
     let changes = [
         (

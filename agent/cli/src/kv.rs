@@ -1,8 +1,9 @@
 //! `agent kv`: the key/value store.
 
-use clap::ValueEnum;
+use clap::Subcommand;
 
-use super::{CommandResult, Failure, Io, command, history};
+use super::help::Example as _;
+use super::{CommandResult, Failure, Io, Line, history};
 
 mod delete;
 mod export;
@@ -13,35 +14,46 @@ mod put;
 /// Limit for the input of one value: the largest value that an agent can accept fits, also in base64.
 pub(super) const VALUE_BYTES_MAX: u64 = 32 << 20;
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+#[command(defer = true)]
+pub(crate) enum Command {
     /// Deletes a key, or all keys with a prefix
-    Delete,
+    #[command(example = "kv delete app/port")]
+    #[command(example = "kv delete -recurse app/")]
+    Delete(delete::Flags),
     /// Exports a tree of keys as JSON
-    Export,
+    #[command(example = "kv export app/ > app.json")]
+    Export(export::Flags),
     /// Prints the value of a key, or all keys with a prefix
-    Get,
+    #[command(example = "kv get app/port")]
+    #[command(example = "kv get -recurse app/")]
+    Get(get::Flags),
     /// Prints the earlier values of a key or prefix
-    History,
+    #[command(example = "kv history app/port")]
+    History(history::Flags<history::Keys>),
     /// Imports keys from the JSON of export
-    Import,
+    #[command(example = "kv import @app.json")]
+    Import(import::Flags),
     /// Sets the value of a key
-    Put,
+    #[command(example = "kv put app/port 8080")]
+    #[command(example = "kv put app/config @config.json")]
+    Put(put::Flags),
     /// Takes a key or prefix back to an earlier state
-    Undo,
+    #[command(example = "kv undo app/port")]
+    #[command(example = "kv undo -recurse -time=10m app/")]
+    Undo(history::undo::Flags<history::Keys>),
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, args) = command::parse("kv", args)?;
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     match command {
-        Command::Delete => delete::run(args, io).await,
-        Command::Export => export::run(args, io).await,
-        Command::Get => get::run(args, io).await,
-        Command::History => history::of_keys(args, io).await,
-        Command::Undo => history::undo_keys(args, io).await,
-        Command::Import => import::run(args, io).await,
-        Command::Put => put::run(args, io).await,
+        Command::Delete(flags) => delete::run(flags, line, io).await,
+        Command::Export(flags) => export::run(flags, io).await,
+        Command::Get(flags) => get::run(flags, line, io).await,
+        Command::History(flags) => history::run(flags, line, io).await,
+        Command::Undo(flags) => history::undo::run(flags, io).await,
+        Command::Import(flags) => import::run(flags, line, io).await,
+        Command::Put(flags) => put::run(flags, line, io).await,
     }
 }
 

@@ -1,13 +1,13 @@
 //! `agent leave`: makes an agent leave the cluster gracefully and shut down.
 
-use clap::Parser;
+use clap::Args;
 
 use super::api::ApiFlags;
-use super::{CommandResult, Failure, Io, flags};
+use super::{CommandResult, Failure, Io};
 
 /// Makes an agent leave the cluster gracefully and shut down. Returns when the leave is complete.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Leave only if the agent has this node name
@@ -16,8 +16,7 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("leave", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     if let Some(wanted) = &flags.node {
         let own = client.self_().await;

@@ -5,7 +5,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use bytes::Bytes;
-use clap::Parser;
+use clap::Args;
 use rustix::process::{Signal, getpid, set_child_subreaper};
 use serde::Deserialize;
 use serde_json::json;
@@ -13,7 +13,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::api::{ApiFlags, IgnoredStale};
 use super::child_process::{self, RunningCommand, StopSignals};
-use super::{CommandResult, Failure, Io, flags, ignored};
+use super::help::CONNECTION;
+use super::ignored::{self, Rule};
+use super::{CommandResult, Failure, Io, Line, flags};
 use agent_client::{Client, Error, KvPair, KvPut, Response, escape_path};
 use agent_state::Behavior;
 use agent_types::duration::GoDuration;
@@ -50,12 +52,12 @@ const RELEASE_TIME_MAX: Duration = SESSION_TTL;
 
 /// Runs a command while holding the lock PREFIX/.lock. If the lock is lost, and on SIGINT, SIGTERM, SIGHUP and SIGQUIT,
 /// the command and all processes that it started are terminated before the lock is released.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Datacenter to query [default: the agent's]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
     #[command(flatten)]
     _stale: IgnoredStale,
@@ -87,7 +89,7 @@ struct Flags {
     #[arg(long)]
     verbose: Option<bool>,
     /// Prefix of the lock's key, and the command to run
-    #[arg(value_name = "PREFIX_AND_COMMAND")]
+    #[arg(value_names = ["PREFIX", "COMMAND..."], trailing_var_arg = true)]
     words: Vec<String>,
 }
 
@@ -149,8 +151,10 @@ impl Guard {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("lock", args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    let rules = [Rule::STALE_WRITE, Rule::with("-timeout", "-try")];
+    ignored::check(line, &rules, io)?;
+
     let (prefix, command) = match &flags.words[..] {
         [prefix, command @ ..] if !command.is_empty() => (prefix.trim_matches('/'), command),
         _ => {

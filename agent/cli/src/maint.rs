@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use clap::Parser;
+use clap::Args;
 use serde::Deserialize;
 
 use super::api::ApiFlags;
-use super::{CommandResult, Failure, Io, escape, flags};
+use super::{CommandResult, Failure, Io, escape};
 use agent_client::{Client, escape_path, query};
 
 const NODE_CHECK: &str = "_node_maintenance";
 const SERVICE_CHECK_PREFIX: &str = "_service_maintenance:";
 
 /// Lists what is in maintenance mode, or with -enable or -disable changes the mode of the agent's node or a service.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Disable maintenance mode
@@ -48,8 +48,7 @@ struct Check {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("maint", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let on = |flag: Option<bool>| flag == Some(true);
     let usage = |text: &str| Err(Failure::Usage(text.into()));
     let client = flags.api.client(io)?;

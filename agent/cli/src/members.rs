@@ -1,6 +1,6 @@
 //! `agent members`: the gossip members of the cluster, as one agent sees them.
 
-use clap::Parser;
+use clap::Args;
 use regex_lite::Regex;
 
 use super::api::ApiFlags;
@@ -15,8 +15,8 @@ const NO_MEMBERS: &str = "No member is visible without the permission node:read.
 const NO_WAN_MEMBERS: &str = "No member is visible. Ask a server whose WAN port is enabled; with ACLs, use a token with the permission node:read.";
 
 /// Lists the members of the cluster, as the agent sees them. The exit code is 2 if no member matches.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Print the tags of each member
@@ -37,8 +37,7 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("members", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     if !matches!(flags.segment.as_deref(), None | Some("" | "_all")) {
         return Err(Failure::Message(
             "-segment is not supported: only \"_all\" exists".into(),

@@ -4,11 +4,12 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use clap::Parser;
+use clap::Args;
 use tokio::sync::Notify;
 
 use super::api::ApiFlags;
 use super::child_process::StopSignals;
+use super::help::CONNECTION;
 use super::{CommandResult, Failure, Io, flags};
 use agent_client::Client;
 use agent_config::Config;
@@ -46,9 +47,9 @@ fail, and with -verify if nothing differs.";
 
 /// Copies keys, configuration, ACLs and external services from a Consul cluster to another cluster. Nothing is written to the
 /// old one.
-#[derive(Parser)]
+#[derive(Args)]
 #[command(after_help = HELP)]
-struct Flags {
+pub(crate) struct Flags {
     /// HTTP address of an agent of the old cluster: HOST:PORT, http://HOST:PORT, https://HOST:PORT or unix://PATH
     #[arg(long)]
     from: Option<String>,
@@ -56,40 +57,40 @@ struct Flags {
     #[arg(long)]
     to: Option<String>,
     /// Token for the old cluster; to copy tokens it needs the permission acl = "write"
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     from_token: Option<String>,
     /// File that holds this token
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     from_token_file: Option<String>,
     /// Token for the new cluster [environment: CONSUL_HTTP_TOKEN]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     to_token: Option<String>,
     /// File that holds this token [environment: CONSUL_HTTP_TOKEN_FILE]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     to_token_file: Option<String>,
     /// PEM file with the CA certificates of the old cluster
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     from_ca_file: Option<String>,
     /// PEM file with the CA certificates of the new cluster [environment: CONSUL_CACERT]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     to_ca_file: Option<String>,
     /// PEM file with the client certificate for the old cluster
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     from_client_cert: Option<String>,
     /// PEM file with its private key
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     from_client_key: Option<String>,
     /// PEM file with the client certificate for the new cluster [environment: CONSUL_CLIENT_CERT]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     to_client_cert: Option<String>,
     /// PEM file with its private key [environment: CONSUL_CLIENT_KEY]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     to_client_key: Option<String>,
     /// Server name that the certificate of the old cluster's agent must contain
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     from_tls_server_name: Option<String>,
     /// Server name that the certificate of the new cluster's agent must contain [environment: CONSUL_TLS_SERVER_NAME]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     to_tls_server_name: Option<String>,
     /// Datacenter to copy [default: that of the agent at -from]
     #[arg(long)]
@@ -133,8 +134,7 @@ enum Mode {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("migrate", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let result = migrate(&flags, io).await;
     if let Err(Failure::Message(text) | Failure::Usage(text)) = &result
         && let Err(Failure::Message(text)) = report(&flags, Phase::Failed, text, &Tallies::new())
@@ -218,7 +218,7 @@ pub(super) async fn mirror(
     config: &Config,
     io: &mut Io<'_>,
 ) -> Result<usize, Failure> {
-    let mut options = flags::parse::<Flags>("migrate", &["-prune".to_owned()])?.options()?;
+    let mut options = flags::parse::<Flags>(&["-prune".to_owned()])?.options()?;
     if config.is_secondary() {
         // Writes of replicated objects would go to the primary datacenter, which may have newer ones.
         let replicated = [
@@ -425,7 +425,7 @@ mod tests {
 
     fn parsed(line: &str) -> Flags {
         let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        flags::parse("migrate", &args).expect("valid flags")
+        flags::parse(&args).expect("valid flags")
     }
 
     fn complaint<T>(result: Result<T, Failure>) -> String {

@@ -1,14 +1,14 @@
 //! `agent monitor`: streams the log of an agent.
 
-use clap::Parser;
+use clap::Args;
 
 use super::api::ApiFlags;
-use super::{CommandResult, Failure, Io, flags};
+use super::{CommandResult, Failure, Io};
 use agent_client::query;
 
 /// Streams the log of an agent until the agent stops or Ctrl-C is pressed.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Minimum level of the messages: trace, debug, info, warn or error
@@ -20,8 +20,7 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("monitor", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let level = ("loglevel", Some(flags.log_level.as_str()));
     let json = (flags.log_json == Some(true)).then_some(("logjson", Some("true")));

@@ -1,44 +1,43 @@
 //! `agent peering`: peerings with other clusters. This project's agents do not support peering; Consul's do.
 
 use bytes::Bytes;
-use clap::{Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use hyper::Method;
 use serde_json::{Map, Value, json};
 
 use super::api::ApiFlags;
-use super::verb::{self, Verb};
-use super::{CommandResult, Failure, Io, escape, table};
+use super::verb::{self, Uses as _};
+use super::{CommandResult, Failure, Io, Line, escape, table};
 use agent_client::{Client, Error, Response, escape_path};
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+pub(crate) enum Command {
     /// Deletes a peering
-    Delete,
+    #[command(uses = "name")]
+    Delete(Flags),
     /// Establishes a peering with the token of another cluster
-    Establish,
+    #[command(uses = "name meta peering-token")]
+    Establish(Flags),
     /// Generates a peering token for another cluster
-    GenerateToken,
+    #[command(uses = "name meta server-external-addresses format")]
+    GenerateToken(Flags),
     /// Lists the peerings
-    List,
+    #[command(uses = "format")]
+    List(Flags),
     /// Prints a peering
-    Read,
-}
-
-impl Verb for Command {
-    fn uses(self) -> &'static str {
-        match self {
-            Self::Delete => "name",
-            Self::Establish => "name meta peering-token",
-            Self::GenerateToken => "name meta server-external-addresses format",
-            Self::List => "format",
-            Self::Read => "name format",
-        }
-    }
+    #[command(uses = "name format")]
+    Read(Flags),
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, flags) = verb::parse::<Command, Flags>("peering", args, io)?;
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    verb::check(line, "", io)?;
+
+    let (Command::Delete(flags)
+    | Command::Establish(flags)
+    | Command::GenerateToken(flags)
+    | Command::List(flags)
+    | Command::Read(flags)) = &command;
     if !matches!(flags.format.as_str(), "pretty" | "json") {
         let text = format!(
             "Invalid format, valid formats are {{pretty|json}}: {}",
@@ -47,21 +46,21 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
         return Err(Failure::Message(text));
     }
     let client = flags.api.client(io)?;
-    if flags.name.is_empty() && !matches!(command, Command::List) {
+    if flags.name.is_empty() && !matches!(&command, Command::List(_)) {
         return Err(Failure::Message("Missing the required -name flag".into()));
     }
     match command {
-        Command::Delete => delete(&flags, &client, io).await,
-        Command::Establish => establish(&flags, &client, io).await,
-        Command::GenerateToken => generate_token(&flags, &client, io).await,
-        Command::List => list(&flags, &client, io).await,
-        Command::Read => read(&flags, &client, io).await,
+        Command::Delete(_) => delete(flags, &client, io).await,
+        Command::Establish(_) => establish(flags, &client, io).await,
+        Command::GenerateToken(_) => generate_token(flags, &client, io).await,
+        Command::List(_) => list(flags, &client, io).await,
+        Command::Read(_) => read(flags, &client, io).await,
     }
 }
 
-/// Manages peerings with other clusters.
-#[derive(Parser)]
-struct Flags {
+/// The flags of all sub-commands.
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Output format: pretty or json

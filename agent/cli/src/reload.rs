@@ -1,22 +1,21 @@
 //! `agent reload`: triggers an agent to reload its configuration.
 
 use bytes::Bytes;
-use clap::Parser;
+use clap::Args;
 
 use super::api::ApiFlags;
-use super::{CommandResult, Failure, Io, flags};
+use super::{CommandResult, Failure, Io};
 use agent_client::Response;
 
 /// Triggers an agent to reload its configuration files, like SIGHUP.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("reload", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let response = client.put("/v1/agent/reload", Bytes::new()).await;
     let response = response

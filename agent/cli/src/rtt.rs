@@ -1,6 +1,6 @@
 //! `agent rtt`: estimates the round-trip time between two nodes.
 
-use clap::Parser;
+use clap::Args;
 use serde::Deserialize;
 
 use super::api::ApiFlags;
@@ -10,14 +10,15 @@ use agent_types::coordinate::Coordinate;
 
 /// Estimates the round-trip time between two nodes from their network coordinates. The second node is the agent's by
 /// default.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Use the WAN coordinates of servers; names are NODE.DATACENTER
     #[arg(long)]
     wan: Option<bool>,
     /// Names of one or two nodes
+    #[arg(value_name = "NODE [NODE]")]
     nodes: Vec<String>,
 }
 
@@ -36,8 +37,7 @@ struct Datacenter {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("rtt", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let (first, second) = match &flags.nodes[..] {
         [first] => (first, None),
         [first, second] => (first, Some(second)),

@@ -1,43 +1,50 @@
 //! `agent services`: registers, deregisters and exports services.
 
 use bytes::Bytes;
-use clap::{Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
 use super::api::{ApiFlags, IgnoredServerFlags};
 use super::connect::host_port;
-use super::{CommandResult, Failure, Io, command, ignored};
+use super::help::Example as _;
+use super::ignored::{self, Rule};
+use super::{CommandResult, Failure, Io, Line};
 use agent_client::{Response, escape_path};
 
 mod export;
 mod files;
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+#[command(defer = true)]
+pub(crate) enum Command {
     /// Deregisters services from an agent
-    Deregister,
+    #[command(example = "services deregister -id=web")]
+    Deregister(DeregisterFlags),
     /// Exports a service to peered clusters
-    Export,
+    #[command(example = "services export -name=web -consumer-peers=east")]
+    Export(export::ExportFlags),
     /// Lists exported services and their consumers
-    ExportedServices,
+    #[command(example = "services exported-services")]
+    ExportedServices(export::ListFlags),
     /// Registers services with an agent
-    Register,
+    #[command(example = "services register -name=web -port=8080 -tag=v1")]
+    #[command(example = "services register web.hcl")]
+    Register(RegisterFlags),
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, args) = command::parse("services", args)?;
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     match command {
-        Command::Deregister => deregister(args, io).await,
-        Command::Export => export::export(args, io).await,
-        Command::ExportedServices => export::list(args, io).await,
-        Command::Register => register(args, io).await,
+        Command::Deregister(flags) => deregister(flags, line, io).await,
+        Command::Export(flags) => export::export(flags, io).await,
+        Command::ExportedServices(flags) => export::list(flags, io).await,
+        Command::Register(flags) => register(flags, line, io).await,
     }
 }
 
 /// Registers services with an agent: the one that the flags describe, or all services in files.
-#[derive(Parser)]
-struct RegisterFlags {
+#[derive(Args)]
+pub(crate) struct RegisterFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -70,11 +77,20 @@ struct RegisterFlags {
     #[arg(long)]
     tagged_address: Vec<String>,
     /// Files with service definitions, in JSON or HCL
+    #[arg(value_name = "[FILE...]")]
     file: Vec<String>,
 }
 
-async fn register(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: RegisterFlags = ignored::parse("services register", args, io)?;
+async fn register(flags: RegisterFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    let rules = [
+        Rule::LOCAL_REQUEST,
+        Rule::with(
+            "-address -id -kind -meta -port -socket -tag -tagged-address",
+            "arguments",
+        ),
+    ];
+    ignored::check(line, &rules, io)?;
+
     let services = match (flags.name.as_str(), flags.file.is_empty()) {
         ("", true) => {
             let text = "Service registration requires at least one argument or flags.";
@@ -128,8 +144,8 @@ fn from_flags(flags: &RegisterFlags) -> Result<Value, Failure> {
 }
 
 /// Deregisters services from an agent: the one with -id, or all services in files.
-#[derive(Parser)]
-struct DeregisterFlags {
+#[derive(Args)]
+pub(crate) struct DeregisterFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -138,11 +154,12 @@ struct DeregisterFlags {
     #[arg(long, default_value = "")]
     id: String,
     /// Files with service definitions, in JSON or HCL
+    #[arg(value_name = "[FILE...]")]
     file: Vec<String>,
 }
 
-async fn deregister(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: DeregisterFlags = ignored::parse("services deregister", args, io)?;
+async fn deregister(flags: DeregisterFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::LOCAL_REQUEST], io)?;
     let ids = match (flags.id.as_str(), flags.file.is_empty()) {
         ("", true) => {
             let text = "Service deregistration requires at least one argument or -id.";

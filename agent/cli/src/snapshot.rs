@@ -2,10 +2,11 @@
 //! `s3://BUCKET/KEY`, an object in S3-compatible storage.
 
 use bytes::Bytes;
-use clap::{Args, ValueEnum};
+use clap::{Args, Subcommand};
 use sha2::{Digest as _, Sha256};
 
-use super::{CommandResult, Failure, Io, command};
+use super::help::{CONNECTION, Example as _};
+use super::{CommandResult, Failure, Io, Line};
 use agent_client::archive::{self, About};
 use agent_consul_snapshot::unwrap_own;
 use agent_data_dir::consul_snapshot;
@@ -22,21 +23,29 @@ mod retry;
 mod s3;
 mod save;
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+#[command(defer = true)]
+pub(crate) enum Command {
     /// Saves snapshots at an interval, and deletes old ones
-    Agent,
+    #[command(example = "snapshot agent -interval=1h -retain=24 -local-path=/var/backups/consul")]
+    Agent(agent::Settings),
     /// Prints each row of a snapshot as JSON
-    Decode,
+    #[command(example = "snapshot decode backup.snap")]
+    Decode(decode::Flags),
     /// Prints the contents of a snapshot
-    Inspect,
+    #[command(example = "snapshot inspect -kvdetails backup.snap")]
+    Inspect(inspect::Flags),
     /// Restores the cluster state from a snapshot
-    Restore,
+    #[command(example = "snapshot restore backup.snap")]
+    #[command(example = "snapshot restore -prefix=app/ backup.snap")]
+    Restore(restore::Flags),
     /// Saves a snapshot of the cluster state
-    Save,
+    #[command(example = "snapshot save backup.snap")]
+    #[command(example = "snapshot save s3://backups/dc1.snap")]
+    Save(save::Flags),
 }
 
-/// Last lines of the help of each command.
+/// Notes in the help of each command.
 const S3_HELP: &str = "FILE may be s3://BUCKET/KEY, an object in S3-compatible storage. The \
     credentials are read from the environment variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY \
     and, optionally, AWS_SESSION_TOKEN. Without them, the pod's IAM role on EKS is used \
@@ -51,13 +60,13 @@ const LEFT_OUT: &str = "Some objects in the Consul snapshot are not supported:";
 #[derive(Debug, Default, Args)]
 struct S3Flags {
     /// URL of the S3 server [environment: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL] [default: Amazon S3 in the region]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     aws_s3_endpoint: Option<String>,
     /// Region of the bucket [environment: AWS_REGION, AWS_DEFAULT_REGION] [default: us-east-1]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     aws_s3_region: Option<String>,
     /// Name the bucket in the path of URLs, not in the host [default: true if an endpoint is set or its name has a dot]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     aws_s3_path_style: Option<bool>,
 }
 
@@ -91,14 +100,13 @@ impl EncryptionFlags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, args) = command::parse("snapshot", args)?;
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     match command {
-        Command::Agent => agent::run(args, io).await,
-        Command::Decode => decode::run(args, io).await,
-        Command::Inspect => inspect::run(args, io).await,
-        Command::Restore => restore::run(args, io).await,
-        Command::Save => save::run(args, io).await,
+        Command::Agent(flags) => agent::run(flags, line, io).await,
+        Command::Decode(flags) => decode::run(flags, io).await,
+        Command::Inspect(flags) => inspect::run(flags, line, io).await,
+        Command::Restore(flags) => restore::run(flags, line, io).await,
+        Command::Save(flags) => save::run(flags, io).await,
     }
 }
 

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use clap::{Parser, ValueEnum};
+use clap::{Args, ValueEnum};
 use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::api::ApiFlags;
+use super::help::CONNECTION;
 use super::table::{self, row};
-use super::{CommandResult, Failure, Io, flags};
+use super::{CommandResult, Failure, Io};
 use agent_client::{Client, Error, query};
 use agent_raft::recovery::LostServer;
 use agent_rpc::StateUsage;
@@ -34,12 +35,12 @@ const WITHOUT_SERVERS: &str = "Only a server with data can resolve a token. If t
 /// Shows the leader, the quorum, the health of servers, services and nodes, and each problem with its remedy. Works
 /// without a leader. Needs operator:read. The exit code is 0 without problems, 1 if the agent cannot be queried, 2 for a
 /// critical problem, and 3 for warnings only.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Datacenter to query [default: the agent's]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
     /// Output format
     #[arg(long, value_enum, default_value_t = Format::Pretty)]
@@ -98,8 +99,7 @@ struct Server {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("status", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let (mut diagnosis, mut json) = fetch(&client, flags.datacenter.as_deref()).await?;
     // Remedies for another datacenter must be run there.

@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::api::ApiFlags;
-use super::{CommandResult, Failure, Io, command, flags};
+use super::help::Example as _;
+use super::{CommandResult, Failure, Io, flags};
 use agent_client::Client;
 use agent_data_dir::takeover;
 use agent_env::Env;
@@ -39,30 +40,38 @@ const ROOT: &str = "AGENT_TAKEOVER_ROOT";
 /// Most hosts that a message names.
 const NAMES_MAX: usize = 20;
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+#[command(defer = true)]
+pub(crate) enum Command {
     /// Step 1, on all hosts: rehearses the swap while Consul keeps serving
-    Prepare,
+    #[command(example = "takeover prepare -token-file=management.token")]
+    Prepare(PrepareFlags),
     /// Step 2, on all hosts: lets each client swap itself once the servers are swapped
-    Arm,
+    #[command(example = "takeover arm -token-file=takeover.token")]
+    Arm(ArmFlags),
     /// Step 3, on all servers at once: replaces Consul
-    Swap,
+    #[command(example = "takeover swap -token-file=management.token")]
+    Swap(SwapFlags),
     /// Disarms a host, and undoes a swap before the new cluster has formed
-    Cancel,
+    #[command(example = "takeover cancel -token-file=management.token")]
+    Cancel(CancelFlags),
     /// Returns to Consul with all writes: first on the servers, then on the clients
-    Back,
+    #[command(example = "takeover back -token-file=management.token")]
+    Back(BackFlags),
     /// For a swap by hand: saves the last snapshot on Consul's leader
-    Save,
+    #[command(example = "takeover save -token-file=management.token")]
+    Save(SaveFlags),
     /// For a swap by hand: gives the data directory of a stopped agent back to Consul
-    Undo,
-    #[value(hide = true)]
-    Watch,
+    #[command(example = "takeover undo -data-dir=/opt/consul")]
+    Undo(UndoFlags),
+    #[command(hide = true)]
+    Watch(ArmFlags),
 }
 
 /// Saves the last snapshot on Consul's leader, and proves that it lacks no write. Run this after you have replaced Consul on
 /// the followers, as Consul's user or as root, with a management token.
-#[derive(Parser)]
-struct SaveFlags {
+#[derive(Args)]
+pub(crate) struct SaveFlags {
     #[command(flatten)]
     consul: ConsulFlags,
 }
@@ -70,8 +79,8 @@ struct SaveFlags {
 /// Checks that this agent can replace the Consul agent on this host. On the leader, it also converts a snapshot, and compares
 /// the result with Consul's responses. A failure disarms the host. Run this as Consul's user or as root; a server needs a
 /// management token.
-#[derive(Parser)]
-struct PrepareFlags {
+#[derive(Args)]
+pub(crate) struct PrepareFlags {
     #[command(flatten)]
     consul: ConsulFlags,
     /// Prepare the host although the rehearsal has found errors
@@ -81,16 +90,16 @@ struct PrepareFlags {
 
 /// Readies a prepared host for the swap. A client gets a systemd unit that replaces Consul once the new servers have a leader.
 /// Run this as root, with a token that can write the keys below consulcluster-takeover/.
-#[derive(Parser)]
-struct ArmFlags {
+#[derive(Args)]
+pub(crate) struct ArmFlags {
     #[command(flatten)]
     step: StepFlags,
 }
 
 /// Replaces Consul with this binary. Run this as root on all servers at once, with a management token. On a client, it does
 /// what an armed client does by itself.
-#[derive(Parser)]
-struct SwapFlags {
+#[derive(Args)]
+pub(crate) struct SwapFlags {
     #[command(flatten)]
     step: StepFlags,
     /// On a server: proceed although some clients are not armed
@@ -103,16 +112,16 @@ struct SwapFlags {
 
 /// Disarms this host. If the swap has begun, also starts Consul again, unless that could lose writes. Run this as root, first on
 /// all servers at once.
-#[derive(Parser)]
-struct CancelFlags {
+#[derive(Args)]
+pub(crate) struct CancelFlags {
     #[command(flatten)]
     step: StepFlags,
 }
 
 /// Returns to Consul, and copies the writes of the new cluster. Run this as root, first on all servers at once, with a management
 /// token from before the swap.
-#[derive(Parser)]
-struct BackFlags {
+#[derive(Args)]
+pub(crate) struct BackFlags {
     #[command(flatten)]
     step: StepFlags,
     /// On a server: proceed although some clients seem to run Consul
@@ -134,8 +143,8 @@ struct BackFlags {
 
 /// Gives the data directory of a stopped agent back to Consul: with today's services, checks and maintenance, and on a
 /// server with the Raft data from before the takeover.
-#[derive(Parser)]
-struct UndoFlags {
+#[derive(Args)]
+pub(crate) struct UndoFlags {
     /// Data directory of the agent
     #[arg(long)]
     data_dir: Option<PathBuf>,
@@ -180,31 +189,20 @@ struct Step {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, args) = command::parse("takeover", args)?;
+pub(super) async fn run(command: Command, io: &mut Io<'_>) -> CommandResult {
     let env = Env::real();
     let result = match command {
-        Command::Prepare => {
-            let flags: PrepareFlags = flags::parse("takeover prepare", args)?;
-            prepare::prepare(&env, flags, io).await
-        }
-        Command::Save => {
-            let flags: SaveFlags = flags::parse("takeover save", args)?;
+        Command::Prepare(flags) => prepare::prepare(&env, flags, io).await,
+        Command::Save(flags) => {
             return manual::save(&env, &flags.consul.connect(io).await?, io).await;
         }
-        Command::Undo => return manual::undo(&env, flags::parse("takeover undo", args)?, io).await,
-        Command::Arm => {
-            let flags: ArmFlags = flags::parse("takeover arm", args)?;
-            arm::arm(&flags.step.load(io)?, io).await
-        }
-        Command::Watch => {
-            let step = flags::parse::<ArmFlags>("takeover watch", args)?
-                .step
-                .load(io)?;
+        Command::Undo(flags) => return manual::undo(&env, flags, io).await,
+        Command::Arm(flags) => arm::arm(&flags.step.load(io)?, io).await,
+        Command::Watch(flags) => {
+            let step = flags.step.load(io)?;
             arm::watch(&step.unit, step.wait, io).await
         }
-        Command::Swap => {
-            let flags: SwapFlags = flags::parse("takeover swap", args)?;
+        Command::Swap(flags) => {
             let step = Step {
                 ignores_clients: flags::on(flags.ignore_clients),
                 is_forced: flags::on(flags.force),
@@ -212,12 +210,8 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             };
             swap::swap(&step).await
         }
-        Command::Cancel => {
-            let flags: CancelFlags = flags::parse("takeover cancel", args)?;
-            back::run(Verb::Cancel, &flags.step.load(io)?, io).await
-        }
-        Command::Back => {
-            let flags: BackFlags = flags::parse("takeover back", args)?;
+        Command::Cancel(flags) => back::run(Verb::Cancel, &flags.step.load(io)?, io).await,
+        Command::Back(flags) => {
             let step = Step {
                 skips_checks: flags::on(flags.skip_checks),
                 ignores_datacenters: flags::on(flags.ignore_datacenters),

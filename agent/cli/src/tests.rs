@@ -12,7 +12,14 @@ mod connect;
 mod envoy;
 mod input;
 mod mesh;
+mod tree;
 mod verbs;
+
+pub(crate) const WITHOUT_DAEMON: Binary = Binary {
+    revision: "",
+    build_date: agent_types::version::UNKNOWN_BUILD_DATE,
+    daemon: |_, _| Err(Failure::Message("cannot run an agent here".to_owned())),
+};
 
 /// What a command did.
 #[derive(Debug, PartialEq)]
@@ -73,7 +80,7 @@ fn run_into(
         input: &mut input.as_bytes(),
         env: &env,
     };
-    let code = run(&args, &mut io, &super::Binary::WITHOUT_DAEMON);
+    let code = run("agent", &args, &mut io, &WITHOUT_DAEMON);
     stop.send(()).expect("the agent waits");
     agent.join().expect("the agent ends");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("UTF-8");
@@ -266,7 +273,7 @@ fn raft_peers_are_listed_removed_and_led() {
         )
     );
     assert!(bad("operator raft zz", &[]).starts_with("There is no command \"zz\"."));
-    assert!(bad("operator", &[]).starts_with("Usage: agent operator COMMAND"));
+    assert!(bad("operator", &[]).contains("\nUsage: agent operator COMMAND"));
 }
 
 const PAIRS: &str = r#"[
@@ -455,17 +462,12 @@ fn the_agent_is_named_by_flag_then_environment() {
 
 #[test]
 fn the_first_word_selects_the_command() {
-    let args = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
-    let line = args("-server -bootstrap");
-    assert_eq!(request(&line), Request::Run(Command::Agent, &line));
-    let line = args("agent -server");
-    assert_eq!(request(&line), Request::Run(Command::Agent, &line[1..]));
-    assert_eq!(
-        request(&args("--version")),
-        Request::Run(Command::Version, &[])
-    );
-    assert_eq!(request(&args("-h")), Request::Usage);
-    assert_eq!(request(&[]), Request::Missing);
+    for line in ["-server -bootstrap", "agent -server"] {
+        assert_eq!(bad(line, &[]), "cannot run an agent here\n");
+    }
+    assert_eq!(good("--version", &[]), good("version", &[]));
+    let missing = ran("", &[]);
+    assert_eq!((missing.code, missing.out), (127, good("-h", &[]).0));
     let unknown = ran("zz", &[]);
     assert_eq!((unknown.code, unknown.out.as_str()), (127, ""));
     assert_eq!(
@@ -579,11 +581,7 @@ fn a_closed_pipe_is_an_end_and_a_full_disk_a_failure() {
             env: &|_| None,
         };
         assert_eq!(
-            run(
-                &["version".to_owned()],
-                &mut io,
-                &super::Binary::WITHOUT_DAEMON
-            ),
+            run("agent", &["version".to_owned()], &mut io, &WITHOUT_DAEMON),
             wanted
         );
         assert_eq!(err.is_empty(), wanted == 0);

@@ -5,47 +5,48 @@ use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
-use clap::ValueEnum;
+use clap::Subcommand;
 
-use super::{CommandResult, Failure, Io, command};
+use super::help::Example as _;
+use super::{CommandResult, Failure, Io};
 use agent_client::tls::pem;
 use agent_tls::expiry::date;
 
 mod ca;
 mod cert;
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+#[command(defer = true)]
+pub(crate) enum Command {
     /// Manages the certificate authority (CA)
-    Ca,
+    #[command(subcommand, example = "tls ca create")]
+    Ca(CaCommand),
     /// Manages certificates
-    Cert,
+    #[command(subcommand, example = "tls cert create -server")]
+    Cert(CertCommand),
 }
 
-#[derive(Clone, Copy, ValueEnum)]
-enum CaCommand {
+#[derive(Subcommand)]
+#[command(defer = true)]
+pub(crate) enum CaCommand {
     /// Creates a CA for the certificates of agents
-    Create,
+    #[command(example = "tls ca create -days=3650")]
+    Create(ca::Flags),
 }
 
-#[derive(Clone, Copy, ValueEnum)]
-enum CertCommand {
+#[derive(Subcommand)]
+#[command(defer = true)]
+pub(crate) enum CertCommand {
     /// Creates a certificate for a server, a client or the CLI
-    Create,
+    #[command(example = "tls cert create -server -dc=dc1 -additional-ipaddress=10.0.0.1")]
+    Create(cert::Flags),
 }
 
 /// Runs the command.
-pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, args) = command::parse("tls", args)?;
+pub(super) fn run(command: Command, io: &mut Io<'_>) -> CommandResult {
     match command {
-        Command::Ca => {
-            let (CaCommand::Create, args) = command::parse("tls ca", args)?;
-            ca::run(args, io)
-        }
-        Command::Cert => {
-            let (CertCommand::Create, args) = command::parse("tls cert", args)?;
-            cert::run(args, io)
-        }
+        Command::Ca(CaCommand::Create(flags)) => ca::run(flags, io),
+        Command::Cert(CertCommand::Create(flags)) => cert::run(flags, io),
     }
 }
 

@@ -4,12 +4,14 @@ use std::fmt::Write as _;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use clap::{Parser, ValueEnum};
+use clap::{Args, ValueEnum};
 
 use super::api::ApiFlags;
+use super::help::CONNECTION;
+use super::ignored::{self, Rule};
 use super::status::Format;
 use super::table::{self, row};
-use super::{CommandResult, Failure, Io, escape, flags, ignored};
+use super::{CommandResult, Failure, Io, Line, escape, flags};
 use agent_client::query;
 use agent_rpc::{TrafficCounts, TrafficReport, TrafficRow};
 use agent_types::size;
@@ -21,12 +23,12 @@ const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
 
 /// Shows the requests of the last minute by token, address, route, key prefix and service. In a terminal it refreshes
 /// until Ctrl-C. Needs operator:read.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Datacenter to query [default: the agent's]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
     /// Show what this agent has received, not what the servers of the datacenter have
     #[arg(long)]
@@ -55,8 +57,8 @@ enum Column {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("top", args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::with("-n -sort", "-format=json")], io)?;
     let client = flags.api.client(io)?;
     let datacenter = flags.datacenter.as_deref().map(|name| ("dc", Some(name)));
     let local = flags::on(flags.local).then_some(("local", None));

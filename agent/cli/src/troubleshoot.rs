@@ -5,13 +5,15 @@ mod path;
 
 use std::net::IpAddr;
 
-use clap::{Args, Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use serde::Deserialize;
 
 use super::api::{ApiFlags, IgnoredServerFlags, ServerFlags, flag_or_variable};
+use super::help::Example as _;
+use super::ignored::{self, Rule};
 use super::table::{self, row};
-use super::{CommandResult, Failure, Io, command, escape, flags, ignored};
+use super::{CommandResult, Failure, Io, Line, escape};
 use agent_client::{Client, query};
 use agent_types::spiffe::ServiceId;
 use envoy::Envoy;
@@ -20,12 +22,15 @@ use path::{Decision, Outcome, Upstream};
 /// Exit code if a check fails.
 const BROKEN: u8 = 2;
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+#[command(defer = true)]
+pub(crate) enum Command {
     /// Checks the way from an Envoy to one of its upstreams
-    Proxy,
+    #[command(example = "troubleshoot proxy -upstream-envoy-id=db")]
+    Proxy(ProxyFlags),
     /// Lists the upstreams of an Envoy
-    Upstreams,
+    #[command(example = "troubleshoot upstreams -envoy-admin-endpoint=localhost:19001")]
+    Upstreams(UpstreamsFlags),
 }
 
 #[derive(Args)]
@@ -36,8 +41,8 @@ struct AdminFlags {
 }
 
 /// Lists the upstreams of a running Envoy, for 'agent troubleshoot proxy'. It asks only Envoy, and no agent.
-#[derive(Parser)]
-struct UpstreamsFlags {
+#[derive(Args)]
+pub(crate) struct UpstreamsFlags {
     #[command(flatten)]
     admin: AdminFlags,
     /// As in Consul, so that both commands take the same flags.
@@ -49,8 +54,8 @@ struct UpstreamsFlags {
 
 /// Follows the way from a running Envoy to one upstream: listener, route, healthy endpoints, certificate and intention.
 /// The agent is asked for the intention, which needs service:read on the upstream. The exit code is 2 if a check fails.
-#[derive(Parser)]
-struct ProxyFlags {
+#[derive(Args)]
+pub(crate) struct ProxyFlags {
     #[command(flatten)]
     admin: AdminFlags,
     /// An upstream with a port or socket of its own, as 'agent troubleshoot upstreams' lists it
@@ -67,16 +72,22 @@ struct ProxyFlags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, args) = command::parse("troubleshoot", args)?;
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     match command {
-        Command::Proxy => proxy(args, io).await,
-        Command::Upstreams => upstreams(args, io).await,
+        Command::Proxy(flags) => proxy(flags, io).await,
+        Command::Upstreams(flags) => upstreams(flags, line, io).await,
     }
 }
 
-async fn upstreams(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: UpstreamsFlags = ignored::parse("troubleshoot upstreams", args, io)?;
+async fn upstreams(flags: UpstreamsFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(
+        line,
+        &[Rule::always(
+            "-datacenter -http-addr -stale -token -token-file",
+            "it queries only Envoy",
+        )],
+        io,
+    )?;
     let envoy = Envoy::read(&flags.admin.endpoint(io)).await?;
     let mut explicit = vec![row(["Envoy ID", "Listens on", "Leads to"])];
     let mut transparent = vec![row(["IPs", "Leads to"])];
@@ -119,8 +130,7 @@ async fn upstreams(args: &[String], io: &mut Io<'_>) -> CommandResult {
     Ok(0)
 }
 
-async fn proxy(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: ProxyFlags = flags::parse("troubleshoot proxy", args)?;
+async fn proxy(flags: ProxyFlags, io: &mut Io<'_>) -> CommandResult {
     let upstream = flags.upstream(io)?;
     let client = flags.api.client(io)?;
     let envoy = Envoy::read(&flags.admin.endpoint(io)).await?;

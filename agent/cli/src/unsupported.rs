@@ -1,21 +1,31 @@
 //! Commands of Consul that are not supported. They fail with the reason instead of "There is no command".
 
-use super::{CommandResult, Failure};
+use clap::Args;
 
-/// Reason why `agent resource` is not supported.
-pub(super) const RESOURCE: &str = "resource is not supported: Consul's resource API (v2) was experimental and was \
-    removed from later versions";
+use super::Failure;
 
-/// Reason why `agent connect proxy` is not supported.
-pub(super) const CONNECT_PROXY: &str =
-    "connect proxy is not supported: there is no built-in proxy; run 'agent connect envoy' instead";
+// Any flags and arguments. A doc comment would replace the help of the command.
+#[derive(Args)]
+#[command(allow_external_subcommands = true)]
+pub(crate) struct Arguments {
+    #[arg(hide = true)]
+    _words: Vec<String>,
+}
 
-/// Fails with the reason, or prints it when the help was asked for.
-pub(super) fn run(command: &str, reason: &str, args: &[String]) -> CommandResult {
-    match args.iter().any(|arg| super::is_help(arg)) {
-        true => Err(Failure::Help(format!(
-            "Usage: agent {command}\n\n{reason}\n"
-        ))),
-        false => Err(Failure::Message(reason.to_owned())),
-    }
+/// The failure of `agent resource`.
+pub(super) fn resource() -> Failure {
+    let reason = "resource is not supported: Consul's resource API (v2) was experimental and was \
+        removed from later versions";
+    Failure::Message(reason.to_owned())
+}
+
+/// The failure of `agent connect proxy`.
+pub(super) fn connect_proxy() -> Failure {
+    let reason = "connect proxy is not supported: there is no built-in proxy; run 'agent connect envoy' instead";
+    Failure::Message(reason.to_owned())
+}
+
+/// The failure of a command that only Consul Enterprise has.
+pub(super) fn enterprise(command: &str) -> Failure {
+    Failure::Message(format!("{command} is a feature of Consul Enterprise"))
 }

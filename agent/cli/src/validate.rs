@@ -3,10 +3,10 @@
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-use clap::{CommandFactory as _, Parser};
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 use super::snapshot::report::{write_failure, write_text};
-use super::{Binary, CommandResult, Failure, Io, flags, version};
+use super::{Binary, CommandResult, Failure, Io, agent, flags, version};
 use agent_config::service_definition::{CheckDefinition, RawDefinition};
 use agent_config::{self as config, Config, HttpAddress, Machine};
 use agent_local as local;
@@ -17,8 +17,8 @@ const FAILED: &str = "Config validation failed";
 
 /// Validates configuration files and directories, and the files that they refer to, without
 /// starting an agent. Also takes the flags of an agent, and validates them with the files.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     /// Format of all files: json or hcl [default: by file extension]
     #[arg(long)]
     config_format: Option<String>,
@@ -33,30 +33,64 @@ struct Flags {
     #[arg(long)]
     report: Option<PathBuf>,
     /// Configuration files and directories
+    #[arg(value_name = "PATH...")]
     paths: Vec<PathBuf>,
+    #[command(flatten)]
+    agent: AgentFlags,
+}
+
+/// The flags of an agent, each as `-flag=value`. They are parsed later, so that `-report` gets an invalid value too.
+struct AgentFlags(Vec<String>);
+
+impl AgentFlags {
+    /// All flags of an agent except the one that this command has itself.
+    fn definitions() -> impl Iterator<Item = Arg> {
+        let flags = agent::collected_flags().into_iter();
+        flags.filter(|flag| flag.get_long() != Some("config-format"))
+    }
+}
+
+impl Args for AgentFlags {
+    fn augment_args(command: Command) -> Command {
+        command.args(Self::definitions())
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for AgentFlags {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut given = Vec::new();
+        for flag in Self::definitions() {
+            let name = flag.get_long().unwrap_or_default();
+            let values = flags::given(matches, flag.get_id().as_str());
+            given.extend(values.map(|value| format!("-{name}={value}")));
+        }
+        Ok(Self(given))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
 }
 
 /// Runs the command.
-pub(super) fn run(args: &[String], io: &mut Io<'_>, binary: &Binary) -> CommandResult {
-    let normal = flags::normalise(args, &Flags::command(), super::agent::kind)
-        .map_err(|error| flags::explain::<Flags>("validate", &error))?;
-    let flags: Flags = flags::parse_normal(&normal)?;
+pub(super) fn run(flags: Flags, io: &mut Io<'_>, binary: &Binary) -> CommandResult {
     if flags::on(flags.keys) {
         io.out.write_all(config::keys::page().as_bytes())?;
         return Ok(0);
     }
-    let agent = normal.unsupported.iter();
-    let agent: Vec<String> = agent
-        .map(|(name, value)| format!("-{name}={value}"))
-        .collect();
-    let result = validate(&flags, &agent, io, binary);
+    let result = validate(&flags, io, binary);
     write_failure(flags.report.as_deref(), &result);
     result
 }
 
 /// Validates the files and the flags of an agent.
-fn validate(flags: &Flags, agent: &[String], io: &mut Io<'_>, binary: &Binary) -> CommandResult {
-    if flags.paths.is_empty() && agent.is_empty() {
+fn validate(flags: &Flags, io: &mut Io<'_>, binary: &Binary) -> CommandResult {
+    if flags.paths.is_empty() && flags.agent.0.is_empty() {
         return Err(Failure::Usage(
             "Must specify at least one config file or directory".into(),
         ));
@@ -66,7 +100,7 @@ fn validate(flags: &Flags, agent: &[String], io: &mut Io<'_>, binary: &Binary) -
         .as_deref()
         .filter(|text| !text.is_empty());
     let format = format.map(str::parse).transpose().map_err(Failure::Usage)?;
-    let agent = super::agent::parse(agent)?;
+    let agent = agent::parse(&flags.agent.0)?;
     let paths = [agent.paths.as_slice(), &flags.paths].concat();
     let loaded = config::files::read(&paths, format)
         .and_then(|files| config::load(&files, &agent.settings, &Machine::detect()))
@@ -244,9 +278,9 @@ mod tests {
             env: &|_| None,
         };
         match run(
-            &[file.display().to_string()],
+            flags::parse(&[file.display().to_string()]).unwrap(),
             &mut io,
-            &Binary::WITHOUT_DAEMON,
+            &crate::tests::WITHOUT_DAEMON,
         ) {
             Ok(_) => Ok(String::from_utf8(err).unwrap()),
             Err(Failure::Message(text)) => Err(text),
@@ -326,7 +360,11 @@ mod tests {
             input: &mut std::io::empty(),
             env: &|_| None,
         };
-        let result = run(&args, &mut io, &Binary::WITHOUT_DAEMON);
+        let result = run(
+            flags::parse(&args).unwrap(),
+            &mut io,
+            &crate::tests::WITHOUT_DAEMON,
+        );
         let report = std::fs::read_to_string(report).unwrap_or_default();
         assert_eq!(result.is_ok(), report.starts_with('{'), "{report}");
         report

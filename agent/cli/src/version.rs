@@ -1,9 +1,9 @@
 //! `agent version`, and the version numbers that other interfaces report.
 
-use clap::Parser;
+use clap::Args;
 use serde_json::{Value, json};
 
-use super::{Binary, CommandResult, Failure, Io, flags};
+use super::{Binary, CommandResult, Failure, Io};
 use agent_rpc::formats;
 pub use agent_types::version::AGENT_VERSION;
 use agent_types::version::{PRODUCT, UNKNOWN_BUILD_DATE, VERSION};
@@ -12,16 +12,15 @@ use agent_types::version::{PRODUCT, UNKNOWN_BUILD_DATE, VERSION};
 pub const PROTOCOLS: (u8, u8, u8) = (2, 2, 3);
 
 /// Prints the version.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     /// Output format: `pretty` or `json`
     #[arg(long, default_value = "pretty")]
     format: String,
 }
 
 /// Runs the command.
-pub(super) fn run(args: &[String], io: &mut Io<'_>, binary: &Binary) -> CommandResult {
-    let flags: Flags = flags::parse("version", args)?;
+pub(super) fn run(flags: Flags, io: &mut Io<'_>, binary: &Binary) -> CommandResult {
     let (min, default, max) = PROTOCOLS;
     match flags.format.as_str() {
         "pretty" => {

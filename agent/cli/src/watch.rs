@@ -2,12 +2,13 @@
 
 use std::process::Stdio;
 
-use clap::{CommandFactory as _, Parser};
+use clap::Args;
 use serde_json::Value;
 
 use super::api::{ApiFlags, ServerFlags};
 use super::child_process::{self, RunningCommand, StopSignals};
-use super::{CommandResult, Failure, Io, flags, ignored};
+use super::ignored::{self, Rule};
+use super::{CommandResult, Failure, Io, Line, flags};
 use agent_client::{Client, KvChanges, KvPosition};
 use agent_config::watch::{RETRY, RETRY_MAX, Seen, TIME_MAX, Target, Watched, state_warning};
 use agent_env::{Backoff, OsRandom};
@@ -16,8 +17,8 @@ const HANDLER_FAILED: &str = "Error executing handler";
 
 /// Runs a command now and at each change of the watched data. The command gets the data as JSON on standard input, and
 /// the index in CONSUL_INDEX. If it fails, the exit code is 1. Without a command, prints the data once. SIGINT and SIGTERM are passed on to the command.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -39,7 +40,8 @@ struct Flags {
     #[arg(long, default_value = "")]
     name: String,
     /// Type service: only instances whose checks pass
-    #[arg(long)]
+    // In Consul it takes a value, so the `true` of `-passingonly true` is not the command.
+    #[arg(long, num_args = 0..=1)]
     passingonly: Option<bool>,
     /// Type keyprefix: prefix of the keys to watch
     #[arg(long, default_value = "")]
@@ -57,12 +59,26 @@ struct Flags {
     #[arg(long)]
     tag: Vec<String>,
     /// Command to run
+    #[arg(value_name = "[COMMAND...]", trailing_var_arg = true)]
     command: Vec<String>,
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("watch", &join_passingonly(args), io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    let rules = [
+        Rule::without("-key", "-type=key"),
+        Rule::without("-name", "-type=event"),
+        Rule::without("-passingonly -tag", "-type=service"),
+        Rule::without("-changes -prefix", "-type=keyprefix"),
+        Rule::without(
+            "-service",
+            "-type=service -type=checks -type=connect_leaf -type=agent_service",
+        ),
+        Rule::without("-shell -shell=false", "arguments"),
+        Rule::without("-state", "-type=checks"),
+    ];
+    ignored::check(line, &rules, io)?;
+
     let watched = watched(&flags)?;
     if let Some(warning) = state_warning(&flags.state) {
         io.warn(format!("Warning: {warning}"));
@@ -194,23 +210,6 @@ impl Reader {
     }
 }
 
-/// In Consul, `-passingonly` takes a value, so that the `true` of `-passingonly true` is not the command.
-fn join_passingonly(args: &[String]) -> Vec<String> {
-    let mut args = args.to_vec();
-    let has_value = |pair: &[String]| {
-        matches!(pair[0].as_str(), "-passingonly" | "--passingonly")
-            && agent_types::go_bool::parse(&pair[1]).is_some()
-    };
-    if let Some(at) = args.windows(2).position(has_value)
-        && flags::normalise(&args[..at], &Flags::command(), |_| None)
-            .is_ok_and(|before| before.first_argument().is_none())
-    {
-        let value = args.remove(at + 1);
-        args[at] = format!("-passingonly={value}");
-    }
-    args
-}
-
 fn watched(flags: &Flags) -> Result<Watched, Failure> {
     let target = Target {
         kind: &flags.kind,
@@ -257,15 +256,9 @@ fn start(flags: &Flags, value: &Value, index: u64) -> Result<RunningCommand, Fai
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_arguments_of_the_handler_stay_as_they_are() {
-        let args = ["-type=nodes", "handler", "-passingonly", "true"].map(str::to_owned);
-        assert_eq!(join_passingonly(&args), args);
-    }
-
     fn path(args: &[&str]) -> Result<String, String> {
         let args: Vec<_> = args.iter().map(|&a| a.to_owned()).collect();
-        let flags = flags::parse("watch", &args).expect("valid flags");
+        let flags = flags::parse(&args).expect("valid flags");
         match watched(&flags) {
             Ok(watched) => Ok(watched.url(Vec::new())),
             Err(Failure::Message(text)) => Err(text),

@@ -16,7 +16,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use flags::{FlagKind, check_flag, flag};
+pub use flags::{FlagKind, check_flag, flags};
 pub use reference::page;
 use table::KEYS;
 

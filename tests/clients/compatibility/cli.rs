@@ -150,7 +150,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "peering",
         Differs,
-        "lists nothing and refuses changes, because there is no peering",
+        "lists nothing and refuses changes, because there is no peering; the help omits it",
     ),
     ("resource", Differs, "not supported"),
     (
@@ -172,7 +172,7 @@ pub(super) fn missing() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn table(page: &mut String) {
-    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. A flag without an effect gets a warning. A command finishes its work even if its standard output is closed. Child commands run in `/bin/sh`, whatever `SHELL` is. `kv get -keys -recurse` obeys `-separator`, and `kv import` keeps every slash of a key. `consul` may be a symbolic link to `agent`. `HTTP_PROXY` and `HTTPS_PROXY` must be `http://` URLs.\n\n");
+    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. A flag without an effect gets a warning. `-h` prints the help, except where it is the value of a flag or of `kv put`, or an argument of a child command. A command finishes its work even if its standard output is closed. Child commands run in `/bin/sh`, whatever `SHELL` is. `kv get -keys -recurse` obeys `-separator`, and `kv import` keeps every slash of a key. `consul` may be a symbolic link to `agent`. `HTTP_PROXY` and `HTTPS_PROXY` must be `http://` URLs.\n\n");
     page.push_str("| verb | status | note |\n| --- | --- | --- |\n");
     for (verb, status, note) in ROWS {
         let _ = writeln!(page, "| `{verb}` | {} | {note} |", label(*status));
@@ -181,7 +181,8 @@ pub(super) fn table(page: &mut String) {
 
 #[test]
 fn every_command_has_a_row() {
-    let existing: BTreeSet<_> = agent::cli::verbs().collect();
+    let verbs = agent::cli::verbs();
+    let existing: BTreeSet<_> = verbs.iter().map(String::as_str).collect();
     let rows: BTreeSet<_> = ROWS
         .iter()
         .filter(|(_, status, _)| *status != Missing)

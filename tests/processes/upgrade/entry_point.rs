@@ -7,11 +7,11 @@ use std::process::{Command, Output};
 use tempfile::TempDir;
 use tests::{binary, source_path};
 
-/// Commands of the image. They print their arguments; `consul -help` is that of the real agent.
+/// Commands of the image. They print their arguments; `consul help` is that of the real agent.
 const COMMANDS: [(&str, &str); 5] = [
     (
         "consul",
-        r#"[ "$*" != -help ] || exec "$AGENT" -help; echo "consul $*${CONSUL_LOCAL_CONFIG:+ (variable is set)}""#,
+        r#"[ "$1" != help ] || exec "$AGENT" "$@"; echo "consul $*${CONSUL_LOCAL_CONFIG:+ (variable is set)}""#,
     ),
     ("setpriv", r#"echo "setpriv $*""#),
     ("chown", r#"echo "chown $*""#),

@@ -164,6 +164,12 @@ fn no_released_name_is_gone() {
     // The help of a sub-command leaves out the flags that only others of its group use. It must still know them.
     let mut unlisted: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for line in released.filter(|line| !exists(line)) {
+        // The help omits commands that are not supported.
+        if let Some(command) = line.strip_prefix("command agent ") {
+            let words = ["help"].into_iter().chain(command.split(' '));
+            tests::run("agent", &words.collect::<Vec<_>>()).success();
+            continue;
+        }
         match line
             .strip_prefix("flag agent ")
             .and_then(|rest| rest.rsplit_once(' '))
@@ -183,8 +189,9 @@ fn no_released_name_is_gone() {
         let words = command
             .split(' ')
             .chain(flags.iter().map(String::as_str))
-            .chain(["-help"]);
-        tests::run("agent", &words.collect::<Vec<_>>()).success();
+            .chain(["-last"]);
+        let said = tests::run("agent", &words.collect::<Vec<_>>()).failure();
+        assert!(said.contains("not defined: -last\n"), "{command}: {said}");
     }
     assert!(gone.is_empty(), "released names must stay: {gone:#?}");
 }

@@ -1,51 +1,50 @@
 //! `agent acl auth-method`.
 
-use clap::{Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
-use super::super::verb::{self, Verb};
-use super::super::{CommandResult, Failure, Io, escape, flags};
+use super::super::help::Example as _;
+use super::super::verb::{self, Uses as _};
+use super::super::{CommandResult, Failure, Io, Line, escape, flags};
 use super::resource::Resource;
 use super::{Call, FormatFlags, Lines, content, indented, text};
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+pub(crate) enum Command {
     /// Creates an auth method
-    Create,
+    #[command(example = "acl auth-method create -name=ci -type=jwt -config=@jwt.json")]
+    #[command(
+        uses = "name type display-name description max-token-ttl token-locality \
+        token-name-format config kubernetes-host kubernetes-ca-cert \
+        kubernetes-service-account-jwt format meta"
+    )]
+    Create(Flags),
     /// Deletes an auth method, its binding rules and its tokens
-    Delete,
+    #[command(example = "acl auth-method delete -name=ci")]
+    #[command(uses = "name")]
+    Delete(Flags),
     /// Lists all auth methods
-    List,
+    #[command(example = "acl auth-method list -format=json")]
+    #[command(uses = "format meta")]
+    List(Flags),
     /// Prints an auth method
-    Read,
+    #[command(example = "acl auth-method read -name=ci")]
+    #[command(uses = "name format meta")]
+    Read(Flags),
     /// Updates an auth method
-    Update,
+    #[command(example = "acl auth-method update -name=ci -max-token-ttl=1h")]
+    #[command(
+        uses = "name type display-name description max-token-ttl token-locality \
+        token-name-format config kubernetes-host kubernetes-ca-cert \
+        kubernetes-service-account-jwt no-merge format meta"
+    )]
+    Update(Flags),
 }
 
-impl Verb for Command {
-    fn uses(self) -> &'static str {
-        match self {
-            Self::Create => {
-                "name type display-name description max-token-ttl token-locality \
-                 token-name-format config kubernetes-host kubernetes-ca-cert \
-                 kubernetes-service-account-jwt format meta"
-            }
-            Self::Delete => "name",
-            Self::List => "format meta",
-            Self::Read => "name format meta",
-            Self::Update => {
-                "name type display-name description max-token-ttl token-locality \
-                 token-name-format config kubernetes-host kubernetes-ca-cert \
-                 kubernetes-service-account-jwt no-merge format meta"
-            }
-        }
-    }
-}
-
-/// Manages auth methods, which issue tokens to identities of Kubernetes or a JWT issuer.
-#[derive(Parser)]
-struct Flags {
+/// The flags of all sub-commands.
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -138,21 +137,27 @@ impl Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     const METHOD: Resource = Resource {
         name: "auth method",
         path: "/v1/acl/auth-method",
         pretty,
     };
-    let (command, flags) = verb::parse::<Command, Flags>("acl auth-method", args, io)?;
+    verb::check(line, "", io)?;
+
+    let (Command::Create(flags)
+    | Command::Delete(flags)
+    | Command::List(flags)
+    | Command::Read(flags)
+    | Command::Update(flags)) = &command;
     flags.format.check()?;
     let call = Call::new(&flags.api, &flags.server, io)?;
     let (name, format) = (&flags.name, &flags.format);
-    if name.is_empty() && !matches!(command, Command::List) {
+    if name.is_empty() && !matches!(&command, Command::List(_)) {
         return Err(Failure::Usage("Missing required '-name' flag".into()));
     }
     match command {
-        Command::Create => {
+        Command::Create(_) => {
             if flags.kind.is_empty() {
                 return Err(Failure::Usage("Missing required '-type' flag".into()));
             }
@@ -160,13 +165,13 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             flags.add_to(&mut row, io)?;
             METHOD.create(row, &call, format, io).await
         }
-        Command::Delete => METHOD.delete(name, &call, io).await,
-        Command::List => {
+        Command::Delete(_) => METHOD.delete(name, &call, io).await,
+        Command::List(_) => {
             let path = "/v1/acl/auth-methods";
             METHOD.list(path, listed, &call, format, io).await
         }
-        Command::Read => METHOD.read(name, &call, format, io).await,
-        Command::Update => {
+        Command::Read(_) => METHOD.read(name, &call, format, io).await,
+        Command::Update(_) => {
             let mut row = match flags::on(flags.no_merge) {
                 true => Map::new(),
                 false => METHOD.current(name, &call).await?,

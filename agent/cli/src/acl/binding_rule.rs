@@ -1,46 +1,43 @@
 //! `agent acl binding-rule`.
 
-use clap::{Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
-use super::super::verb::{self, Verb};
-use super::super::{CommandResult, Failure, Io, flags};
+use super::super::help::Example as _;
+use super::super::verb::{self, Uses as _};
+use super::super::{CommandResult, Failure, Io, Line, flags};
 use super::id::Kind;
 use super::resource::Resource;
 use super::{Call, FormatFlags, Lines, text, variable};
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+pub(crate) enum Command {
     /// Creates a binding rule
-    Create,
+    #[command(example = "acl binding-rule create -method=ci -bind-type=role -bind-name=deploy")]
+    #[command(uses = "method description selector bind-type bind-name bind-vars format meta")]
+    Create(Flags),
     /// Deletes a binding rule
-    Delete,
+    #[command(example = "acl binding-rule delete -id=0ec1bd2f")]
+    #[command(uses = "id")]
+    Delete(Flags),
     /// Lists binding rules
-    List,
+    #[command(example = "acl binding-rule list -method=ci")]
+    #[command(uses = "method format meta")]
+    List(Flags),
     /// Prints a binding rule
-    Read,
+    #[command(example = "acl binding-rule read -id=0ec1bd2f")]
+    #[command(uses = "id format meta")]
+    Read(Flags),
     /// Updates a binding rule
-    Update,
+    #[command(example = "acl binding-rule update -id=0ec1bd2f -selector='value.team == web'")]
+    #[command(uses = "id description selector bind-type bind-name bind-vars no-merge format meta")]
+    Update(Flags),
 }
 
-impl Verb for Command {
-    fn uses(self) -> &'static str {
-        match self {
-            Self::Create => "method description selector bind-type bind-name bind-vars format meta",
-            Self::Delete => "id",
-            Self::List => "method format meta",
-            Self::Read => "id format meta",
-            Self::Update => {
-                "id description selector bind-type bind-name bind-vars no-merge format meta"
-            }
-        }
-    }
-}
-
-/// Manages binding rules, which grant privileges to the tokens of auth methods.
-#[derive(Parser)]
-struct Flags {
+/// The flags of all sub-commands.
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -103,23 +100,29 @@ impl Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     const RULE: Resource = Resource {
         name: "binding rule",
         path: "/v1/acl/binding-rule",
         pretty,
     };
-    let (command, flags) = verb::parse::<Command, Flags>("acl binding-rule", args, io)?;
+    verb::check(line, "", io)?;
+
+    let (Command::Create(flags)
+    | Command::Delete(flags)
+    | Command::List(flags)
+    | Command::Read(flags)
+    | Command::Update(flags)) = &command;
     flags.format.check()?;
     let mut call = Call::new(&flags.api, &flags.server, io)?;
     let format = &flags.format;
-    let id = match (command, flags.id.as_str()) {
-        (Command::Create | Command::List, _) => String::new(),
+    let id = match (&command, flags.id.as_str()) {
+        (Command::Create(_) | Command::List(_), _) => String::new(),
         (_, "") => return Err(Failure::Usage("Must specify the -id parameter".into())),
         (_, id) => call.whole_id(Kind::BindingRule, id).await?,
     };
     match command {
-        Command::Create => {
+        Command::Create(_) => {
             if flags.method.is_empty() {
                 return Err(Failure::Usage("Missing required '-method' flag".into()));
             }
@@ -128,16 +131,16 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             flags.add_to(&mut row)?;
             RULE.create(row, &call, format, io).await
         }
-        Command::Delete => RULE.delete(&id, &call, io).await,
-        Command::List => {
+        Command::Delete(_) => RULE.delete(&id, &call, io).await,
+        Command::List(_) => {
             if !flags.method.is_empty() {
                 call.params.push(("authmethod", Some(&flags.method)));
             }
             let path = "/v1/acl/binding-rules";
             RULE.list(path, pretty, &call, format, io).await
         }
-        Command::Read => RULE.read(&id, &call, format, io).await,
-        Command::Update => {
+        Command::Read(_) => RULE.read(&id, &call, format, io).await,
+        Command::Update(_) => {
             let mut row = match flags::on(flags.no_merge) {
                 true => Map::new(),
                 false => RULE.current(&id, &call).await?,

@@ -1,17 +1,18 @@
 //! `agent login` and `agent logout`: ACL tokens from auth methods.
 
-use clap::Parser;
+use clap::Args;
 use hyper::Method;
 use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
-use super::super::{CommandResult, Failure, Io, ignored};
+use super::super::ignored::{self, Rule};
+use super::super::{CommandResult, Failure, Io, Line};
 use super::{Call, oidc_login, text};
 
 /// Exchanges a bearer token for an ACL token, using an auth method. With -type=oidc, the login
 /// takes place in a browser instead.
-#[derive(Parser)]
-struct LoginFlags {
+#[derive(Args)]
+pub(crate) struct LoginFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -37,8 +38,13 @@ struct LoginFlags {
 }
 
 /// Runs the command.
-pub(crate) async fn login(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: LoginFlags = ignored::parse("login", args, io)?;
+pub(crate) async fn login(flags: LoginFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    let rules = [
+        Rule::STALE_WRITE,
+        Rule::without("-oidc-callback-listen-addr", "-type=oidc"),
+    ];
+    ignored::check(line, &rules, io)?;
+
     let is_oidc = flags.kind == "oidc";
     for (value, flag) in [
         (&flags.method, "-method"),
@@ -124,8 +130,8 @@ fn write(file: &str, secret: &str) -> std::io::Result<()> {
 }
 
 /// Deletes the ACL token of this request, which `agent login` created.
-#[derive(Parser)]
-struct LogoutFlags {
+#[derive(Args)]
+pub(crate) struct LogoutFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -133,8 +139,8 @@ struct LogoutFlags {
 }
 
 /// Runs the command.
-pub(crate) async fn logout(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: LogoutFlags = ignored::parse("logout", args, io)?;
+pub(crate) async fn logout(flags: LogoutFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let call = Call::new(&flags.api, &flags.server, io)?;
     let failed = "Error destroying token";
     call.send(Method::POST, "/v1/acl/logout", None, failed)

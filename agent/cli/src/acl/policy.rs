@@ -1,51 +1,43 @@
 //! `agent acl policy`.
 
-use clap::{Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
-use super::super::verb::{self, Verb};
-use super::super::{CommandResult, Failure, Io, escape, flags};
+use super::super::help::Example as _;
+use super::super::verb::{self, Uses as _};
+use super::super::{CommandResult, Failure, Io, Line, escape, flags};
 use super::id::Kind;
 use super::resource::Resource;
 use super::{Call, FormatFlags, Lines, content, datacenters, text};
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+pub(crate) enum Command {
     /// Creates a policy
-    Create,
+    #[command(example = "acl policy create -name=app -rules=@app.hcl")]
+    #[command(uses = "name description rules valid-datacenter format meta")]
+    Create(Flags),
     /// Deletes a policy
-    Delete,
+    #[command(example = "acl policy delete -name=app")]
+    #[command(uses = "id name")]
+    Delete(Flags),
     /// Lists all policies
-    List,
+    #[command(example = "acl policy list -format=json")]
+    #[command(uses = "format meta")]
+    List(Flags),
     /// Prints a policy
-    Read,
+    #[command(example = "acl policy read -name=app")]
+    #[command(uses = "id name format meta")]
+    Read(Flags),
     /// Updates a policy
-    Update,
+    #[command(example = "acl policy update -name=app -rules=@app.hcl")]
+    #[command(uses = "id name description rules valid-datacenter no-merge format meta")]
+    Update(Flags),
 }
 
-impl Verb for Command {
-    fn uses(self) -> &'static str {
-        match self {
-            Self::Create => "name description rules valid-datacenter format meta",
-            Self::Delete => "id name",
-            Self::List => "format meta",
-            Self::Read => "id name format meta",
-            Self::Update => "id name description rules valid-datacenter no-merge format meta",
-        }
-    }
-
-    fn refuses(self) -> &'static str {
-        match self {
-            Self::Delete => "rules valid-datacenter",
-            _ => "",
-        }
-    }
-}
-
-/// Manages policies.
-#[derive(Parser)]
-struct Flags {
+/// The flags of all sub-commands.
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -95,17 +87,27 @@ impl Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     const POLICY: Resource = Resource {
         name: "policy",
         path: "/v1/acl/policy",
         pretty,
     };
-    let (command, flags) = verb::parse::<Command, Flags>("acl policy", args, io)?;
+    let refused = match command {
+        Command::Delete(_) => "rules valid-datacenter",
+        _ => "",
+    };
+    verb::check(line, refused, io)?;
+
+    let (Command::Create(flags)
+    | Command::Delete(flags)
+    | Command::List(flags)
+    | Command::Read(flags)
+    | Command::Update(flags)) = &command;
     flags.format.check()?;
     let (call, format) = (Call::new(&flags.api, &flags.server, io)?, &flags.format);
     match command {
-        Command::Create => {
+        Command::Create(_) => {
             if flags.name.is_empty() {
                 return Err(Failure::Usage("Missing required '-name' flag".into()));
             }
@@ -113,16 +115,16 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             flags.add_to(&mut row, io)?;
             POLICY.create(row, &call, format, io).await
         }
-        Command::Delete => POLICY.delete(&flags.id(&call).await?, &call, io).await,
-        Command::List => {
+        Command::Delete(_) => POLICY.delete(&flags.id(&call).await?, &call, io).await,
+        Command::List(_) => {
             let path = "/v1/acl/policies";
             POLICY.list(path, listed, &call, format, io).await
         }
-        Command::Read => {
+        Command::Read(_) => {
             let id = flags.id(&call).await?;
             POLICY.read(&id, &call, format, io).await
         }
-        Command::Update => {
+        Command::Update(_) => {
             let id = flags.id(&call).await?;
             let mut row = match flags::on(flags.no_merge) {
                 true => Map::new(),

@@ -1,60 +1,49 @@
 //! `agent acl role`.
 
-use clap::{Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
-use super::super::verb::{self, Verb};
-use super::super::{CommandResult, Failure, Io, flags};
+use super::super::help::Example as _;
+use super::super::verb::{self, Uses as _};
+use super::super::{CommandResult, Failure, Io, Line, flags};
 use super::id::Kind;
 use super::resource::Resource;
 use super::{Call, FormatFlags, GrantFlags, Lines, text};
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+pub(crate) enum Command {
     /// Creates a role
-    Create,
+    #[command(example = "acl role create -name=deploy -policy-name=app")]
+    #[command(
+        uses = "name description policy-id policy-name service-identity node-identity \
+        templated-policy templated-policy-file var format meta"
+    )]
+    Create(Flags),
     /// Deletes a role
-    Delete,
+    #[command(example = "acl role delete -name=deploy")]
+    #[command(uses = "id name")]
+    Delete(Flags),
     /// Lists all roles
-    List,
+    #[command(example = "acl role list -format=json")]
+    #[command(uses = "format meta")]
+    List(Flags),
     /// Prints a role
-    Read,
+    #[command(example = "acl role read -name=deploy")]
+    #[command(uses = "id name format meta")]
+    Read(Flags),
     /// Updates a role
-    Update,
+    #[command(example = "acl role update -name=deploy -service-identity=web")]
+    #[command(
+        uses = "id name description policy-id policy-name service-identity node-identity \
+        templated-policy templated-policy-file var no-merge format meta"
+    )]
+    Update(Flags),
 }
 
-impl Verb for Command {
-    fn uses(self) -> &'static str {
-        match self {
-            Self::Create => {
-                "name description policy-id policy-name service-identity node-identity \
-                 templated-policy templated-policy-file var format meta"
-            }
-            Self::Delete => "id name",
-            Self::List => "format meta",
-            Self::Read => "id name format meta",
-            Self::Update => {
-                "id name description policy-id policy-name service-identity node-identity \
-                 templated-policy templated-policy-file var no-merge format meta"
-            }
-        }
-    }
-
-    fn refuses(self) -> &'static str {
-        match self {
-            Self::Delete => {
-                "policy-id policy-name service-identity node-identity templated-policy \
-                 templated-policy-file var"
-            }
-            _ => "",
-        }
-    }
-}
-
-/// Manages roles, which are named sets of policies and identities.
-#[derive(Parser)]
-struct Flags {
+/// The flags of all sub-commands.
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -99,17 +88,30 @@ impl Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     const ROLE: Resource = Resource {
         name: "role",
         path: "/v1/acl/role",
         pretty,
     };
-    let (command, flags) = verb::parse::<Command, Flags>("acl role", args, io)?;
+    let refused = match command {
+        Command::Delete(_) => {
+            "policy-id policy-name service-identity node-identity templated-policy \
+             templated-policy-file var"
+        }
+        _ => "",
+    };
+    verb::check(line, refused, io)?;
+
+    let (Command::Create(flags)
+    | Command::Delete(flags)
+    | Command::List(flags)
+    | Command::Read(flags)
+    | Command::Update(flags)) = &command;
     flags.format.check()?;
     let (call, format) = (Call::new(&flags.api, &flags.server, io)?, &flags.format);
     match command {
-        Command::Create => {
+        Command::Create(_) => {
             if flags.name.is_empty() {
                 return Err(Failure::Usage("Missing required '-name' flag".into()));
             }
@@ -117,13 +119,13 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             flags.add_to(&mut row, &call, io).await?;
             ROLE.create(row, &call, format, io).await
         }
-        Command::Delete => ROLE.delete(&flags.id(&call).await?, &call, io).await,
-        Command::List => ROLE.list("/v1/acl/roles", pretty, &call, format, io).await,
-        Command::Read => {
+        Command::Delete(_) => ROLE.delete(&flags.id(&call).await?, &call, io).await,
+        Command::List(_) => ROLE.list("/v1/acl/roles", pretty, &call, format, io).await,
+        Command::Read(_) => {
             let id = flags.id(&call).await?;
             ROLE.read(&id, &call, format, io).await
         }
-        Command::Update => {
+        Command::Update(_) => {
             let id = flags.id(&call).await?;
             let mut row = ROLE.current(&id, &call).await?;
             if flags::on(flags.no_merge) {

@@ -1,39 +1,36 @@
 //! `agent acl templated-policy`.
 
-use clap::{Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use hyper::Method;
 use serde_json::{Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
 use super::super::document_file::DocumentFile;
-use super::super::verb::{self, Verb};
-use super::super::{CommandResult, Failure, Io};
+use super::super::help::Example as _;
+use super::super::verb::{self, Uses as _};
+use super::super::{CommandResult, Failure, Io, Line};
 use super::{Call, FormatFlags, GrantFlags, Lines, text};
 use agent_client::escape_path;
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+pub(crate) enum Command {
     /// Lists all templated policies
-    List,
+    #[command(example = "acl templated-policy list -format=json")]
+    #[command(uses = "format meta")]
+    List(Flags),
     /// Renders a templated policy and prints the resulting policy
-    Preview,
+    #[command(example = "acl templated-policy preview -name=builtin/service -var=name:web")]
+    #[command(uses = "name var file format meta")]
+    Preview(Flags),
     /// Prints a templated policy
-    Read,
+    #[command(example = "acl templated-policy read -name=builtin/service")]
+    #[command(uses = "name format meta")]
+    Read(Flags),
 }
 
-impl Verb for Command {
-    fn uses(self) -> &'static str {
-        match self {
-            Self::List => "",
-            Self::Preview => "name var file",
-            Self::Read => "name",
-        }
-    }
-}
-
-/// Manages templated policies, which generate rules from variables.
-#[derive(Parser)]
-struct Flags {
+/// The flags of all sub-commands.
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -52,8 +49,10 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, flags) = verb::parse::<Command, Flags>("acl templated-policy", args, io)?;
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    verb::check(line, "", io)?;
+
+    let (Command::List(flags) | Command::Preview(flags) | Command::Read(flags)) = &command;
     flags.format.check()?;
     if flags.format.meta == Some(true) {
         io.warn(
@@ -62,7 +61,7 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
     }
     let call = Call::new(&flags.api, &flags.server, io)?;
     match command {
-        Command::List => {
+        Command::List(_) => {
             let failed = "Failed to retrieve the templated policies list";
             let found = call.get("/v1/acl/templated-policies", failed).await?;
             if flags.format.format == "json" {
@@ -78,8 +77,8 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
             }
             Ok(0)
         }
-        Command::Preview => preview(&flags, &call, io).await,
-        Command::Read => {
+        Command::Preview(_) => preview(flags, &call, io).await,
+        Command::Read(_) => {
             if flags.name.is_empty() {
                 return Err(Failure::Usage("Must specify the -name parameter".into()));
             }

@@ -1,73 +1,61 @@
 //! `agent acl token` and `agent acl bootstrap`.
 
-use clap::{Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
-use super::super::verb::{self, Verb};
-use super::super::{CommandResult, Failure, Io, flags, ignored};
+use super::super::help::Example as _;
+use super::super::ignored::{self, Rule};
+use super::super::verb::{self, Uses as _};
+use super::super::{CommandResult, Failure, Io, Line, flags};
 use super::id::Kind;
 use super::{Call, FormatFlags, GrantFlags, Lines, append, content, datacenters, text};
 use agent_client::escape_path;
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+pub(crate) enum Command {
     /// Clones a token: the new one has the same policies, roles and identities
-    Clone,
+    #[command(example = "acl token clone -accessor-id=986193b5 -description='for staging'")]
+    #[command(uses = "accessor-id id name description local format meta")]
+    Clone(Flags),
     /// Creates a token
-    Create,
+    #[command(example = "acl token create -policy-name=app -expires-ttl=24h")]
+    #[command(example = "acl token create -service-identity=web")]
+    #[command(
+        uses = "accessor-id secret name description local expires-ttl policy-id policy-name \
+        service-identity node-identity templated-policy templated-policy-file var \
+        role-id role-name append-policy-id append-policy-name append-role-id \
+        append-role-name append-service-identity append-node-identity format meta"
+    )]
+    Create(Flags),
     /// Deletes a token
-    Delete,
+    #[command(example = "acl token delete -accessor-id=986193b5")]
+    #[command(uses = "accessor-id id")]
+    Delete(Flags),
     /// Lists all tokens
-    List,
+    #[command(example = "acl token list -format=json")]
+    #[command(uses = "format meta")]
+    List(Flags),
     /// Prints a token
-    Read,
+    #[command(example = "acl token read -self")]
+    #[command(example = "acl token read -accessor-id=986193b5 -expanded")]
+    #[command(uses = "accessor-id id self expanded format meta")]
+    Read(Flags),
     /// Updates a token
-    Update,
+    #[command(example = "acl token update -accessor-id=986193b5 -append-policy-name=app")]
+    #[command(
+        uses = "accessor-id id secret name description local policy-id policy-name \
+        service-identity node-identity templated-policy templated-policy-file var \
+        role-id role-name append-policy-id append-policy-name append-role-id \
+        append-role-name append-service-identity append-node-identity merge-policies \
+        merge-roles merge-service-identities merge-node-identities format meta"
+    )]
+    Update(Flags),
 }
 
-impl Verb for Command {
-    fn uses(self) -> &'static str {
-        match self {
-            Self::Clone => "accessor-id id name description local format meta",
-            Self::Create => {
-                "accessor-id secret name description local expires-ttl policy-id policy-name \
-                 service-identity node-identity templated-policy templated-policy-file var \
-                 role-id role-name append-policy-id append-policy-name append-role-id \
-                 append-role-name append-service-identity append-node-identity format meta"
-            }
-            Self::Delete => "accessor-id id",
-            Self::List => "format meta",
-            Self::Read => "accessor-id id self expanded format meta",
-            Self::Update => {
-                "accessor-id id secret name description local policy-id policy-name \
-                 service-identity node-identity templated-policy templated-policy-file var \
-                 role-id role-name append-policy-id append-policy-name append-role-id \
-                 append-role-name append-service-identity append-node-identity merge-policies \
-                 merge-roles merge-service-identities merge-node-identities format meta"
-            }
-        }
-    }
-
-    fn refuses(self) -> &'static str {
-        match self {
-            Self::Clone => {
-                "secret expires-ttl policy-id policy-name service-identity node-identity \
-                 templated-policy templated-policy-file var role-id role-name"
-            }
-            Self::Delete => {
-                "self expires-ttl policy-id policy-name service-identity node-identity \
-                 templated-policy templated-policy-file var role-id role-name"
-            }
-            Self::Update => "self expires-ttl",
-            _ => "",
-        }
-    }
-}
-
-/// Manages ACL tokens.
-#[derive(Parser)]
-struct Flags {
+/// The flags of all sub-commands.
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -214,12 +202,31 @@ fn path(accessor: &str) -> String {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, flags) = verb::parse::<Command, Flags>("acl token", args, io)?;
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    let refused = match command {
+        Command::Clone(_) => {
+            "secret expires-ttl policy-id policy-name service-identity node-identity \
+             templated-policy templated-policy-file var role-id role-name"
+        }
+        Command::Delete(_) => {
+            "self expires-ttl policy-id policy-name service-identity node-identity \
+             templated-policy templated-policy-file var role-id role-name"
+        }
+        Command::Update(_) => "self expires-ttl",
+        _ => "",
+    };
+    verb::check(line, refused, io)?;
+
+    let (Command::Clone(flags)
+    | Command::Create(flags)
+    | Command::Delete(flags)
+    | Command::List(flags)
+    | Command::Read(flags)
+    | Command::Update(flags)) = &command;
     flags.format.check()?;
     let call = Call::new(&flags.api, &flags.server, io)?;
     match command {
-        Command::Clone => {
+        Command::Clone(_) => {
             let path = format!("{}/clone", path(&flags.accessor(&call).await?));
             let mut body = Map::new();
             flags.describe(&mut body);
@@ -229,22 +236,22 @@ pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
                 .await?;
             flags.format.print(&row, io, pretty)
         }
-        Command::Create => create(&flags, &call, io).await,
-        Command::Delete => {
+        Command::Create(_) => create(flags, &call, io).await,
+        Command::Delete(_) => {
             let accessor = flags.accessor(&call).await?;
             let failed = format!("Error deleting token {accessor:?}");
             call.delete(&path(&accessor), &failed).await?;
             writeln!(io.out, "Token {accessor:?} deleted successfully")?;
             Ok(0)
         }
-        Command::List => {
+        Command::List(_) => {
             let rows = call
                 .get("/v1/acl/tokens", "Failed to retrieve the token list")
                 .await?;
             flags.format.print(&rows, io, pretty)
         }
-        Command::Read => read(&flags, &call, io).await,
-        Command::Update => update(&flags, &call, io).await,
+        Command::Read(_) => read(flags, &call, io).await,
+        Command::Update(_) => update(flags, &call, io).await,
     }
 }
 
@@ -377,8 +384,8 @@ pub(super) fn pretty(row: &Value, with_meta: bool) -> String {
 }
 
 /// Bootstraps the ACL system and prints the initial management token.
-#[derive(Parser)]
-struct BootstrapFlags {
+#[derive(Args)]
+pub(crate) struct BootstrapFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -386,11 +393,16 @@ struct BootstrapFlags {
     #[command(flatten)]
     format: FormatFlags,
     /// File with the secret ID for the token, or `-` for standard input [default: a random secret ID]
+    #[arg(value_name = "[FILE]")]
     file: Option<String>,
 }
 
-pub(super) async fn bootstrap(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: BootstrapFlags = ignored::parse("acl bootstrap", args, io)?;
+pub(super) async fn bootstrap(
+    flags: BootstrapFlags,
+    line: &Line<'_>,
+    io: &mut Io<'_>,
+) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
     flags.format.check()?;
     let secret = match flags.file.as_deref() {
         None => String::new(),

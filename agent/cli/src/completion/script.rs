@@ -1,28 +1,25 @@
 //! `agent completion`: prints the script that makes a shell ask this program.
 
-use clap::{Parser, ValueEnum};
+use clap::Subcommand;
 
-use crate::{CommandResult, Io, command, flags};
+use crate::help::Example as _;
+use crate::{CommandResult, Io};
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Shell {
-    /// Prints the script for bash
+#[derive(Subcommand)]
+pub(crate) enum Shell {
+    /// Prints the completion script for bash
+    #[command(example = "completion bash > /etc/bash_completion.d/agent")]
     Bash,
-    /// Prints the script for fish
+    /// Prints the completion script for fish
+    #[command(example = "completion fish > ~/.config/fish/completions/agent.fish")]
     Fish,
-    /// Prints the script for zsh
+    /// Prints the completion script for zsh
+    #[command(example = "completion zsh > /usr/local/share/zsh/site-functions/_agent")]
     Zsh,
 }
 
-/// Prints the completion script for a shell; save it in the shell's completions directory.
-#[derive(Parser)]
-struct Flags {}
-
 /// Runs the command.
-pub(crate) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (shell, args) = command::parse::<Shell>("completion", args)?;
-    let path = format!("completion {}", command::name(&shell));
-    let Flags {} = flags::parse(&path, args)?;
+pub(crate) fn run(shell: Shell, io: &mut Io<'_>) -> CommandResult {
     // The packages of a release install the same files.
     let script = match shell {
         Shell::Bash => include_str!("../../../../deploy/completion/bash"),

@@ -1,47 +1,51 @@
 //! `agent connect ca`: the certificate authority (CA) of the service mesh.
 
-use clap::{Parser, ValueEnum};
+use clap::{Args, Subcommand};
 use serde::Serialize as _;
 use serde_json::Value;
 use serde_json::ser::PrettyFormatter;
 
 use crate::api::{ApiFlags, ServerFlags};
-use crate::{CommandResult, Failure, Io, command, flags, ignored};
+use crate::help::Example as _;
+use crate::ignored::{self, Rule};
+use crate::{CommandResult, Failure, Io, Line, flags};
 use agent_client::{Response, query};
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Command {
+#[derive(Subcommand)]
+#[command(defer = true)]
+pub(crate) enum Command {
     /// Prints the CA configuration
-    GetConfig,
+    #[command(example = "connect ca get-config > ca.json")]
+    GetConfig(GetFlags),
     /// Replaces the root certificate and its private key
-    Rotate,
+    #[command(example = "connect ca rotate")]
+    Rotate(RotateFlags),
     /// Changes the CA configuration
-    SetConfig,
+    #[command(example = "connect ca set-config -config-file=ca.json")]
+    SetConfig(SetFlags),
 }
 
 const PATH: &str = "/v1/connect/ca/configuration";
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let (command, args) = command::parse("connect ca", args)?;
+pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     match command {
-        Command::GetConfig => get_config(args, io).await,
-        Command::Rotate => rotate(args, io).await,
-        Command::SetConfig => set_config(args, io).await,
+        Command::GetConfig(flags) => get_config(flags, io).await,
+        Command::Rotate(flags) => rotate(flags, io).await,
+        Command::SetConfig(flags) => set_config(flags, line, io).await,
     }
 }
 
 /// Prints the CA configuration as JSON.
-#[derive(Parser)]
-struct GetFlags {
+#[derive(Args)]
+pub(crate) struct GetFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
     server: ServerFlags,
 }
 
-async fn get_config(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: GetFlags = flags::parse("connect ca get-config", args)?;
+async fn get_config(flags: GetFlags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let path = format!("{PATH}{}", query(flags.server.params()));
     let prefix = "Error querying CA configuration";
@@ -62,8 +66,8 @@ async fn get_config(args: &[String], io: &mut Io<'_>) -> CommandResult {
 
 /// Changes the CA configuration. A new private key rotates the root certificate; the old root stays trusted until the
 /// certificates that it signed have expired.
-#[derive(Parser)]
-struct SetFlags {
+#[derive(Args)]
+pub(crate) struct SetFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -77,8 +81,8 @@ struct SetFlags {
     force_without_cross_signing: Option<bool>,
 }
 
-async fn set_config(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: SetFlags = ignored::parse("connect ca set-config", args, io)?;
+async fn set_config(flags: SetFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
     if flags.config_file.is_empty() {
         let text = "The -config-file flag is required";
         return Err(Failure::Message(text.into()));
@@ -113,8 +117,8 @@ async fn set_config(args: &[String], io: &mut Io<'_>) -> CommandResult {
 /// Gives the CA a new private key, and so a new self-signed root certificate. The old root cross-signs it, and stays
 /// trusted until the certificates that it signed have expired. Other settings are kept. The key is stored as
 /// PrivateKey: a later set-config without one rotates the root again.
-#[derive(Parser)]
-struct RotateFlags {
+#[derive(Args)]
+pub(crate) struct RotateFlags {
     #[command(flatten)]
     api: ApiFlags,
     /// Also replace a root certificate that was supplied as RootCert, or that cannot cross-sign the new one
@@ -122,8 +126,7 @@ struct RotateFlags {
     force: Option<bool>,
 }
 
-async fn rotate(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: RotateFlags = flags::parse("connect ca rotate", args)?;
+async fn rotate(flags: RotateFlags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let current = client.get_json::<Value>(PATH).await;
     let current = current.map_err(Failure::because("Error querying CA configuration"))?;

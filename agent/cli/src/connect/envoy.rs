@@ -17,18 +17,18 @@ use super::host_port;
 use super::proxy_config::ProxyConfig;
 use super::registration::{self, Registration};
 use crate::flags::on;
-use crate::{CommandResult, Failure, Io};
+use crate::{CommandResult, Failure, Io, Line};
 use agent_client::Client;
 use agent_client::tls::files;
 use bootstrap::{Certificates, Prometheus, PrometheusTls, Settings};
-use flags::Flags;
+pub(super) use flags::Flags;
 
 /// Characters in a line of PEM. Source: RFC 7468.
 const PEM_LINE_LENGTH: usize = 64;
 
 /// Runs the command. Unless it fails or only prints the bootstrap, this process becomes Envoy.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let mut flags = Flags::read(args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    let mut flags = flags.checked(line, io)?;
     let token = flags.api.load_token(io)?.unwrap_or_default();
     let client = flags.api.client(io)?;
     let starts_envoy = !on(flags.bootstrap);

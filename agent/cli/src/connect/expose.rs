@@ -1,17 +1,17 @@
 //! `agent connect expose`: adds a service to an ingress gateway, and allows the gateway to reach it.
 
-use clap::Parser;
+use clap::Args;
 use serde_json::{Value, json};
 
 use crate::api::{ApiFlags, ServerFlags};
 use crate::config::{find, write_if_unchanged};
-use crate::{CommandResult, Failure, Io, flags};
+use crate::{CommandResult, Failure, Io};
 use agent_client::{Client, Response, escape_path, query};
 
 /// Exposes a service of the mesh on a port of an ingress gateway: updates the gateway's config entry, and creates an
 /// intention that allows the gateway to connect.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -34,8 +34,7 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("connect expose", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let service = name(&flags.service, "-service")?;
     let gateway = name(&flags.ingress_gateway, "-ingress-gateway")?;
     if flags.port == 0 {

@@ -2,24 +2,25 @@
 
 use std::fmt::Write as _;
 
-use clap::Parser;
+use clap::Args;
 use jiff::Timestamp;
 
 use crate::api::ApiFlags;
+use crate::help::CONNECTION;
 use crate::status::Format;
 use crate::table::{self, row};
-use crate::{CommandResult, Failure, Io, escape, flags};
+use crate::{CommandResult, Failure, Io, escape};
 use agent_client::query;
 use agent_rpc::{ProxyState, ProxyStatus};
 
 /// Lists the proxies and gateways of a datacenter, the worst first: the agent that serves each, its version of Envoy,
 /// whether it has its current configuration, and why not. Shows those for which the token has service:read and node:read.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Datacenter to query [default: the agent's]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
     /// Show only the sidecars of this service, or the gateways with this name
     #[arg(long)]
@@ -33,8 +34,7 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("connect proxy-status", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let params = flags.datacenter.as_deref().map(|name| ("dc", Some(name)));
     let path = format!("/v1/connect/proxy-status{}", query(params));

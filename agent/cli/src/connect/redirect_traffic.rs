@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 
-use clap::Parser;
+use clap::Args;
 use serde_json::Value;
 
 use super::proxy_config::ProxyConfig;
@@ -22,8 +22,8 @@ const OUTBOUND_PORT: u16 = 15001;
 
 /// Applies iptables rules that redirect inbound and outbound TCP traffic to a transparent proxy. Needs iptables and
 /// CAP_NET_ADMIN. Running it again replaces the rules.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// User that the proxy runs as, whose traffic is not redirected; required
@@ -68,8 +68,7 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("connect redirect-traffic", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let mut redirection = from_flags(&flags).map_err(Failure::Usage)?;
     if !flags.proxy_id.is_empty() {
         let client = flags.api.client(io)?;

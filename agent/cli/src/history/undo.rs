@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use clap::Parser;
+use clap::Args;
 use jiff::Timestamp;
 use serde::Deserialize;
 
 use super::Selection;
 use super::difference::{self, Difference};
 use crate::api::ApiFlags;
+use crate::help::CONNECTION;
 use crate::omissions::Omissions;
 use crate::{CommandResult, Failure, Io, escape, flags};
 
@@ -18,12 +19,12 @@ const TIME_MAX: Duration = Duration::from_secs(60);
 /// Takes keys or config entries back to an index or a time; without one, to before their last change. Shows the
 /// difference and asks first. Refuses if one of them was written meanwhile. The exit code is 2 if nothing was written
 /// for lack of a confirmation, and 3 if some may not be back.
-#[derive(Parser)]
-struct Flags<S: Selection> {
+#[derive(Args)]
+pub(crate) struct Flags<S: Selection> {
     #[command(flatten)]
     api: ApiFlags,
     /// Datacenter to query; config entries need the primary one [default: the agent's]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
     /// Go back to the state at this index
     #[arg(long)]
@@ -55,8 +56,8 @@ struct Plan {
     is_filtered: bool,
 }
 
-pub(super) async fn run<S: Selection>(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags<S> = flags::parse(&format!("{} undo", S::TABLE), args)?;
+/// Runs the command.
+pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> CommandResult {
     let target = flags.selection.target()?;
     let to = match (flags.index, &flags.time) {
         (Some(_), Some(_)) => return Err(Failure::Usage("Give -index or -time, not both".into())),

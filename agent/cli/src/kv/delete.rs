@@ -1,15 +1,16 @@
 //! `agent kv delete`.
 
-use clap::Parser;
+use clap::Args;
 
 use super::one_key;
 use crate::api::{ApiFlags, ServerFlags};
-use crate::{CommandResult, Failure, Io, ignored};
+use crate::ignored::{self, Rule};
+use crate::{CommandResult, Failure, Io, Line};
 use agent_client::{escape_path, query};
 
 /// Deletes a key, or with -recurse all keys with a prefix.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -24,12 +25,13 @@ struct Flags {
     #[arg(long)]
     recurse: Option<bool>,
     /// Key or prefix
+    #[arg(value_name = "KEY")]
     key: Vec<String>,
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("kv delete", args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let key = one_key(&flags.key)?;
     let recurse = flags.recurse == Some(true);
     let cas = flags.cas == Some(true);

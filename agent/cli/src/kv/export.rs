@@ -2,24 +2,25 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use clap::Parser;
+use clap::Args;
 use serde::Serialize;
 use serde_json::ser::PrettyFormatter;
 
 use super::one_key;
 use crate::api::{ApiFlags, ServerFlags};
 use crate::omissions::Omissions;
-use crate::{CommandResult, Failure, Io, flags};
+use crate::{CommandResult, Failure, Io};
 use agent_client::{KvPair, escape_path, query};
 
 /// Exports all keys with a prefix as JSON, which `kv import` reads.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
     server: ServerFlags,
     /// Prefix [default: all keys]
+    #[arg(value_name = "[PREFIX]")]
     prefix: Vec<String>,
 }
 
@@ -32,8 +33,7 @@ struct Entry {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("kv export", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let prefix = one_key(&flags.prefix)?;
     let client = flags.api.client(io)?;
     let params = [("recurse", None)].into_iter().chain(flags.server.params());

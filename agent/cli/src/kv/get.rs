@@ -2,17 +2,18 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use clap::Parser;
+use clap::Args;
 
 use super::one_key;
 use crate::api::{ApiFlags, ServerFlags};
+use crate::ignored::{self, Rule};
 use crate::omissions::Omissions;
-use crate::{CommandResult, Failure, Io, escape, flags, ignored};
+use crate::{CommandResult, Failure, Io, Line, escape, flags};
 use agent_client::{KvPair, escape_path, query};
 
 /// Prints the value of a key, or with -recurse or -keys all keys with a prefix.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -33,12 +34,18 @@ struct Flags {
     #[arg(long)]
     separator: Option<String>,
     /// Key or prefix
+    #[arg(value_name = "KEY")]
     key: Vec<String>,
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("kv get", args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    let rules = [
+        Rule::with("-base64", "-keys"),
+        Rule::without("-separator", "-keys"),
+    ];
+    ignored::check(line, &rules, io)?;
+
     let key = one_key(&flags.key)?;
     let on = |flag: Option<bool>| flag == Some(true);
     if key.is_empty() && !on(flags.recurse) && !on(flags.keys) {

@@ -1,18 +1,19 @@
 //! `agent kv import`.
 
-use clap::Parser;
+use clap::Args;
 use serde::Deserialize;
 
 use crate::api::{ApiFlags, ServerFlags};
+use crate::ignored::{self, Rule};
 use crate::omissions::Omissions;
-use crate::{CommandResult, Failure, Io, escape, ignored};
+use crate::{CommandResult, Failure, Io, Line, escape};
 use agent_client::KvPut;
 use agent_env::text_file;
 use agent_types::go_base64;
 
 /// Imports keys from the JSON that `kv export` prints, or the response of /v1/kv/?recurse.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -21,6 +22,7 @@ struct Flags {
     #[arg(long, default_value = "")]
     prefix: String,
     /// JSON, or `-` to read standard input, or `@FILE` to read a file
+    #[arg(value_name = "DATA")]
     data: Vec<String>,
 }
 
@@ -41,8 +43,8 @@ struct Entry {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("kv import", args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let data = match &flags.data[..] {
         [data] => data.as_str(),
         [] => return Err(Failure::Usage("Error! Missing DATA argument".into())),

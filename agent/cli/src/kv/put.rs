@@ -1,16 +1,17 @@
 //! `agent kv put`.
 
-use clap::Parser;
+use clap::Args;
 
 use super::strip_slash;
 use crate::api::{ApiFlags, ServerFlags};
-use crate::{CommandResult, Failure, Io, ignored};
+use crate::ignored::{self, Rule};
+use crate::{CommandResult, Failure, Io, Line};
 use agent_client::KvPut;
 use agent_types::go_base64;
 
 /// Sets the value of a key.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -37,12 +38,13 @@ struct Flags {
     #[arg(long, default_value = "")]
     session: String,
     /// Key and value; a value of `-` reads standard input, and `@FILE` a file
+    #[arg(value_names = ["KEY", "[VALUE]"], allow_hyphen_values = true)]
     key_and_value: Vec<String>,
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("kv put", args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let (key, value) = match &flags.key_and_value[..] {
         [] => return Err(Failure::Usage("Error! Missing KEY argument".into())),
         [key] => (strip_slash(key), Vec::new()),

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use clap::Parser;
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::api::{ApiFlags, IgnoredStale, ServerFlags};
-use crate::{CommandResult, Failure, Io, escape, flags, ignored};
+use crate::help::CONNECTION;
+use crate::ignored::{self, Rule};
+use crate::{CommandResult, Failure, Io, Line, escape};
 use agent_client::query;
 use agent_types::duration;
 
@@ -31,8 +33,8 @@ struct Configuration {
 }
 
 /// Prints the autopilot configuration.
-#[derive(Parser)]
-struct GetFlags {
+#[derive(Args)]
+pub(crate) struct GetFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -40,8 +42,7 @@ struct GetFlags {
 }
 
 /// Runs `get-config`.
-pub(super) async fn get(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: GetFlags = flags::parse("operator autopilot get-config", args)?;
+pub(super) async fn get(flags: GetFlags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let path = format!("{CONFIGURATION}{}", query(flags.server.params()));
     let found: Configuration = client
@@ -71,12 +72,12 @@ pub(super) async fn get(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 /// Changes the autopilot configuration. Settings without a flag stay as they are.
-#[derive(Parser)]
-struct SetFlags {
+#[derive(Args)]
+pub(crate) struct SetFlags {
     #[command(flatten)]
     api: ApiFlags,
     /// Datacenter to query [default: the agent's]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
     #[command(flatten)]
     _stale: IgnoredStale,
@@ -148,8 +149,8 @@ impl SetFlags {
 }
 
 /// Runs `set-config`.
-pub(super) async fn set(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: SetFlags = ignored::parse("operator autopilot set-config", args, io)?;
+pub(super) async fn set(flags: SetFlags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let client = flags.api.client(io)?;
     let client = client.in_datacenter(flags.datacenter.as_deref());
     let mut settings: Configuration = client
@@ -175,8 +176,8 @@ pub(super) async fn set(args: &[String], io: &mut Io<'_>) -> CommandResult {
 }
 
 /// Prints the health of the servers.
-#[derive(Parser)]
-struct StateFlags {
+#[derive(Args)]
+pub(crate) struct StateFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -216,8 +217,7 @@ struct StateServer {
 }
 
 /// Runs `state`.
-pub(super) async fn state(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: StateFlags = flags::parse("operator autopilot state", args)?;
+pub(super) async fn state(flags: StateFlags, io: &mut Io<'_>) -> CommandResult {
     let failed = "Error reading autopilot state";
     let client = flags.api.client(io)?;
     let path = format!(

@@ -2,24 +2,25 @@
 
 use std::net::IpAddr;
 
-use clap::Parser;
+use clap::Args;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::api::ApiFlags;
 use crate::config::{find, write_if_unchanged};
+use crate::help::CONNECTION;
 use crate::{CommandResult, Failure, Io, flags, table};
 use agent_client::Client;
 use agent_state::entries::rate_limit::{KIND, NAME};
 
 /// Limits the requests that each server accepts from one token or address, or lists such limits. 'agent top' shows who
 /// sends the most. Needs operator:write.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Datacenter to query; changes need the primary one [default: the agent's]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
     /// Accessor ID of the token
     #[arg(long)]
@@ -36,8 +37,7 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("operator limit", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
     let who = match (flags.accessor_id, flags.address) {
         (Some(_), Some(_)) => return usage("Give -accessor-id or -address, not both"),

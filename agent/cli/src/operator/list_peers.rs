@@ -1,15 +1,15 @@
 //! `agent operator raft list-peers`.
 
-use clap::Parser;
+use clap::Args;
 
 use crate::api::{ApiFlags, ServerFlags};
 use crate::table::{self, row};
-use crate::{CommandResult, Failure, Io, flags};
+use crate::{CommandResult, Failure, Io};
 use agent_client::{RaftConfiguration, query};
 
 /// Lists the Raft peers.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -17,8 +17,7 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("operator raft list-peers", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let path = format!(
         "/v1/operator/raft/configuration{}",

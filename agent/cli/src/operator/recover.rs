@@ -3,12 +3,13 @@
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 
-use clap::Parser;
+use clap::Args;
 
 use super::server_directory;
 use crate::api::ApiFlags;
+use crate::ignored::{self, Rule};
 use crate::status::{self, Diagnosis};
-use crate::{CommandResult, Failure, Io, escape, flags, ignored};
+use crate::{CommandResult, Failure, Io, Line, escape, flags};
 use agent_env::Env;
 use agent_raft::recovery::LostServer;
 use agent_types::diagnosis::{self, Kind, Survivor};
@@ -16,8 +17,8 @@ use agent_types::diagnosis::{self, Kind, Survivor};
 /// Recovers a cluster whose quorum is permanently lost. Run it on a remaining server while they all are running. It
 /// compares their logs, and if this server has the most complete one, writes raft/peers.json: after a restart, the
 /// server is the only voter. Writes that only the lost servers had are lost. Needs operator:read and agent:read.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Data directory of the server [default: the one that the agent reports]
@@ -29,8 +30,8 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("operator raft recover", args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::with("-data-dir", "-dry-run")], io)?;
     let client = flags.api.client(io)?;
     let (diagnosis, _) = status::fetch(&client, None).await?;
     let survivor = chosen(&diagnosis)?;

@@ -1,17 +1,19 @@
 //! `agent operator raft remove-peer`.
 
-use clap::Parser;
+use clap::Args;
 
 use crate::api::{ApiFlags, IgnoredStale};
-use crate::{CommandResult, Failure, Io, ignored};
+use crate::help::CONNECTION;
+use crate::ignored::{self, Rule};
+use crate::{CommandResult, Failure, Io, Line};
 
 /// Removes a Raft peer that failed permanently and was not removed by autopilot.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Datacenter to query [default: the agent's]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
     #[command(flatten)]
     _stale: IgnoredStale,
@@ -24,14 +26,15 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let Flags {
         api,
         datacenter,
         _stale,
         address,
         id,
-    } = ignored::parse("operator raft remove-peer", args, io)?;
+    } = flags;
     let failed = "Error removing peer";
     let (kind, name) = match (address.as_str(), id.as_str()) {
         ("", "") => {

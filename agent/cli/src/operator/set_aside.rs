@@ -3,14 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::Parser;
+use clap::Args;
 use tokio::time::{Instant, sleep};
 
 use super::server_directory::{self, ServerDirectory};
 use crate::api::ApiFlags;
+use crate::ignored::{self, Rule};
 use crate::leave::check_node;
 use crate::status::{self, Diagnosis};
-use crate::{CommandResult, Failure, Io, flags, ignored};
+use crate::{CommandResult, Failure, Io, Line, flags};
 use agent_client::Client;
 use agent_data_dir as data_dir;
 use agent_env::Env;
@@ -24,8 +25,8 @@ const LOCK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Moves the Raft data of a server aside, so that it joins as a new server at its next start. Run it on the server's
 /// machine. A running server leaves first, which needs operator:read and agent:write. Nothing is deleted.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Name of the running server, as a confirmation
@@ -40,8 +41,8 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("operator raft set-aside", args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::without("-force", "-node")], io)?;
     let (directory, wait) = match (&flags.node, &flags.data_dir) {
         (Some(node), _) => {
             let client = flags.api.client(io)?;

@@ -1,22 +1,23 @@
 //! `agent operator usage state`: the size of the state, its quota and its largest parts.
 
-use clap::Parser;
+use clap::Args;
 
 use crate::api::ApiFlags;
+use crate::help::CONNECTION;
 use crate::status::Format;
 use crate::table::{self, row};
-use crate::{CommandResult, Failure, Io, flags};
+use crate::{CommandResult, Failure, Io};
 use agent_rpc::StateUsage;
 use agent_types::size;
 
 /// Prints the memory that the state takes, its quota, and the largest key prefixes and services that the token may read.
 /// Needs operator:read.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Datacenter to query [default: the agent's]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
     /// Output format
     #[arg(long, value_enum, default_value_t = Format::Pretty)]
@@ -24,8 +25,7 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("operator usage state", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags
         .api
         .client(io)?

@@ -1,18 +1,20 @@
 //! `agent operator raft transfer-leader`.
 
-use clap::Parser;
+use clap::Args;
 
 use crate::api::{ApiFlags, IgnoredStale};
-use crate::{CommandResult, Failure, Io, escape, ignored};
+use crate::help::CONNECTION;
+use crate::ignored::{self, Rule};
+use crate::{CommandResult, Failure, Io, Line, escape};
 use agent_client::RaftConfiguration;
 
 /// Transfers Raft leadership to the server with -id, or else to the most up-to-date follower.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Datacenter to query [default: the agent's]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
     #[command(flatten)]
     _stale: IgnoredStale,
@@ -22,8 +24,8 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("operator raft transfer-leader", args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let client = flags.api.client(io)?;
     let client = client.in_datacenter(flags.datacenter.as_deref());
     let id = flags.id.as_deref().filter(|id| !id.is_empty());

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use clap::Parser;
+use clap::Args;
 use serde::Deserialize;
 
 use crate::api::{ApiFlags, ServerFlags};
@@ -13,8 +13,8 @@ use agent_client::{Response, query};
 const GAP: usize = 6;
 
 /// Prints the number of service instances by kind.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -47,8 +47,7 @@ struct Counts {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("operator usage instances", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let (billable, connect) = (flags::on(flags.billable), flags::on(flags.connect));
     if billable && connect {
         let text = "Cannot specify both -billable and -connect flags";

@@ -1,27 +1,27 @@
 //! `agent operator raft verify`.
 
-use clap::Parser;
+use clap::Args;
 
 use crate::api::ApiFlags;
+use crate::help::CONNECTION;
 use crate::table::{self, row};
-use crate::{CommandResult, Failure, Io, flags};
+use crate::{CommandResult, Failure, Io};
 use agent_client::{FileResult, StateComparison, StateResult};
 use agent_types::escape;
 
 /// Compares the state of all servers at one log index. Each server also rereads its files, and replaces damaged ones. Exits
 /// with code 2 if the states differ, or a file stays damaged.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     /// Datacenter to query [default: the agent's]
-    #[arg(long)]
+    #[arg(long, help_heading = CONNECTION)]
     datacenter: Option<String>,
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("operator raft verify", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let client = client.in_datacenter(flags.datacenter.as_deref());
     let comparison = client.raft_verify().await;

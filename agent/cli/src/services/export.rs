@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use clap::Parser;
+use clap::Args;
 use serde_json::{Value, json};
 
 use crate::api::{ApiFlags, ServerFlags};
-use crate::{CommandResult, Failure, Io, flags, table};
+use crate::{CommandResult, Failure, Io, table};
 use agent_client::{Response, query};
 
 const UNREADABLE: &str = "Error reading config entry exported-services/default";
@@ -15,8 +15,8 @@ const UNREADABLE: &str = "Error reading config entry exported-services/default";
 const ENTRY: &str = "/v1/config/exported-services/default";
 
 /// Exports a service to peered clusters. Existing exports stay.
-#[derive(Parser)]
-struct ExportFlags {
+#[derive(Args)]
+pub(crate) struct ExportFlags {
     #[command(flatten)]
     api: ApiFlags,
     /// Not supported: admin partitions are a feature of Consul Enterprise
@@ -31,8 +31,7 @@ struct ExportFlags {
 }
 
 /// Runs `services export`.
-pub(super) async fn export(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: ExportFlags = flags::parse("services export", args)?;
+pub(super) async fn export(flags: ExportFlags, io: &mut Io<'_>) -> CommandResult {
     if flags.name.is_empty() {
         return Err(Failure::Usage("Missing the required -name flag".into()));
     }
@@ -114,8 +113,8 @@ fn with_export(present: Value, name: &str, peers: &[String]) -> Value {
 }
 
 /// Lists exported services and their consumers.
-#[derive(Parser)]
-struct ListFlags {
+#[derive(Args)]
+pub(crate) struct ListFlags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -126,8 +125,7 @@ struct ListFlags {
 }
 
 /// Runs `services exported-services`.
-pub(super) async fn list(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: ListFlags = flags::parse("services exported-services", args)?;
+pub(super) async fn list(flags: ListFlags, io: &mut Io<'_>) -> CommandResult {
     if !matches!(flags.format.as_str(), "pretty" | "json") {
         let text = format!(
             "Invalid format, valid formats are {{pretty|json}}: {}",

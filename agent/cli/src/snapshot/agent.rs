@@ -15,11 +15,11 @@ use tokio::time::{sleep, timeout};
 use crate::api::flag_or_variable;
 use crate::child_process::StopSignals;
 use crate::lock::Leadership;
-use crate::{CommandResult, Failure, Io};
+use crate::{CommandResult, Failure, Io, Line};
 use agent_client::{Client, Error, escape_path, query};
 use agent_env::bounded_file::snapshot_bytes_max;
 use agent_types::duration::print;
-use settings::Settings;
+pub(super) use settings::Settings;
 use storage::{SaveError, Storage};
 
 /// Longest time for the download of a snapshot, and for other requests.
@@ -52,8 +52,8 @@ enum End {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let mut settings = Settings::read(args, io)?;
+pub(super) async fn run(flags: Settings, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    let mut settings = flags.with_files(line.args, io)?;
     let token_file = flag_or_variable(
         settings.api.token_file.as_deref(),
         "CONSUL_HTTP_TOKEN_FILE",

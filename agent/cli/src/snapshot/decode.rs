@@ -2,27 +2,27 @@
 
 use std::io::{BufWriter, Write as _};
 
-use clap::Parser;
+use clap::Args;
 use serde_json::json;
 
 use super::location::Location;
 use super::{S3_HELP, S3Flags, decode, one_file};
-use crate::{CommandResult, Failure, Io, flags};
+use crate::{CommandResult, Failure, Io};
 
 /// Prints each row of a snapshot saved by consulcluster or by Consul as a line of JSON, with Type and Data. The output
 /// contains tokens and private keys. Needs no running agent.
-#[derive(Parser)]
+#[derive(Args)]
 #[command(after_help = S3_HELP)]
-struct Flags {
+pub(crate) struct Flags {
     #[command(flatten)]
     s3: S3Flags,
     /// Snapshot file, or s3://BUCKET/KEY
+    #[arg(value_name = "FILE")]
     file: Vec<String>,
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("snapshot decode", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let opening = "Error opening snapshot file";
     let location = Location::new(one_file(&flags.file)?, &flags.s3, false, io);
     let bytes = location

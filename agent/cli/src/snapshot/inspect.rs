@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use clap::Parser;
+use clap::Args;
 use serde_json::json;
 
 use super::location::Location;
 use super::{LEFT_OUT, S3_HELP, S3Flags, decode, one_file};
-use crate::{CommandResult, Failure, Io, escape, ignored, table};
+use crate::ignored::{self, Rule};
+use crate::{CommandResult, Failure, Io, Line, escape, table};
 use agent_client::archive::About;
 use agent_consul_snapshot::{LeftOutItem, unwrap_own};
 use agent_data_dir::consul_snapshot;
@@ -16,9 +17,9 @@ use agent_data_dir::consul_snapshot;
 /// Prints the contents of a snapshot saved by consulcluster or by Consul: its index and term, and
 /// the size of each table. For a Consul snapshot, also prints what a restore would skip. Needs no
 /// running agent.
-#[derive(Parser)]
+#[derive(Args)]
 #[command(after_help = S3_HELP)]
-struct Flags {
+pub(crate) struct Flags {
     /// Print the sizes of keys, grouped by prefix
     #[arg(long)]
     kvdetails: Option<bool>,
@@ -34,6 +35,7 @@ struct Flags {
     #[command(flatten)]
     s3: S3Flags,
     /// Snapshot file, or s3://BUCKET/KEY
+    #[arg(value_name = "FILE")]
     file: Vec<String>,
 }
 
@@ -72,8 +74,12 @@ struct Contents {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("snapshot inspect", args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(
+        line,
+        &[Rule::without("-kvdepth -kvfilter", "-kvdetails")],
+        io,
+    )?;
     let file = one_file(&flags.file)?;
     let opening = "Error opening snapshot file";
     let location = Location::new(file, &flags.s3, false, io).map_err(Failure::because(opening))?;
@@ -281,7 +287,7 @@ mod tests {
     fn a_snapshot_of_consul_is_printed_as_consul_does_it() {
         let file = include_bytes!("../../../../tests/consul-snapshots/without-acls.snap");
         let args = ["-kvdetails".to_owned()];
-        let flags: Flags = crate::flags::parse("snapshot inspect", &args).expect("flags");
+        let flags: Flags = crate::flags::parse(&args).expect("flags");
         let contents = of_consul(&Bytes::from_static(file), &flags).expect("readable");
         let text = pretty(&contents);
         let rest = text.strip_prefix(PRINTED_BY_CONSUL).expect(&text);

@@ -3,13 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Parser;
+use clap::Args;
 
 use super::location::Location;
 use super::report::{self, Report};
 use super::{LEFT_OUT, S3_HELP, S3Flags, decode, one_file, retry, sha256};
 use crate::api::{ApiFlags, ServerFlags};
-use crate::{CommandResult, Failure, Io, escape, flags, ignored};
+use crate::ignored::{self, Rule};
+use crate::{CommandResult, Failure, Io, Line, escape, flags};
 use agent_client::query;
 use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory};
 use agent_data_dir::consul_snapshot::RestoreReport;
@@ -20,9 +21,9 @@ const TIME_MAX: Duration = Duration::from_secs(600);
 /// Restores the cluster state from a snapshot saved by consulcluster or by Consul. The current
 /// state, with all keys, services and sessions, is lost. The exit code is 2 if some objects of a
 /// Consul snapshot were skipped.
-#[derive(Parser)]
+#[derive(Args)]
 #[command(after_help = S3_HELP)]
-struct Flags {
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -43,12 +44,13 @@ struct Flags {
     #[arg(long)]
     report: Option<PathBuf>,
     /// Snapshot file, or s3://BUCKET/KEY
+    #[arg(value_name = "FILE")]
     file: Vec<String>,
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = ignored::parse("snapshot restore", args, io)?;
+pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
+    ignored::check(line, &[Rule::STALE_WRITE], io)?;
     let result = restore(&flags, io).await;
     report::write_failure(flags.report.as_deref(), &result);
     result

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Parser, ValueEnum};
+use clap::{Args, ValueEnum};
 
 use super::location::Location;
 use super::report::{self, Report};
@@ -19,9 +19,9 @@ use agent_env::bounded_file::snapshot_bytes_max;
 const TIME_MAX: Duration = Duration::from_secs(600);
 
 /// Saves a consistent snapshot of the cluster state to a file or to s3://BUCKET/KEY, and verifies it.
-#[derive(Parser)]
+#[derive(Args)]
 #[command(after_help = S3_HELP)]
-struct Flags {
+pub(crate) struct Flags {
     #[command(flatten)]
     api: ApiFlags,
     #[command(flatten)]
@@ -44,6 +44,7 @@ struct Flags {
     #[arg(long)]
     report: Option<PathBuf>,
     /// File to write, or s3://BUCKET/KEY; an existing file is replaced when the new one is complete
+    #[arg(value_name = "FILE")]
     file: Vec<String>,
 }
 
@@ -54,8 +55,7 @@ enum NamePart {
 }
 
 /// Runs the command.
-pub(super) async fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let flags: Flags = flags::parse("snapshot save", args)?;
+pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let result = save(&flags, io).await;
     report::write_failure(flags.report.as_deref(), &result);
     result

@@ -102,7 +102,7 @@ fn unsupported_commands_say_so() {
         assert!(said.contains(wanted), "{line}: {said}");
     }
     let (help, _) = good("resource -help", &[]);
-    assert!(help.starts_with("Usage: agent resource"));
+    assert!(help.starts_with("Not supported: "));
 }
 
 #[test]

@@ -24,18 +24,41 @@ const GROUPS: [(&str, &str); 7] = [
     ("peering", "-name -peering-token"),
 ];
 
+thread_local! {
+    static TREE: clap::Command = command::tree("agent");
+}
+
 /// The flags in the help of a command, each with whether it takes a value.
 fn flags_of(command: &str) -> BTreeSet<(String, bool)> {
-    let help = completion::help(&command.split(' ').collect::<Vec<_>>());
-    let lines = help.lines().filter(|line| line.starts_with("  -"));
-    let flags = lines.map(|line| {
-        let mut words = line.split_whitespace();
-        (
-            words.next().unwrap().to_owned(),
-            words.next().is_some_and(|word| word.starts_with('<')),
-        )
-    });
-    flags.collect()
+    TREE.with(|tree| {
+        let place = place_of(tree, command);
+        let listed = flags::listed(place.definition());
+        listed
+            .map(|flag| {
+                (
+                    format!("-{}", flag.get_long().unwrap()),
+                    !flags::is_switch(flag),
+                )
+            })
+            .collect()
+    })
+}
+
+/// The listed commands of a group, each with the group's name.
+fn commands_of(group: &str) -> Vec<String> {
+    TREE.with(|tree| {
+        let listed = place_of(tree, group).listed();
+        listed
+            .map(|command| format!("{group} {}", command.get_name()))
+            .collect()
+    })
+}
+
+fn place_of<'a>(tree: &'a clap::Command, command: &str) -> Place<'a> {
+    let words = command.split(' ');
+    words.fold(Place::root(tree), |place, word| {
+        place.child(word).expect(command)
+    })
 }
 
 /// A flag with a valid value that ends in `digit`.
@@ -52,16 +75,12 @@ fn given((flag, has_value): &(String, bool), digit: u8) -> String {
 fn every_flag_has_an_effect_or_is_named_and_only_those_with_an_effect_are_in_the_help() {
     let of_all_commands = flags_of("catalog datacenters");
     for (group, needed) in GROUPS {
-        let usage = ran(&format!("{group} -help"), &[]).out;
-        let verbs = usage
-            .lines()
-            .filter_map(|line| line.strip_prefix("    ")?.split(' ').next());
-        let commands: Vec<_> = verbs.map(|verb| format!("{group} {verb}")).collect();
+        let commands = commands_of(group);
         let all: BTreeSet<_> = commands
             .iter()
             .flat_map(|command| flags_of(command))
             .collect();
-        assert!(all.len() > of_all_commands.len(), "{usage}");
+        assert!(all.len() > of_all_commands.len(), "{group}");
         for command in commands {
             let own = flags_of(&command);
             let needed = own
@@ -224,7 +243,7 @@ const NOT_SCRIPTED: &str = "agent,clone,config undo,connect ca set-config,connec
 #[test]
 fn every_command_with_flags_is_in_a_table() {
     let of_all_commands = flags_of("info");
-    let mut commands: Vec<String> = verbs().map(str::to_owned).collect();
+    let mut commands: Vec<String> = verbs();
     while let Some(command) = commands.pop() {
         let mut known = NOT_SCRIPTED
             .split(',')
@@ -232,12 +251,7 @@ fn every_command_with_flags_is_in_a_table() {
             .chain(COMMANDS.iter().map(|row| row.0));
         if !known.any(|one| one == command) {
             assert!(flags_of(&command).is_subset(&of_all_commands), "{command}");
-            let help = completion::help(&command.split(' ').collect::<Vec<_>>());
-            commands.extend(
-                completion::commands(&help)
-                    .iter()
-                    .map(|verb| format!("{command} {verb}")),
-            );
+            commands.extend(commands_of(&command));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! `agent tls ca create`: creates a certificate authority (CA).
 
-use clap::Parser;
+use clap::Args;
 
 use super::{CommandResult, Failure, Io, days, must_be_new, non_empty, print_validity, save};
 use crate::flags;
@@ -8,8 +8,8 @@ use agent_client::tls::issue::{self, Authority};
 
 /// Creates a CA for the certificates of agents: DOMAIN-agent-ca.pem and DOMAIN-agent-ca-key.pem in
 /// the current directory.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     /// With -name-constraint: another domain for which the CA may sign certificates; may be repeated
     #[arg(long)]
     additional_name_constraint: Vec<String>,
@@ -31,8 +31,7 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let given: Flags = flags::parse("tls ca create", args)?;
+pub(super) fn run(given: Flags, io: &mut Io<'_>) -> CommandResult {
     let domain = given.domain.trim_matches('.');
     let (cert, key) = (
         format!("{domain}-agent-ca.pem"),
@@ -73,8 +72,11 @@ mod tests {
 
     #[test]
     fn an_empty_flag_is_the_same_as_none() {
-        let of = |line: &str| authority(&Flags::parse_from(line.split(' ')), "consul").ok();
-        let line = "create --name-constraint=true";
+        let of = |line: &str| {
+            let args: Vec<_> = line.split(' ').map(str::to_owned).collect();
+            authority(&flags::parse(&args).expect("valid flags"), "consul").ok()
+        };
+        let line = "--name-constraint=true";
         assert!(of(line).is_some());
         for flag in ["additional-name-constraint", "cluster-id", "common-name"] {
             assert_eq!(of(&format!("{line} --{flag}=")), of(line), "{flag}");

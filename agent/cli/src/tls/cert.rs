@@ -3,11 +3,10 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 
-use clap::Parser;
+use clap::Args;
 use x509_parser::time::ASN1Time;
 
 use super::{CommandResult, Failure, Io, days, non_empty, print_validity, save};
-use crate::flags;
 use agent_client::tls::issue::{self, Names, Pair};
 use agent_client::tls::pem;
 
@@ -20,8 +19,8 @@ const WARNING: &str = "==> WARNING: Server Certificates grants authority to beco
 
 /// Creates a certificate and its private key in the current directory. One of -server, -client and
 /// -cli is required.
-#[derive(Parser)]
-struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     /// Additional DNS name (SAN) of the certificate; may be repeated
     #[arg(long)]
     additional_dnsname: Vec<String>,
@@ -58,8 +57,7 @@ struct Flags {
 }
 
 /// Runs the command.
-pub(super) fn run(args: &[String], io: &mut Io<'_>) -> CommandResult {
-    let given: Flags = flags::parse("tls cert create", args)?;
+pub(super) fn run(given: Flags, io: &mut Io<'_>) -> CommandResult {
     let role = role(&given)?;
     let domain = given.domain.trim_matches('.');
     let ca = given.ca.clone();
@@ -173,13 +171,16 @@ mod tests {
 
     #[test]
     fn empty_names_are_left_out() {
-        let given = Flags::parse_from([
-            "create",
-            "--node=",
-            "--additional-dnsname=",
-            "--additional-dnsname= a",
-            "--additional-ipaddress=",
-        ]);
+        let given = crate::flags::parse(
+            &[
+                "--node=",
+                "--additional-dnsname=",
+                "--additional-dnsname= a",
+                "--additional-ipaddress=",
+            ]
+            .map(str::to_owned),
+        )
+        .expect("valid flags");
         let Ok(found) = names(&given, "server", "consul") else {
             panic!("the flags are refused");
         };

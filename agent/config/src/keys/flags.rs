@@ -27,9 +27,9 @@ pub enum FlagKind {
     Switch,
 }
 
-/// The kind of the unsupported flag `name` (without dashes); `None` if there is no such flag.
-pub fn flag(name: &str) -> Option<FlagKind> {
-    flag_entry(name).map(|(_, takes)| takes)
+/// The unsupported flags, without dashes.
+pub fn flags() -> impl Iterator<Item = (&'static str, FlagKind)> {
+    FLAGS.iter().map(|&(name, _, kind)| (name, kind))
 }
 
 /// Checks an unsupported flag with its value; `None` if the user need not know about it.

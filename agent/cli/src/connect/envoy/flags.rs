@@ -1,19 +1,20 @@
 //! The flags of `agent connect envoy`, and which of them go together.
 
-use clap::Parser;
+use clap::Args;
 
 use super::gateway::{GatewayAddress, GatewayKind, NamedAddress};
 use crate::api::{ApiFlags, flag_or_variable};
 use crate::flags::on;
-use crate::{Failure, Io, ignored};
+use crate::ignored::{self, Rule};
+use crate::{Failure, Io, Line};
 
 pub(super) const NO_PROXY: &str =
     "No proxy ID specified. One of -proxy-id, -sidecar-for, or -gateway is required";
 
 /// Starts Envoy as a sidecar or gateway that gets its configuration from the agent. The token needs service:write on
 /// the service that the proxy stands for. Arguments after two dashes are passed to Envoy.
-#[derive(Parser)]
-pub(super) struct Flags {
+#[derive(Args)]
+pub(crate) struct Flags {
     #[command(flatten)]
     pub(super) api: ApiFlags,
     /// ID of the service instance whose sidecar to run [environment: CONNECT_SIDECAR_FOR]
@@ -115,24 +116,36 @@ pub(super) struct Flags {
     #[arg(long)]
     enable_config_gen_logging: Option<bool>,
     /// Arguments for Envoy
+    #[arg(value_name = "[-- ENVOY_ARGUMENT...]", trailing_var_arg = true)]
     pub(super) envoy_args: Vec<String>,
 }
 
 impl Flags {
-    /// Parses and checks the flags, with their defaults from the environment.
-    pub(super) fn read(args: &[String], io: &mut Io<'_>) -> Result<Self, Failure> {
-        let mut flags: Self = ignored::parse("connect envoy", args, io)?;
-        flags.apply_defaults(io);
-        if let Some(conflict) = flags.conflict() {
+    /// Checks the flags, and applies their defaults from the environment.
+    pub(super) fn checked(mut self, line: &Line<'_>, io: &mut Io<'_>) -> Result<Self, Failure> {
+        let rules = [
+            Rule::always("-envoy-version", "select the binary with -envoy-binary"),
+            Rule::without(
+                "-bind-address -deregister-after-critical -wan-address",
+                "-register",
+            ),
+            Rule::without("-address -service", "-gateway -mesh-gateway"),
+            Rule::with("-envoy-binary -ignore-envoy-compatibility", "-bootstrap"),
+            Rule::with("-sidecar-for", "-proxy-id -register"),
+        ];
+        ignored::check(line, &rules, io)?;
+
+        self.apply_defaults(io);
+        if let Some(conflict) = self.conflict() {
             return Err(Failure::Usage(conflict.to_owned()));
         }
-        if on(flags.mesh_gateway) {
-            flags.gateway = Some(GatewayKind::Mesh);
+        if on(self.mesh_gateway) {
+            self.gateway = Some(GatewayKind::Mesh);
         }
-        for warning in flags.warnings() {
+        for warning in self.warnings() {
             io.warn(warning);
         }
-        Ok(flags)
+        Ok(self)
     }
 
     /// The Envoy binary.

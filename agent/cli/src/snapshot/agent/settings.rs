@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::Parser;
+use clap::Args;
 use serde_json::Value;
 
 use crate::api::{ApiFlags, ServerFlags};
@@ -62,9 +62,9 @@ const IGNORED: [&str; 3] = ["log.", "license_path", "snapshot.local_scratch_path
 /// Saves a snapshot at an interval, to a directory or to S3, and deletes old ones. An unchanged state is not saved again.
 /// Of several such processes, the one that holds a lock works. A failure shows as a critical check of the service
 /// consul-snapshot.
-#[derive(Parser)]
+#[derive(Args)]
 #[command(after_help = S3_HELP.split_once(". ").map(|(_, credentials)| credentials))]
-pub(super) struct Settings {
+pub(crate) struct Settings {
     #[command(flatten)]
     pub(super) api: ApiFlags,
     #[command(flatten)]
@@ -118,11 +118,10 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// Reads the flags, and the files that they name.
-    pub(super) fn read(args: &[String], io: &mut Io<'_>) -> Result<Self, Failure> {
-        let given: Self = flags::parse("snapshot agent", args)?;
+    /// Adds the settings of the files that the flags name. `args` are the flags as they were given.
+    pub(super) fn with_files(self, args: &[String], io: &mut Io<'_>) -> Result<Self, Failure> {
         let mut files = Vec::new();
-        for directory in &given.config_dir {
+        for directory in &self.config_dir {
             let failed = format!("Error reading {}", directory.display());
             let entries = std::fs::read_dir(directory).map_err(Failure::because(&failed))?;
             let mut paths: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
@@ -135,7 +134,7 @@ impl Settings {
         }
         let (mut all, mut has_block, mut other_file) = (Vec::new(), false, None);
         let (mut destinations, mut has_list) = (0, false);
-        for path in files.iter().chain(&given.config_file) {
+        for path in files.iter().chain(&self.config_file) {
             let file = DocumentFile::read(
                 &path.to_string_lossy(),
                 "Error reading the configuration",
@@ -198,7 +197,7 @@ impl Settings {
             io.warn(text);
         }
         all.retain(|flag| !flag.ends_with('=') || flag.matches('=').count() > 1);
-        let mut settings: Self = flags::parse("snapshot agent", &[&all, args].concat())?;
+        let mut settings: Self = flags::parse(&[&all, args].concat())?;
         if settings.aws_s3_bucket.is_some()
             && settings.local_path.as_ref().is_some_and(|path| path != ".")
         {

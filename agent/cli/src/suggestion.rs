@@ -1,0 +1,81 @@
+//! Messages about a command that is mistyped or in the wrong place. Pure.
+
+use clap::Command;
+
+use super::{Place, agent, flags};
+use agent_types::suggest;
+
+/// Words that other tools use for the same action.
+const SYNONYMS: [&[&str]; 5] = [
+    &["put", "set", "write", "create", "add", "register"],
+    &["update", "set", "edit"],
+    &["get", "read", "show", "cat"],
+    &["delete", "del", "remove", "rm", "deregister"],
+    &["list", "ls"],
+];
+
+/// The message about a word that is no command of a group.
+pub(super) fn unknown_command(group: &Place<'_>, word: &str) -> String {
+    let invocation = group.invocation();
+    let all = format!("Run '{invocation} -help' for all commands.");
+
+    if word.starts_with('-') {
+        // The value may be a token.
+        let (name, _) = flags::split(word);
+        return format!("Flags come after the command: '{invocation} COMMAND -{name}'. {all}");
+    }
+    match meant(group, word) {
+        Some(meant) => format!(
+            "There is no command {word:?}. Did you mean '{}'? {all}",
+            meant.invocation()
+        ),
+        None => format!("There is no command {word:?}. {all}"),
+    }
+}
+
+/// A hint for a line such as `agent -http-addr=... members`, which would start an agent if its flags were an agent's.
+pub(super) fn flag_before_command(tree: &Command, args: &[String]) -> Option<String> {
+    let root = Place::root(tree);
+    let command = args.iter().find_map(|word| root.child(word))?;
+    let (name, _) = flags::split(args.first()?);
+
+    // In a valid line, the word is the value of a flag: `agent -node operator`.
+    if agent::parse(args).is_ok() {
+        return None;
+    }
+    Some(format!(
+        "Flags come after the command: put -{name} after '{}'.",
+        command.invocation()
+    ))
+}
+
+/// The command that a word probably stands for. A synonym wins over a typing error, because `set` is close to `get`.
+fn meant<'a>(group: &Place<'a>, word: &str) -> Option<Place<'a>> {
+    let names = || group.listed().map(Command::get_name);
+    let is_synonym = |name: &&str| {
+        let mut actions = SYNONYMS.iter();
+        actions.any(|words| words.contains(name) && words.contains(&word))
+    };
+
+    match names()
+        .find(is_synonym)
+        .or_else(|| suggest::closest(word, names()))
+    {
+        Some(name) => group.child(name),
+        None => match &descendants_named(group, word)[..] {
+            [only] => Some(only.clone()),
+            _ => None,
+        },
+    }
+}
+
+fn descendants_named<'a>(group: &Place<'a>, word: &str) -> Vec<Place<'a>> {
+    let mut found = Vec::new();
+    for child in group.children().filter(|child| !child.is_hidden()) {
+        found.extend(descendants_named(&child, word));
+        if child.name() == word {
+            found.push(child);
+        }
+    }
+    found
+}
