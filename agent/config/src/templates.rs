@@ -60,9 +60,24 @@ pub(super) fn expand(
         ("retry_join", &mut layer.retry_join),
         ("retry_join_wan", &mut layer.retry_join_wan),
     ] {
+        warnings.extend(list.iter().filter_map(|text| comma_warning(key, text)));
         *list = expand_all(key, std::mem::take(list), network)?;
     }
     Ok(layer)
+}
+
+/// A warning about a list that is written as one string with commas, which works here but not in Consul.
+fn comma_warning(key: &str, text: &str) -> Option<String> {
+    if !text.contains(',') || sockaddr::is_template(text) || discovery::has_secret(text) {
+        return None;
+    }
+    let addresses = split(text.to_owned());
+    if addresses == [text] {
+        return None;
+    }
+    Some(format!(
+        "{key}: {text:?} is split at its commas, which Consul does not do: write the list {addresses:?}, or repeat the flag"
+    ))
 }
 
 /// Replaces each template by its addresses, and separates those of other texts.
@@ -173,6 +188,27 @@ mod tests {
         assert_eq!(config.dns.recursors, recursors.map(|a| a.parse().unwrap()));
         assert_eq!(config.retry_join, ["a", private]);
         assert_eq!(config.wan.retry_join, [public]);
+    }
+
+    #[test]
+    fn commas_in_an_address_separate_it_with_a_warning() {
+        for value in [r#""a,b""#, r#"["a, b"]"#] {
+            let loaded = load_with(&format!(r#", "retry_join": {value}"#)).unwrap();
+            assert_eq!(loaded.config.retry_join, ["a", "b"]);
+            let warnings = loaded.warnings.join("\n");
+            assert!(
+                warnings.contains(r#"write the list ["a", "b"]"#),
+                "{warnings}"
+            );
+        }
+        for value in [
+            r#"["a", "b"]"#,
+            r#""a b""#,
+            r#""provider=k8s label_selector=\"a=1,b=2\"""#,
+        ] {
+            let loaded = load_with(&format!(r#", "retry_join": {value}"#)).unwrap();
+            assert!(!loaded.warnings.concat().contains("commas"), "{value}");
+        }
     }
 
     #[test]
