@@ -73,6 +73,11 @@ fn token(text: &str, rest: &str, at: usize) -> Result<(Token, usize), Error> {
     match first {
         '=' if rest.starts_with("==") => Ok((Token::Equal, 2)),
         '!' if rest.starts_with("!=") => Ok((Token::NotEqual, 2)),
+        '=' if !ends_inside_value(&text[..at]) => Err(error(
+            text,
+            at,
+            "unexpected character '=': use == to compare",
+        )),
         '.' => one(Token::Dot),
         ',' => one(Token::Comma),
         '(' => one(Token::Open),
@@ -100,6 +105,12 @@ fn token(text: &str, rest: &str, at: usize) -> Result<(Token, usize), Error> {
             ),
         )),
     }
+}
+
+/// Whether a text ends with a comparison and the beginning of an unquoted value, as in `Tag == a`.
+fn ends_inside_value(text: &str) -> bool {
+    let before = text.trim_end_matches(|c: char| !c.is_whitespace() && c != '=');
+    before.len() < text.len() && before.trim_end().ends_with('=')
 }
 
 fn number(text: &str, rest: &str, at: usize) -> Result<(Token, usize), Error> {

@@ -162,7 +162,15 @@ fn errors_say_what_and_where() {
         ),
         (
             "Service.Service\n= web",
-            "2:1 (16): unexpected character '=': values with characters other than letters and digits need quotes",
+            "2:1 (16): unexpected character '=': use == to compare",
+        ),
+        (
+            "Node=\"a\"",
+            "1:5 (4): unexpected character '=': use == to compare",
+        ),
+        (
+            "Node == a=b",
+            "1:10 (9): unexpected character '=': values with characters other than letters and digits need quotes",
         ),
         (
             "web == \"web\" and é",
