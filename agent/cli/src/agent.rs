@@ -216,9 +216,14 @@ pub fn parse(args: &[String]) -> Result<Options, Failure> {
     flags::parse::<Flags>(args)?.options()
 }
 
+/// The command with its flags, outside the tree.
+pub(super) fn definition() -> Command {
+    Flags::augment_args(Command::new("agent"))
+}
+
 /// The flags of the agent for another command, which collects them for [`parse`].
 pub(super) fn collected_flags() -> Vec<Arg> {
-    let command = Flags::augment_args(Command::new("agent"));
+    let command = definition();
     let args = command.get_arguments().filter(|arg| !arg.is_positional());
     let collected = args.map(|flag| {
         let kind = if flags::is_switch(flag) {
@@ -609,7 +614,7 @@ pub(crate) mod tests {
 
     #[test]
     fn every_flag_of_consul_is_known() {
-        let command = Flags::augment_args(Command::new("agent"));
+        let command = definition();
         for flag in FLAGS.split_whitespace() {
             assert!(flags::find(&command, flag).is_some(), "-{flag}");
         }

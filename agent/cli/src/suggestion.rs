@@ -19,9 +19,9 @@ pub(super) fn unknown_command(group: &Place<'_>, word: &str) -> String {
     let invocation = group.invocation();
     let all = format!("Run '{invocation} -help' for all commands.");
 
-    if word.starts_with('-') {
-        // The value may be a token.
-        let (name, _) = flags::split(word);
+    // The value of a flag may be a token, and is not repeated.
+    let (name, _) = flags::split(word);
+    if word.starts_with('-') && !name.is_empty() {
         return format!("Flags come after the command: '{invocation} COMMAND -{name}'. {all}");
     }
     match meant(group, word) {
@@ -36,13 +36,16 @@ pub(super) fn unknown_command(group: &Place<'_>, word: &str) -> String {
 /// A hint for a line such as `agent -http-addr=... members`, which would start an agent if its flags were an agent's.
 pub(super) fn flag_before_command(tree: &Command, args: &[String]) -> Option<String> {
     let root = Place::root(tree);
-    let command = args.iter().find_map(|word| root.child(word))?;
     let (name, _) = flags::split(args.first()?);
 
-    // In a valid line, the word is the value of a flag: `agent -node operator`.
-    if agent::parse(args).is_ok() {
-        return None;
-    }
+    // The name of a command may also be the value of a flag: `agent -node operator`.
+    let command = match flags::normalise(args, &agent::definition()) {
+        Ok(normal) => root.child(normal.arguments.first()?)?,
+        Err(flags::Error::Unknown(unknown)) if unknown == name => {
+            args.iter().find_map(|word| root.child(word))?
+        }
+        Err(_) => return None,
+    };
     Some(format!(
         "Flags come after the command: put -{name} after '{}'.",
         command.invocation()

@@ -240,6 +240,7 @@ fn correct_lines_get_no_hint_about_the_place_of_flags() {
         "kv put -- a -cas",
         "lock job head -n 1",
         "-node operator",
+        "-node operator -zz",
     ] {
         let (_, _, err) = run_as("agent", line);
         assert!(!err.contains("Flags come"), "{line}: {err}");

@@ -323,7 +323,7 @@ fn commands_without_a_script_name_their_ignored_flags() {
         "operator raft set-aside -force",
         "snapshot inspect -kvdepth=1",
         "snapshot restore -stale",
-        "troubleshoot upstreams -stale surplus",
+        "troubleshoot upstreams -stale -envoy-admin-endpoint=127.0.0.1:1",
     ] {
         assert!(bad(line, &[]).starts_with("Warning: -"), "{line}");
     }
