@@ -71,7 +71,7 @@ fn comma_warning(key: &str, text: &str) -> Option<String> {
     if !text.contains(',') || sockaddr::is_template(text) || discovery::has_secret(text) {
         return None;
     }
-    let addresses = split(text.to_owned());
+    let addresses = separate(text.to_owned());
     if addresses == [text] {
         return None;
     }
@@ -85,7 +85,7 @@ fn expand_all(key: &str, texts: Vec<String>, network: &Network) -> Result<Vec<St
     let mut expanded = Vec::with_capacity(texts.len());
     for text in texts {
         if !sockaddr::is_template(&text) || discovery::has_secret(&text) {
-            expanded.extend(split(text));
+            expanded.extend(separate(text));
             continue;
         }
         let addresses = addresses(key, &text, network)?;
@@ -98,7 +98,7 @@ fn expand_all(key: &str, texts: Vec<String>, network: &Network) -> Result<Vec<St
 }
 
 /// The addresses in a text, with spaces between them as in Consul, or with commas.
-fn split(text: String) -> Vec<String> {
+fn separate(text: String) -> Vec<String> {
     // Paths and the settings of a provider may contain both.
     if text.contains("unix://") || discovery::has_provider(&text) {
         return vec![text];
