@@ -27,6 +27,7 @@ pub(super) use login::{LoginFlags, LogoutFlags, login, logout};
 
 #[derive(Subcommand)]
 #[command(defer = true)]
+#[expect(clippy::large_enum_variant, reason = "a process has one command")]
 pub(crate) enum Command {
     /// Manages auth methods, which issue tokens to identities of Kubernetes or a JWT issuer
     #[command(subcommand, example = "acl auth-method list")]

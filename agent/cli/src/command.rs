@@ -20,6 +20,7 @@ use agent_types::version::{AGENT_VERSION, PRODUCT};
 /// The commands, in the order of the help.
 #[derive(Subcommand)]
 #[command(defer = true)]
+#[expect(clippy::large_enum_variant, reason = "a process has one command")]
 pub(crate) enum Command {
     /// Runs an agent; the default when the first argument is a flag
     #[command(example = "agent -dev")]

@@ -16,6 +16,7 @@ use super::{CommandResult, Io, Line, unsupported};
 
 #[derive(Subcommand)]
 #[command(defer = true)]
+#[expect(clippy::large_enum_variant, reason = "a process has one command")]
 pub(crate) enum Command {
     /// Manages the certificate authority (CA)
     #[command(subcommand, example = "connect ca get-config")]
