@@ -12,7 +12,7 @@ use clap::{Parser, Subcommand};
 use operator_kubectl::{self as kubectl, print};
 
 pub use completion::completions;
-pub use kubectl::{ReplaceArgs, arguments, message, replace_server};
+pub use kubectl::{ReplaceArgs, message, replace_server};
 
 /// The operator of consulcluster: bootstraps Consul-compatible clusters and keeps them healthy. Independent of HashiCorp.
 #[derive(Debug, Parser)]
@@ -32,8 +32,9 @@ impl Cli {
                 "kube_client::client::builder=off,kube_runtime::watcher=off,{}",
                 configured.unwrap_or("info")
             ),
-            // The client library logs the errors that it also returns.
-            _ => configured.unwrap_or("warn,kube_client=off").to_owned(),
+            _ => configured
+                .unwrap_or(kubectl::program::LOG_FILTER)
+                .to_owned(),
         }
     }
 }

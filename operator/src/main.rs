@@ -4,16 +4,20 @@ use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
 use clap::Parser;
-use operator::cli::{Cli, Stalled, arguments, completions};
+use operator::cli::{Cli, Stalled, completions};
+use operator_kubectl::program as plugin;
 
 fn main() -> ExitCode {
     let given: Vec<_> = std::env::args_os().collect();
-    if let Some(text) = completions(&given, &|name| std::env::var(name).ok()) {
+    if plugin::is_plugin(&given) {
+        return plugin::main(given);
+    }
+    if let Some(text) = completions(&|name| std::env::var(name).ok()) {
         // A shell that reads no further has its answer.
         let _ = std::io::stdout().write_all(text.as_bytes());
         return ExitCode::SUCCESS;
     }
-    let cli = Cli::parse_from(arguments(given));
+    let cli = Cli::parse_from(given);
     let configured = std::env::var("OPERATOR_LOG").ok();
     let filter = tracing_subscriber::EnvFilter::try_new(cli.log_filter(configured.as_deref()));
     let filter =

@@ -22,7 +22,7 @@ use url::Url;
 
 use crate::outgoing::{self, Target, basic_auth};
 use crate::{Address, Proxy};
-use agent_env::{BoxStream, Net};
+use agent_io::{BoxStream, Net};
 
 /// Most redirects that are followed. Source: Go.
 const REDIRECTS_MAX: usize = 10;
@@ -265,7 +265,7 @@ fn redirect(
 mod tests {
     use super::*;
     use crate::tls::ClientTls;
-    use agent_env::RealNet;
+    use agent_io::OutgoingNet;
     use agent_testing::ScriptedServer;
     use tokio::io::AsyncWriteExt as _;
 
@@ -293,7 +293,7 @@ mod tests {
         let proxy = ScriptedServer::start(&[(200, "")]).await;
         let variables = |name: &str| (name == "HTTP_PROXY").then(|| proxy.address.clone());
         let fetch = Fetch {
-            net: &RealNet,
+            net: &OutgoingNet,
             tls: &|| ClientTls::default().load(),
             server_name: None,
             proxies: Some(&variables),
@@ -312,7 +312,7 @@ mod tests {
         server.write_all(b"HTTP/1.0 200 OK\r\n\r\n").await.unwrap();
         server.shutdown().await.unwrap();
         let fetch = Fetch {
-            net: &RealNet,
+            net: &OutgoingNet,
             tls: &|| ClientTls::default().load(),
             server_name: None,
             proxies: None,

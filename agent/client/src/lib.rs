@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::rustls::ClientConfig;
 
 use crate::tls::ClientTls;
-use agent_env::{BoxStream, Net, RealNet};
+use agent_io::{BoxStream, Net, OutgoingNet};
 use agent_types::percent;
 
 mod address;
@@ -218,7 +218,7 @@ impl Client {
     /// # Errors
     /// [`Error::Address`].
     pub fn new(address: &str) -> Result<Self, Error> {
-        Self::with_net(address, Arc::new(RealNet))
+        Self::with_net(address, Arc::new(OutgoingNet))
     }
 
     /// As [`Client::new`], over another [`Net`]. Unix sockets always use the kernel.

@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::proxy::Proxy;
 use crate::tls;
-use agent_env::{BoxStream, Net, connect_to_host};
+use agent_io::{BoxStream, Net, connect_to_host};
 
 /// Where a connection goes, and how.
 pub struct Target<'a> {

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::address::{Address, split_port};
 use super::call::reason;
 use super::outgoing::basic_auth;
-use agent_env::BoxStream;
+use agent_io::BoxStream;
 
 /// Longest head of a proxy's answer.
 const HEAD_BYTES_MAX: usize = 8 << 10;

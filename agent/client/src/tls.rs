@@ -20,7 +20,7 @@ use tokio_rustls::rustls::{
     CertificateError, ClientConfig, ConfigBuilder, Error as TlsError, WantsVerifier,
 };
 
-use agent_env::BoxStream;
+use agent_io::BoxStream;
 
 pub use files::Error;
 use trust::Trusted;

@@ -2,6 +2,8 @@
 //!
 //! All code reaches these only through the traits here, so that it also runs in simulation. Monotonic time and timers
 //! come from `tokio::time`, which a simulation can pause and advance.
+//!
+//! This crate needs Linux. Crates that the kubectl plugin links use `agent-io` instead.
 
 use std::sync::Arc;
 
@@ -10,27 +12,26 @@ mod backoff;
 pub mod bounded_file;
 mod clock;
 pub mod connection_limit;
-mod descriptors;
 mod disk;
 mod file_lock;
 mod in_process;
-mod lookups;
 mod memory;
 mod memory_limit;
 mod net;
 pub mod process_group;
-mod random;
 mod retrying_listener;
 mod shortage;
 mod sockets;
 pub mod startup;
-pub mod text_file;
 mod threads;
 mod unfinished_file;
 
+pub use agent_io::{
+    BoxStream, Datagrams, DescriptorPermit, DescriptorUse, Descriptors, Listener, Net, OsRandom,
+    Random, SeededRandom, Stream, bounded, connect_to_host, raise_descriptor_limit, text_file,
+};
 pub use backoff::{Backoff, doubled, with_jitter};
 pub use clock::{Clock, SystemClock};
-pub use descriptors::{DescriptorPermit, DescriptorUse, Descriptors, raise_descriptor_limit};
 pub use disk::{
     Disk, DiskActivity, File, MonitoredDisk, PendingCall, RealDisk, create_dir_durably,
     simulate_sync_delay, write_atomic,
@@ -39,8 +40,7 @@ pub use file_lock::FileLock;
 pub use in_process::{InProcess, NO_ADDRESS};
 pub use memory::{Keep, MemoryDisk};
 pub use memory_limit::memory_limit;
-pub use net::{BoxStream, Datagrams, Listener, Net, RealNet, Stream, connect_to_host};
-pub use random::{OsRandom, Random, SeededRandom, bounded};
+pub use net::RealNet;
 pub use retrying_listener::RetryingListener;
 pub use shortage::{Shortage, ShortageError};
 pub use sockets::listen_tcp;

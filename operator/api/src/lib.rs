@@ -10,7 +10,7 @@ pub mod readiness;
 pub mod agent {
     pub use agent_client::{Address, escape_path};
     pub use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory};
-    pub use agent_env::{Random, SeededRandom, text_file};
+    pub use agent_io::{Random, SeededRandom, text_file};
 
     /// Certificates.
     pub mod tls {

@@ -9,7 +9,7 @@ mod secrets;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_env::OsRandom;
+use agent_io::OsRandom;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 
 use super::agents::AgentCredentials;

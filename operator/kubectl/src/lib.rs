@@ -1,15 +1,17 @@
-//! `operator kubectl`, also installed as the kubectl plugin `kubectl consulcluster`.
+//! The kubectl plugin `kubectl consulcluster`, which is also `operator kubectl`.
 //!
 //! It uses the credentials of the user, not those of the operator, so it can do no more than the
 //! user can.
 
 mod access;
+pub mod completion;
 mod dns;
 mod edit;
 mod federation_secret;
 mod join_config;
 mod operator_lease;
 mod output;
+pub mod program;
 mod read;
 mod remove_datacenter;
 mod report;
@@ -24,9 +26,6 @@ use kube::config::KubeConfigOptions;
 use operator_kube::client;
 pub use output::{message, print};
 pub use servers::{ReplaceArgs, replace_server};
-
-/// Name of the plugin, without the prefix `kubectl-`.
-pub const PLUGIN: &str = "consulcluster";
 
 /// Kubernetes context and namespace.
 #[derive(Debug, Clone, ClapArgs)]
@@ -101,23 +100,6 @@ enum Command {
     Wake(ClusterArg),
 }
 
-/// The name by which this program was called, without its folder.
-pub fn program_name(given: &[std::ffi::OsString]) -> Option<&str> {
-    std::path::Path::new(given.first()?).file_name()?.to_str()
-}
-
-/// Turns a call as plugin, `kubectl-consulcluster status`, into `operator kubectl status`.
-pub fn arguments(given: Vec<std::ffi::OsString>) -> Vec<std::ffi::OsString> {
-    let plugin = program_name(&given).and_then(|name| name.strip_prefix("kubectl-"));
-    match plugin.map(|name| name.trim_end_matches(".exe")) {
-        Some(PLUGIN) => {
-            let own = ["operator", "kubectl"].map(std::ffi::OsString::from);
-            own.into_iter().chain(given.into_iter().skip(1)).collect()
-        }
-        _ => given,
-    }
-}
-
 /// Runs one sub-command.
 pub async fn run(args: Args) -> anyhow::Result<()> {
     let KubeArgs { namespace, context } = args.kube_args;
@@ -155,29 +137,5 @@ pub async fn run(args: Args) -> anyhow::Result<()> {
         Command::Resume(arg) => edit::pause(&context, arg.cluster.as_deref(), false).await,
         Command::Hibernate(arg) => edit::hibernate(&context, arg.cluster.as_deref(), true).await,
         Command::Wake(arg) => edit::hibernate(&context, arg.cluster.as_deref(), false).await,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn given(line: &str) -> Vec<std::ffi::OsString> {
-        line.split(' ').map(std::ffi::OsString::from).collect()
-    }
-
-    #[test]
-    fn the_plugin_name_selects_the_kubectl_command() {
-        for (line, wanted) in [
-            (
-                "/usr/bin/kubectl-consulcluster status demo",
-                "operator kubectl status demo",
-            ),
-            ("kubectl-consulcluster", "operator kubectl"),
-            ("/bin/operator run", "/bin/operator run"),
-            ("kubectl-other x", "kubectl-other x"),
-        ] {
-            assert_eq!(arguments(given(line)), given(wanted), "{line}");
-        }
     }
 }

@@ -1,10 +1,8 @@
-//! `operator completion`, and the answers for the shells and for kubectl, which ask this program for completions.
+//! `operator completion`, and the answers for the shells, which ask this program for completions.
 
-use std::ffi::OsString;
+use clap::{Args as ClapArgs, CommandFactory as _, ValueEnum};
 
-use clap::{Arg, Args as ClapArgs, CommandFactory as _, ValueEnum};
-
-use super::kubectl::{PLUGIN, program_name};
+use super::kubectl::completion::candidates;
 
 /// Arguments of `operator completion`.
 #[derive(Debug, ClapArgs)]
@@ -32,18 +30,8 @@ pub(super) fn run(args: &Args) -> anyhow::Result<()> {
     super::print(&script.replace("PROGRAM", "operator"))
 }
 
-/// The completions for a shell, which sets `COMP_LINE`, or for kubectl, which calls this program
-/// `kubectl_complete-consulcluster`. `None` for every other call.
-pub fn completions(given: &[OsString], env: &dyn Fn(&str) -> Option<String>) -> Option<String> {
-    let helper = program_name(given).and_then(|name| name.strip_prefix("kubectl_complete-"));
-    if helper == Some(PLUGIN) {
-        let words: Vec<_> = given.iter().map(|word| word.to_string_lossy()).collect();
-        let (last, words) = words.split_last()?;
-        let words = words.iter().skip(1).map(|word| &**word);
-        let found = candidates(["kubectl"].into_iter().chain(words), last);
-        // The last line is an instruction for kubectl: offer no file names.
-        return Some(found + ":4\n");
-    }
+/// The completions for a shell, which sets `COMP_LINE`. `None` for every other call.
+pub fn completions(env: &dyn Fn(&str) -> Option<String>) -> Option<String> {
     let line = env("COMP_LINE")?;
     let point = env("COMP_POINT").and_then(|point| point.parse().ok());
     let line = point
@@ -54,34 +42,7 @@ pub fn completions(given: &[OsString], env: &dyn Fn(&str) -> Option<String>) -> 
         true => "",
         false => words.pop().unwrap_or_default(),
     };
-    Some(candidates(words.into_iter(), last))
-}
-
-/// What the last word of a command line may become, one per line: flags if it starts with a dash,
-/// else sub-commands and fixed values.
-fn candidates<'a>(words: impl Iterator<Item = &'a str>, last: &str) -> String {
-    let mut root = super::Cli::command();
-    root.build();
-    let mut command = &root;
-    for word in words {
-        // Any other word is a flag, or its value.
-        command = command.find_subcommand(word).unwrap_or(command);
-    }
-    let arguments = command.get_arguments().filter(|arg| !arg.is_hide_set());
-    let mut found: Vec<String> = match last.starts_with('-') {
-        true => arguments
-            .filter_map(|arg| Some(format!("--{}", arg.get_long()?)))
-            .collect(),
-        false => {
-            let names = command.get_subcommands().map(|command| command.get_name());
-            let positional = arguments.filter(|arg| arg.is_positional());
-            let values = positional.flat_map(Arg::get_possible_values);
-            let values = values.map(|value| value.get_name().to_owned());
-            names.map(str::to_owned).chain(values).collect()
-        }
-    };
-    found.retain(|word| word.starts_with(last));
-    found.iter().map(|word| format!("{word}\n")).collect()
+    Some(candidates(super::Cli::command(), words.into_iter(), last))
 }
 
 #[cfg(test)]
@@ -90,7 +51,7 @@ mod tests {
 
     fn offered(line: &str) -> String {
         let env = |name: &str| (name == "COMP_LINE").then(|| line.to_owned());
-        completions(&["operator".into()], &env).unwrap()
+        completions(&env).unwrap()
     }
 
     #[test]
@@ -100,22 +61,5 @@ mod tests {
         assert_eq!(offered("operator local up --bind"), "--bind-base\n");
         assert_eq!(offered("operator completion "), "bash\nfish\nzsh\n");
         assert_eq!(offered("operator local up file"), "");
-    }
-
-    #[test]
-    fn kubectl_gets_the_commands_of_its_plugin() {
-        let asked = |line: &str| {
-            let given: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-            completions(&given, &|_| None)
-        };
-        let helper = "/usr/local/bin/kubectl_complete-consulcluster";
-        assert_eq!(
-            asked(&format!("{helper} re")).unwrap(),
-            "remove-datacenter\nreport\nrestart\nretry\nreplace\nresume\n:4\n"
-        );
-        let flags = asked(&format!("{helper} -n prod status --name")).unwrap();
-        assert_eq!(flags, "--namespace\n:4\n");
-        assert_eq!(asked("kubectl-consulcluster status"), None);
-        assert_eq!(asked("operator run"), None);
     }
 }

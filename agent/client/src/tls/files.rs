@@ -10,7 +10,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{Error as TlsError, RootCertStore};
 
 use super::{pem, trust};
-use agent_env::text_file;
+use agent_io::text_file;
 
 /// Why TLS cannot be set up. The previous settings stay in use.
 #[derive(Debug, thiserror::Error)]
@@ -162,7 +162,7 @@ pub fn read(what: &'static str, path: &Path) -> Result<Vec<u8>, Error> {
 /// # Errors
 /// When it cannot be read.
 pub fn read_unchanged(what: &'static str, path: &Path) -> Result<Vec<u8>, Error> {
-    agent_env::bounded_file::read(path).map_err(|source| Error::Read {
+    agent_io::bounded_file::read(path).map_err(|source| Error::Read {
         what,
         path: path.to_owned(),
         source,

@@ -266,7 +266,7 @@ fn the_secret_outlives_the_resource_if_the_volumes_do() {
         let cluster = cluster(spec);
         let stages = operator_plan::security::Stages::initial(&cluster.spec);
         let given = operator_plan::security::UserSecrets::default();
-        let random = agent_env::SeededRandom::new(1);
+        let random = agent_io::SeededRandom::new(1);
         let now = 1_800_000_000;
         let made = operator_plan::security::issue(
             &cluster,

@@ -1,6 +1,6 @@
 //! Creates and saves the Secret with the keys, certificates and tokens of a cluster.
 
-use agent_env::OsRandom;
+use agent_io::OsRandom;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde_json::{Map, Value, json};

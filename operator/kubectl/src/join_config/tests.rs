@@ -1,7 +1,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
-use agent_env::SeededRandom;
+use agent_io::SeededRandom;
 
 use super::*;
 use operator_api::crd::Security;

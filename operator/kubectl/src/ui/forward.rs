@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use agent_client::outgoing;
 use agent_client::tls::{ClientTls, handshake};
-use agent_env::BoxStream;
+use agent_io::BoxStream;
 use anyhow::{Context as _, anyhow};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
