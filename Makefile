@@ -204,6 +204,7 @@ old-bugs:
 lint: prepare
 	$(CARGO) fmt --all --check
 	tests/scripts/lint-scripts
+	tests/scripts/lint-plugin
 	tests/simulation/bugs/run check
 	$(TIMED) step "clippy" $(CARGO) clippy --workspace $(TOOLS) --all-targets --locked -- -D warnings
 	@# --all-targets leaves out the targets with `test = false`.
@@ -304,4 +305,4 @@ release:
 	deploy/release/version $(TAG)
 	TAG=$(TAG) deploy/release/programs $(ARCHITECTURES)
 	SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct) $(MAKE) --no-print-directory sbom SBOM_TARGET=x86_64-unknown-linux-musl
-	deploy/release/files
+	TAG=$(TAG) deploy/release/files

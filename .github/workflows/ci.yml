@@ -19,6 +19,14 @@ jobs:
       - run: make demo
       - run: make test
 
+  # `make lint` checks only which of our crates the kubectl plugin links.
+  plugin:
+    runs-on: macos-15
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v6
+      - run: cargo run --locked -p operator-kubectl -- --help
+
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 90

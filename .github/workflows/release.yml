@@ -34,12 +34,31 @@ jobs:
     needs: names
     uses: ./.github/workflows/test-all.yml
 
-  files:
+  # The kubectl plugin for both kinds of Macs. The runner has Apple silicon.
+  plugin:
     needs: names
+    runs-on: macos-15
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+      - run: deploy/release/plugin
+      - run: target/plugin/arm64/kubectl-consulcluster --version
+      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
+        with:
+          name: plugin
+          path: target/plugin
+          if-no-files-found: error
+
+  files:
+    needs: [names, plugin]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+      - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
+        with:
+          name: plugin
+          path: target/plugin
       - run: make release
         env:
           REGISTRY: ${{ needs.names.outputs.registry }}

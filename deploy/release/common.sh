@@ -22,6 +22,12 @@ target_of() {
     esac
 }
 
+# mac_target_of ARCHITECTURE: Rust's name for Macs with that architecture.
+mac_target_of() {
+    local linux
+    linux=$(target_of "$1") && echo "${linux%%-*}-apple-darwin"
+}
+
 # Writes stdin to stdout with the images of $REGISTRY, such as ghcr.io/me, instead of the chart's defaults.
 with_registry() {
     sed "s|$(default_registry)/|${REGISTRY:-$(default_registry)}/|g"

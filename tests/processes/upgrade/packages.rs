@@ -206,6 +206,9 @@ fn archives_and_packages_are_reproducible() {
             .arg("arm64")
             .arg(source_path("LICENSE"));
         output_of(archive.arg(&to));
+        let mut plugin = Command::new(source_path("deploy/release/plugin-archive"));
+        plugin.args(["/bin/true", "arm64"]);
+        output_of(plugin.arg(source_path("LICENSE")).arg(&to));
         let files = fs::read_dir(to).expect("a folder").map(|file| {
             let path = file.expect("an entry").path();
             let content = fs::read(&path).expect("a file");
@@ -216,7 +219,7 @@ fn archives_and_packages_are_reproducible() {
         files
     };
     let (first, second) = (build("first"), build("second"));
-    assert_eq!(first.len(), 3);
+    assert_eq!(first.len(), 4);
     for (one, other) in first.iter().zip(&second) {
         assert!(one == other, "{:?} differs", one.0);
     }
