@@ -94,6 +94,7 @@ fn check_status(env: &TestEnv, status: &Value, servers: usize) {
         "AGE",
         "QUOTA",
         "OBSERVED",
+        "REASON",
     ];
     assert_eq!(lines[0], columns, "{table}");
     let ready = format!("{servers}/{servers}");

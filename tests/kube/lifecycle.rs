@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use tests::{Invariants, KubeLoad, Resource, TestEnv, wait_for};
+use tests::{Invariants, KubeLoad, Resource, TestEnv, find_condition, wait_for};
 
 fn wait_until_deleted(env: &TestEnv, name: &str) {
     wait_for("all objects of the cluster are deleted", || {
@@ -294,7 +294,9 @@ fn clients_join_and_leave_with_the_spec() {
         "c",
         json!({"servers": 1, "clients": 2, "clientDaemonSet": true, "config": config}),
     );
-    let stalled = env.wait_condition("c", "Stalled", "True")["status"]["message"].to_string();
+    let cluster = env.wait_condition("c", "Stalled", "True");
+    assert_eq!(cluster["status"]["reason"], "Refused", "{cluster:#}");
+    let stalled = find_condition(&cluster, "Stalled")["message"].to_string();
     assert!(
         stalled.contains("failed its check") && stalled.contains("log_levle"),
         "{stalled}"

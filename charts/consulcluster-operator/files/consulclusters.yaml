@@ -60,6 +60,10 @@ spec:
       name: Message
       priority: 1
       type: string
+    - description: Why the cluster is not ready
+      jsonPath: .status.reason
+      name: Reason
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -3483,7 +3487,9 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               message:
-                description: Current step, or what the operator is waiting for.
+                description: |-
+                  Current step, or what the operator is waiting for. A long message is cut, and names the condition that has
+                  the whole text.
                 maxLength: 32768
                 nullable: true
                 type: string
@@ -3535,6 +3541,13 @@ spec:
                 description: Number of voters that are caught up with the leader and could take part in a write.
                 format: int32
                 type: integer
+              reason:
+                description: |-
+                  Why the cluster is not ready, in one word. For a stalled cluster, this is the reason of the condition
+                  `Stalled`. Absent while the cluster is ready.
+                maxLength: 1024
+                nullable: true
+                type: string
               remedies:
                 description: |-
                   Changes of `spec.recovery` that would resolve the condition `Stalled` or an alarm. These changes

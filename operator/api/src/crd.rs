@@ -169,6 +169,8 @@ const SHARED_KEYS: [(&str, &str); 2] = [
     printcolumn(name = "Cluster-ID", type_ = "string", json_path = ".status.clusterID", priority = 1),
     printcolumn(name = "Flagged", type_ = "string", json_path = ".status.flagged", priority = 1, description = "Server that runs with -bootstrap"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
+    // New columns come last, also after those of `-o wide`, because scripts count columns.
+    printcolumn(name = "Reason", type_ = "string", json_path = ".status.reason", description = "Why the cluster is not ready"),
     validation = Rule::new("size(self.metadata.name) <= 40").message("metadata.name must have at most 40 characters, because pod and Service names contain it"),
     // Only for new resources: the status of an existing one must still be written.
     validation = Rule::new("has(self.status) || self.metadata.name.matches('^[a-z][-a-z0-9]*$')").message("metadata.name must start with a letter and have no dots, because it is the name of a Service")

@@ -46,6 +46,8 @@ struct CacheEntry {
     writer: Option<Option<String>>,
     /// The fields of the last written status that the API server dropped, because its CRD is older.
     pruned: Option<(Vec<Alarm>, Vec<Remedy>)>,
+    /// The same for `status.reason`, which is newer than the lists.
+    pruned_reason: Option<String>,
     /// Time of the last reconciliation.
     reconciled_at: Option<Instant>,
     repeated: u32,
@@ -243,7 +245,12 @@ impl ClusterCache {
     ) {
         let is_pruned = has_lists(&sent) && !stored.is_some_and(has_lists);
         let pruned = is_pruned.then_some((sent.alarms, sent.remedies));
-        locked(&self.0).entry(key.clone()).or_default().pruned = pruned;
+        let has_reason = stored.is_some_and(|stored| stored.reason.is_some());
+
+        let mut all = locked(&self.0);
+        let entry = all.entry(key.clone()).or_default();
+        entry.pruned = pruned;
+        entry.pruned_reason = if has_reason { None } else { sent.reason };
     }
 
     /// A stored status with the fields that an older CRD has pruned. Without them, each reconcile
@@ -253,12 +260,16 @@ impl ClusterCache {
         key: &Key,
         mut stored: ConsulClusterStatus,
     ) -> ConsulClusterStatus {
-        let pruned = locked(&self.0)
-            .get(key)
-            .and_then(|entry| entry.pruned.clone());
-        if let Some(lists) = pruned.filter(|_| !has_lists(&stored)) {
-            (stored.alarms, stored.remedies) = lists;
+        let all = locked(&self.0);
+        let Some(entry) = all.get(key) else {
+            return stored;
+        };
+        if let Some(lists) = &entry.pruned
+            && !has_lists(&stored)
+        {
+            (stored.alarms, stored.remedies) = lists.clone();
         }
+        stored.reason = stored.reason.or_else(|| entry.pruned_reason.clone());
         stored
     }
 

@@ -16,7 +16,7 @@ use operator_plan::plan::{
     Outcome, Plan, Report, STEPS_PER_OBSERVATION_MAX, Stall, Step, Waiting, after_refusal,
 };
 use operator_plan::problem::{Problem, ProblemKind};
-use operator_plan::status::add_deadline;
+use operator_plan::status::{add_deadline, summarize};
 use operator_runtime::{Key, requeue};
 
 /// Age at which a full reconcile writes an unchanged status. A steady cluster has one every ten minutes.
@@ -245,6 +245,9 @@ fn report<'a>(
         for event in news {
             worker.publish(&reference, &event).await;
         }
+
+        // After the Events, which outlive the conditions and so cannot refer to them.
+        summarize(&mut status, &shown);
         let now = driver.now();
         let is_old = match &status.observed_time {
             Some(at) => now.duration_since(at.0).unsigned_abs() > STATUS_AGE_MAX,

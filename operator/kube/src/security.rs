@@ -120,7 +120,7 @@ impl Kube {
     pub fn add_security_status(&self, status: &mut ConsulClusterStatus, message: Option<String>) {
         let message = message.map(|text| text.chars().take(MESSAGE_CHARS_MAX).collect::<String>());
         if let Some(message) = &message {
-            crate::status::add_to_reconciling(status, &format!("security: {message}"));
+            crate::status::add_note(status, &format!("security: {message}"));
         }
         if let Some(security) = &mut status.security {
             security.message = message;

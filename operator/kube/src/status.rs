@@ -40,7 +40,7 @@ impl Kube {
             .chain(failure.map(ToString::to_string))
             .chain(warnings.into_iter().map(|(_, note)| note))
         {
-            add_to_reconciling(&mut status, &note);
+            add_note(&mut status, &note);
             status.message = status.message.map(|text| format!("{text}; {note}"));
         }
         if self.rollouts.awaits_server_restart()
@@ -53,12 +53,12 @@ impl Kube {
                 "if the change of the spec is the remedy, annotate the cluster with {}=true and delete the pods one at a time",
                 names::SKIP_TRIAL
             );
-            add_to_reconciling(&mut status, &text);
+            add_note(&mut status, &text);
             status.message = Some(format!("{step}; {text}"));
         }
         if let Step::Reload { .. } = step {
             let text = "the kubelet updates the mounted files within a minute or two";
-            add_to_reconciling(&mut status, text);
+            add_note(&mut status, text);
             status.message = Some(format!("{step}; {text}"));
         }
         status.copied.clone_from(&self.facts.copied);
@@ -66,7 +66,7 @@ impl Kube {
             && copied.from.as_ref().is_some_and(|source| source != wanted)
         {
             let text = "spec.bootstrap.from was changed after its data had been copied, which has no effect";
-            add_to_reconciling(&mut status, text);
+            add_note(&mut status, text);
         }
         status
     }
@@ -78,10 +78,12 @@ impl Kube {
     }
 }
 
-/// Adds a text to the message of the condition `Reconciling`.
-pub(crate) fn add_to_reconciling(status: &mut ConsulClusterStatus, text: &str) {
-    let mut all = status.conditions.iter_mut();
-    if let Some(found) = all.find(|found| found.type_ == condition::RECONCILING) {
-        found.message = format!("{}; {text}", found.message);
+/// Adds a text to the message of the condition `Reconciling`, and to that of a stall, which is read for the remedy.
+pub(crate) fn add_note(status: &mut ConsulClusterStatus, text: &str) {
+    for found in &mut status.conditions {
+        let is_stall = found.type_ == condition::STALLED && found.status == "True";
+        if is_stall || found.type_ == condition::RECONCILING {
+            found.message = format!("{}; {text}", found.message);
+        }
     }
 }

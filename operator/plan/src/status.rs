@@ -2,6 +2,7 @@
 
 pub mod alarms;
 mod conditions;
+mod summary;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -15,6 +16,7 @@ use operator_api::crd::{
 use operator_api::k8s::non_empty;
 
 pub use conditions::{add_deadline, add_problems, deletion_protected};
+pub use summary::summarize;
 
 /// The status for this observation and step.
 ///

@@ -43,7 +43,7 @@ fn raise(platform: &FakeKube, key: &'static str, text: &'static str) {
 
 #[tokio::test]
 async fn each_alarm_is_one_write_and_one_event_with_either_crd() {
-    for unknown in [&[], LISTS] {
+    for unknown in [&[][..], &["alarms", "remedies", "reason"]] {
         let (platform, operator) = steady().await;
         platform.world().unknown_status_fields = unknown;
         for (key, text, events) in [
@@ -59,6 +59,7 @@ async fn each_alarm_is_one_write_and_one_event_with_either_crd() {
         let stored = status(&platform);
         if unknown.is_empty() {
             assert_eq!(stored["alarms"].as_array().unwrap().len(), 3);
+            assert_eq!(stored["reason"], "StateMismatch");
             assert_eq!(stored["remedies"][0]["moveAside"], "demo-server-1");
         } else {
             assert!(LISTS.iter().all(|list| stored[list].is_null()));

@@ -118,7 +118,13 @@ pub struct ConsulClusterStatus {
     /// Current phase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<Phase>,
-    /// Current step, or what the operator is waiting for.
+    /// Why the cluster is not ready, in one word. For a stalled cluster, this is the reason of the condition
+    /// `Stalled`. Absent while the cluster is ready.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub reason: Option<String>,
+    /// Current step, or what the operator is waiting for. A long message is cut, and names the condition that has
+    /// the whole text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32768))]
     pub message: Option<String>,
@@ -227,6 +233,11 @@ pub struct ConsulClusterStatus {
 }
 
 impl ConsulClusterStatus {
+    /// The condition of that type.
+    pub fn condition(&self, name: &str) -> Option<&Condition> {
+        self.conditions.iter().find(|found| found.type_ == name)
+    }
+
     /// Whether the agents are stopped because `spec.hibernate` is true.
     pub fn is_hibernated(&self) -> bool {
         let mut conditions = self.conditions.iter();
