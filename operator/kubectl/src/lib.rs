@@ -15,6 +15,7 @@ pub mod program;
 mod read;
 mod remove_datacenter;
 mod report;
+mod restarts;
 mod servers;
 mod status_text;
 mod ui;

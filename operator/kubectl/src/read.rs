@@ -10,6 +10,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{ApiResource, DynamicObject, ListParams, LogParams};
 use kube::{Api, Client, ResourceExt as _};
 
+use super::restarts::restarting;
 use super::status_text::{StatusInput, age, render};
 use operator_api::crd::{ConsulCluster, ConsulRestore, ConsulSnapshotSchedule, read_lenient};
 use operator_api::names;
@@ -153,6 +154,8 @@ pub(super) async fn status_text_of(
     schedules.retain(|schedule| schedule.spec.cluster == own);
     let mut restores = context.readable::<ConsulRestore>().await;
     restores.retain(|restore| restore.spec.cluster == own);
+
+    let now = Timestamp::now();
     let text = render(&StatusInput {
         cluster: &cluster,
         pods: &pods,
@@ -160,9 +163,12 @@ pub(super) async fn status_text_of(
         schedules: &schedules,
         restores: &restores,
         leases: &leases,
-        now: Timestamp::now(),
+        now,
     });
     let status = cluster.status.clone().unwrap_or_default();
+    let findings = findings
+        .with_planned_restarts(restarting(&status, &pods, now))
+        .after_conditions();
     Ok(text + &findings.render(&status, &access(context, &cluster, server)))
 }
 

@@ -1,5 +1,7 @@
 //! Renders the output of `kubectl consulcluster status`. Pure: the current time is an argument.
 
+mod conditions;
+
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::coordination::v1::Lease;
@@ -11,12 +13,11 @@ use kube::ResourceExt as _;
 use agent_types::table;
 use operator_api::crd::{
     ConsulCluster, ConsulClusterStatus, ConsulRestore, ConsulSnapshotSchedule, MemberRole,
-    MemberStatus, Security, UNOBSERVED, condition,
+    MemberStatus, Security, UNOBSERVED,
 };
 use operator_api::names;
 use operator_kube::is_ready;
 use operator_plan::observe::Answers;
-use operator_plan::status::alarms;
 
 /// Everything that the output shows.
 pub(super) struct StatusInput<'a> {
@@ -232,55 +233,7 @@ fn note(member: &MemberStatus, pod: Option<&Pod>) -> String {
 }
 
 fn state(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
-    let mut text = String::new();
-    let said = |name: &str| status.conditions.iter().find(|c| c.type_ == name);
-    let message = status.message.as_deref().unwrap_or("no status yet");
-    // A stall or a step is also the message of `Ready` and of other conditions, and is printed once.
-    let reconciling = said(condition::RECONCILING);
-    let (activity, message) = match reconciling {
-        Some(c) if c.status == "True" && c.reason == "Waiting" => ("waiting", c.message.as_str()),
-        Some(c) if c.reason == "Stalled" => ("act now", c.message.as_str()),
-        _ => ("step", message),
-    };
-    text.push_str(&format!("{activity:<12} {message}\n"));
-    let mut printed = vec![message];
-    for name in [
-        condition::READY,
-        condition::BOOTSTRAPPED,
-        condition::SINGLE_CLUSTER,
-        condition::AVAILABLE,
-        condition::CONSISTENT,
-        condition::STALLED,
-        condition::OBJECTS_APPLIED,
-    ] {
-        let Some(found) = said(name) else { continue };
-        let good = match name {
-            condition::STALLED => "False",
-            _ => "True",
-        };
-        // Most conditions of a hibernated cluster only say again that nothing runs.
-        let repeats = status.is_hibernated()
-            && !matches!(name, condition::STALLED | condition::OBJECTS_APPLIED);
-        let warns = name == condition::CONSISTENT && alarms::kind(&found.reason).is_some();
-        if ((found.status == good && !warns) || repeats) && name != condition::READY {
-            continue;
-        }
-        let since = age(found.last_transition_time.0, input.now);
-        let is_step = name == condition::READY && found.reason == "Progressing";
-        let message = if is_step || printed.iter().any(|text| text.starts_with(&found.message)) {
-            String::new()
-        } else {
-            // One problem on each line, below each other.
-            format!(": {}", found.message.replace('\n', &format!("\n{:13}", "")))
-        };
-        printed.push(&found.message);
-        text.push_str(&format!(
-            "{:<12} {} for {since}{message} ({})\n",
-            label(name),
-            found.status.to_lowercase(),
-            found.reason
-        ));
-    }
+    let mut text = conditions::render(status, input.cluster.spec.paused, input.now);
     if let Some(restored) = &status.restored {
         let message = restored.message.as_deref().unwrap_or_default();
         text.push_str(&format!("restored     {:?}: {message}\n", restored.phase));
@@ -295,15 +248,6 @@ fn state(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
         text.push_str("the operator has not processed the latest spec yet\n");
     }
     text
-}
-
-/// Row label of a condition, at most 12 characters.
-fn label(condition: &str) -> String {
-    match condition {
-        condition::SINGLE_CLUSTER => "one cluster".to_owned(),
-        condition::OBJECTS_APPLIED => "objects".to_owned(),
-        other => other.to_lowercase(),
-    }
 }
 
 fn backups(input: &StatusInput<'_>, status: &ConsulClusterStatus) -> String {
@@ -503,6 +447,49 @@ mod tests {
             ],
         });
         golden("stalled", &rendered(status, &[running(0)]));
+    }
+
+    #[test]
+    fn a_stall_is_printed_whole_and_once() {
+        let stall = format!("{}END", "cause ".repeat(30));
+        let reference = "see the condition Stalled";
+        let status = json!({
+            "message": "stalled: cause ...",
+            "conditions": [
+                said("Ready", "False", "Stuck", reference), said("Reconciling", "False", "Stalled", reference),
+                said("Stalled", "True", "Stuck", &stall),
+            ],
+        });
+        let text = rendered(status, &[]);
+        assert!(text.contains(&format!("act now      {stall}\n")), "{text}");
+        assert_eq!(text.matches("END").count(), 1, "{text}");
+        assert!(!text.contains(reference), "{text}");
+    }
+
+    #[test]
+    fn a_remedy_is_left_to_its_steps_unless_the_cluster_is_paused() {
+        let remedy = json!({"reason": "QuorumLost", "message": "set", "token": "c0de", "note": "writes are lost"});
+        let stall = r#"set {"spec":{"recovery":{"token":"c0de"}}}; writes are lost; raise the memory limit"#;
+        let mut cluster = cluster(json!({
+            "remedies": [remedy],
+            "conditions": [said("Reconciling", "False", "Stalled", stall), said("Stalled", "True", "QuorumLost", stall)],
+        }));
+        let text = render(&input(&cluster, &[]));
+        let line = "act now      see the steps below; raise the memory limit\n";
+        assert!(text.contains(line) && !text.contains("c0de"), "{text}");
+
+        cluster.spec.paused = true;
+        assert!(render(&input(&cluster, &[])).contains(stall));
+    }
+
+    #[test]
+    fn silent_servers_are_reported_once() {
+        let conditions = ["Ready", "SingleCluster", "Available", "Consistent"]
+            .map(|name| said(name, "Unknown", "NoAnswer", "no server responds"));
+        let text = rendered(json!({"conditions": conditions}), &[]);
+        let lines = "ready        unknown for 90s (NoAnswer)\n\
+                     available    unknown for 90s: no server responds (NoAnswer)\nbackup";
+        assert!(text.contains(lines), "{text}");
     }
 
     #[test]

@@ -3,6 +3,8 @@
 //! The problems are those of `agent status`. Remedies that would start, stop or configure agents are replaced by what
 //! the operator does, or by the decision that it waits for.
 
+mod causes;
+
 use std::time::Duration;
 
 use agent_types::diagnosis::{self, CatalogHealth, Kind, Problem, Severity, Step, quote};
@@ -25,12 +27,21 @@ pub struct Findings {
     catalog: Option<CatalogHealth>,
     problems: Vec<Problem>,
     servers: Vec<Server>,
+    /// The servers whose restart the agent reports among its problems. Agents of 0.6.0 report none.
+    restarting: Vec<String>,
+    /// The servers that the platform is restarting on purpose.
+    #[serde(skip)]
+    planned_restarts: Vec<String>,
+    /// Whether the operator's step and the conditions were printed already.
+    #[serde(skip)]
+    follows_conditions: bool,
 }
 
 /// A server of the Raft configuration.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Server {
+    name: String,
     status: String,
     healthy: bool,
     last_contact: String,
@@ -59,6 +70,24 @@ impl Server {
 }
 
 impl Findings {
+    /// Names the servers that are being restarted on purpose. It is no problem that these are down.
+    #[must_use]
+    pub fn with_planned_restarts(self, planned_restarts: Vec<String>) -> Self {
+        Self {
+            planned_restarts,
+            ..self
+        }
+    }
+
+    /// For output that follows the operator's step and the conditions. It repeats only messages that have a [`Remedy`].
+    #[must_use]
+    pub fn after_conditions(self) -> Self {
+        Self {
+            follows_conditions: true,
+            ..self
+        }
+    }
+
     /// Renders quorum, health and problems.
     pub fn render(mut self, status: &ConsulClusterStatus, access: &Access) -> String {
         let mut lines = Vec::new();
@@ -75,9 +104,16 @@ impl Findings {
             }
             lines.push(("quorum", line));
         }
+        let mut restarting = causes::restarting_voters(&self);
+        restarting.retain(|name| !self.restarting.iter().any(|reported| reported == name));
+        if !restarting.is_empty() {
+            lines.push(("restarting", restarting.join(", ")));
+        }
         lines.extend(self.catalog.iter().flat_map(CatalogHealth::lines));
+
+        causes::remove_explained(&mut self, status);
         // The first problem is the most severe one, and the operator does one thing at a time.
-        let mut own = Some(operator_steps(status, access));
+        let mut own = Some(operator_steps(status, access, self.follows_conditions));
         for problem in &mut self.problems {
             match problem.kind {
                 Kind::CertificateExpiry => problem.set_steps(vec![Step::manual(
@@ -107,16 +143,24 @@ impl Findings {
 }
 
 /// What the operator needs from the user, or what it is doing.
-fn operator_steps(status: &ConsulClusterStatus, access: &Access) -> Vec<Step> {
+fn operator_steps(
+    status: &ConsulClusterStatus,
+    access: &Access,
+    follows_conditions: bool,
+) -> Vec<Step> {
     if let Some(resume) = &access.resume {
         return vec![resume.clone()];
     }
     let steps = decisions(status, access);
     match (steps.is_empty(), status.phase, &status.message) {
+        (false, ..) if follows_conditions && status.remedies.is_empty() => vec![Step::manual(
+            "The operator cannot repair this by itself. Follow its message above.",
+        )],
         (false, ..) => steps,
         (true, Some(Phase::Running) | None, _) | (true, _, None) => vec![Step::manual(
             "The operator has not acted on this yet. If it does not within a minute, check that it is running.",
         )],
+        (true, ..) if follows_conditions => vec![Step::manual("The operator is working on it.")],
         (true, _, Some(message)) => vec![Step::manual(format!(
             "The operator is working on it: {message}."
         ))],

@@ -1,0 +1,167 @@
+//! Reduces a diagnosis to one problem for each cause. Pure.
+//!
+//! An agent does not know what the operator has planned. Agents of 0.6.0 also report each consequence of a dead server.
+
+use agent_types::diagnosis::{Kind, Problem, Severity};
+
+use super::Findings;
+use operator_api::crd::{ConsulClusterStatus, Phase};
+
+/// The voters that are unhealthy because they are being restarted.
+pub(super) fn restarting_voters(findings: &Findings) -> Vec<&str> {
+    let servers = findings.servers.iter();
+    servers
+        .filter(|server| !server.healthy && server.status != "non-voter")
+        .filter(|server| findings.planned_restarts.contains(&server.name))
+        .map(|server| server.name.as_str())
+        .collect()
+}
+
+/// Removes the warnings that a planned change or another problem explains. Critical problems always stay.
+pub(super) fn remove_explained(findings: &mut Findings, status: &ConsulClusterStatus) {
+    let count = |kinds: &[Kind]| {
+        let problems = findings.problems.iter();
+        problems
+            .filter(|problem| kinds.contains(&problem.kind))
+            .count()
+    };
+    let down = count(&[Kind::ServerDown]);
+    let has_server_problem =
+        count(&[Kind::ServerDown, Kind::ServerUnhealthy, Kind::DamagedData]) > 0;
+
+    // A problem does not name its server, so all of them stay if any server is unhealthy for another reason.
+    let servers = findings.servers.iter();
+    let unhealthy = servers.filter(|server| !server.healthy).count();
+    let is_restart = unhealthy > 0 && unhealthy == restarting_voters(findings).len();
+
+    // A server that is down makes its node critical, and with it the service `consul`.
+    let catalog = findings.catalog.unwrap_or_default();
+    let only_servers_fail =
+        !catalog.filtered_by_acls && (1..=down).contains(&catalog.nodes.critical);
+
+    let is_explained = |problem: &Problem| match problem.kind {
+        Kind::ServerDown | Kind::ServerUnhealthy => is_restart,
+        Kind::NoFailureTolerance => is_restart || has_server_problem,
+        Kind::CriticalNodes => only_servers_fail,
+        Kind::CriticalServices => only_servers_fail && catalog.services.critical == 1,
+        Kind::MixedReleases => status.phase == Some(Phase::Updating),
+        _ => false,
+    };
+    findings
+        .problems
+        .retain(|problem| problem.severity == Severity::Critical || !is_explained(problem));
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::findings::Access;
+
+    const DEAD_SERVER: [Kind; 4] = [
+        Kind::ServerDown,
+        Kind::NoFailureTolerance,
+        Kind::CriticalNodes,
+        Kind::CriticalServices,
+    ];
+
+    /// What an agent of 0.6.0 reports while server `c` is down.
+    fn dead_server() -> Findings {
+        let counts = json!({"Total": 3, "Passing": 2, "Warning": 0, "Critical": 1});
+        let server = |name| json!({"Name": name, "Status": "voter", "Healthy": name != "c"});
+        let problem = |kind| Problem::new(kind, Severity::Warning, "", Vec::new());
+        serde_json::from_value(json!({
+            "Servers": (["a", "b", "c"].map(server)),
+            "Catalog": {"Nodes": counts, "Services": counts, "Stale": false, "FilteredByACLs": false},
+            "Problems": DEAD_SERVER.map(problem),
+        }))
+        .unwrap()
+    }
+
+    fn restarting(name: &str) -> Findings {
+        dead_server().with_planned_restarts(vec![name.to_owned()])
+    }
+
+    fn remaining(mut findings: Findings, phase: Phase) -> Vec<Kind> {
+        let status = ConsulClusterStatus {
+            phase: Some(phase),
+            ..ConsulClusterStatus::default()
+        };
+        remove_explained(&mut findings, &status);
+        let problems = findings.problems.iter();
+        problems.map(|problem| problem.kind).collect()
+    }
+
+    #[test]
+    fn a_dead_server_is_one_problem() {
+        assert_eq!(remaining(dead_server(), Phase::Healing), [Kind::ServerDown]);
+    }
+
+    #[test]
+    fn a_dead_server_hides_no_other_critical_node_or_service() {
+        let mut findings = dead_server();
+        findings.catalog.as_mut().unwrap().services.critical = 2;
+        let kinds = remaining(findings, Phase::Healing);
+        assert_eq!(kinds, [Kind::ServerDown, Kind::CriticalServices]);
+
+        let mut findings = dead_server();
+        findings.catalog.as_mut().unwrap().nodes.critical = 2;
+        assert!(remaining(findings, Phase::Healing).contains(&Kind::CriticalNodes));
+    }
+
+    #[test]
+    fn a_restart_excuses_only_its_own_server_and_nothing_critical() {
+        assert_eq!(remaining(restarting("c"), Phase::Updating), []);
+        assert_eq!(
+            remaining(restarting("b"), Phase::Updating),
+            [Kind::ServerDown]
+        );
+
+        let mut findings = restarting("c");
+        findings.problems[1].severity = Severity::Critical;
+        let kinds = remaining(findings, Phase::Updating);
+        assert_eq!(kinds, [Kind::NoFailureTolerance]);
+    }
+
+    #[test]
+    fn a_restart_is_named_once_and_the_tolerance_still_shows() {
+        let access = Access {
+            agent: String::new(),
+            flags: Vec::new(),
+            resource: None,
+            new_token: String::new(),
+            resume: None,
+        };
+        let render = |reported: &[&str]| {
+            let findings = Findings {
+                leader: "a".to_owned(),
+                voters: 3,
+                quorum: 2,
+                restarting: reported.iter().map(ToString::to_string).collect(),
+                ..restarting("c")
+            };
+            findings.render(&ConsulClusterStatus::default(), &access)
+        };
+
+        let text = render(&[]);
+        assert!(
+            text.contains("failure tolerance 0\nrestarting   c\n"),
+            "{text}"
+        );
+        assert!(!text.contains("WARNING"), "{text}");
+        assert!(!render(&["c"]).contains("restarting"));
+    }
+
+    #[test]
+    fn mixed_releases_are_a_problem_unless_a_rollout_is_running() {
+        for (phase, expected) in [(Phase::Updating, 0), (Phase::Stalled, 1)] {
+            let problem = Problem::new(Kind::MixedReleases, Severity::Warning, "", Vec::new());
+            let findings = Findings {
+                problems: vec![problem],
+                ..Findings::default()
+            };
+            assert_eq!(remaining(findings, phase).len(), expected);
+        }
+    }
+}
