@@ -265,7 +265,7 @@ async fn an_object_that_a_policy_forbids_holds_up_nothing_else() {
         platform
             .world()
             .condition("Ready")
-            .starts_with("False Refused: NetworkPolicy")
+            .starts_with("False Refused: see the condition ")
     );
     let said = problems(&platform);
     let start = "False Refused: NetworkPolicy demo-server: the API server rejected it: admission";

@@ -265,10 +265,9 @@ async fn voters_are_unknown_at_a_rate_limit_and_no_server_is_replaced() {
     ));
     rounds(&platform, 1).await;
     let said = platform.world().condition("Available");
-    assert!(
-        said.starts_with("Unknown") && said.contains("429"),
-        "{said}"
-    );
+    assert_eq!(said, "Unknown NoAnswer: see the condition Reconciling");
+    let said = platform.world().condition("Reconciling");
+    assert!(said.contains("429"), "{said}");
     assert_eq!(platform.world().cluster()["status"]["voters"], 3);
     assert_eq!(replace_at_once(&platform, 1).await, 0);
 }

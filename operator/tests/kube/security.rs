@@ -224,7 +224,7 @@ async fn a_token_with_a_final_newline_waits_for_a_refused_edit_and_then_replaces
     let encoded = base64::engine::general_purpose::STANDARD.encode(format!("{NEW}\n"));
     platform.world().edit("secrets", "demo-security")["data"]["token"] = json!(encoded);
     rounds(&platform, 10).await;
-    let message = platform.world().condition("Reconciling");
+    let message = platform.world().condition("Stalled");
     assert!(
         message.contains("management token waits until the failed change"),
         "{message}"
