@@ -87,6 +87,12 @@ pub(crate) enum Command {
         tags: Tags,
         reply: oneshot::Sender<()>,
     },
+    /// Adds a tag, and waits until some members have confirmed it.
+    AnnounceTag {
+        name: &'static str,
+        value: String,
+        reply: oneshot::Sender<()>,
+    },
     /// Announces that this node is about to leave.
     AnnounceLeaving { reply: oneshot::Sender<()> },
     /// Announces that this node has left, and stops taking part.
@@ -425,6 +431,7 @@ impl Driver {
                 self.set_tags(tags);
                 self.reply_when_visible(reply, ());
             }
+            Command::AnnounceTag { name, value, reply } => self.announce_tag(name, value, reply),
             Command::AnnounceLeaving { reply } => self.announce_leaving(reply),
             Command::Leave { reply } => self.leave(reply),
             Command::Depart { reply } => self.depart(reply),

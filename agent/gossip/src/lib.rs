@@ -519,6 +519,13 @@ impl Gossip {
         self.ask(|reply| Command::SetTags { tags, reply }).await;
     }
 
+    /// Adds a tag that must outlast this process. Returns when some members have confirmed it, or after a short time
+    /// limit.
+    pub async fn announce_tag(&self, name: &'static str, value: String) {
+        self.ask(|reply| Command::AnnounceTag { name, value, reply })
+            .await;
+    }
+
     /// Announces that this node is about to leave. Returns when some members have confirmed it, or after a short time
     /// limit.
     pub async fn announce_leaving(&self) {

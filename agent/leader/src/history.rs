@@ -1,7 +1,9 @@
 //! Finds out what the history of the cluster's servers does not tell yet. Pure.
 //!
 //! The leader compares the history with the Raft configuration and with gossip. So the next leader records what the
-//! former one could not write any more. The history is for people: only this file reads it, to continue it.
+//! former one could not write any more. The history is for people: it never decides who belongs to the cluster.
+
+mod runs;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
@@ -127,6 +129,7 @@ impl HistoryRecorder {
             .or_else(|| self.departure(observed, &present))
             .or_else(|| observed.end_of_bootstrap(history))
             .or_else(|| observed.repair(history))
+            .or_else(|| observed.change_of_run(history))
     }
 
     /// A server that was added, or became a voter.

@@ -81,7 +81,7 @@ pub use entries::ConfigEntryCommand;
 pub use extra_fields::{Locality, ServicePort};
 pub use feature::Feature;
 pub use growth::{GrownRow, Growth, RowGroup};
-pub use history::{HistoryEntry, HistoryEvent};
+pub use history::{HistoryEntry, HistoryEvent, RunStage, ServerRun};
 pub use import::{ImportedAcl, ImportedRows};
 pub use kv::{KV_PAGE_KEYS_MAX, KvCursor, KvEntry, KvForm, KvMeta, KvPage, KvPageQuery, KvStart};
 pub use lock_delay::DelayedKey;

@@ -23,6 +23,7 @@ pub mod readiness;
 pub mod remote_exec;
 pub mod repair;
 mod reported_errors;
+pub mod restart;
 mod secret;
 pub mod size;
 pub mod spiffe;

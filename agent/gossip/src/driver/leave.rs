@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::super::affiliation::cluster_of;
-use super::super::codec::{FrameKind, Item};
+use super::super::codec::{FrameKind, Item, tags_fit};
 use super::super::record::Intent;
 use super::super::snapshot::Snapshot;
 use super::super::swim::Due;
@@ -34,6 +34,19 @@ impl Driver {
         self.phase = Phase::Leaving;
         self.announce_intent(Intent::Leaving);
         self.gossip();
+        self.reply_when_notified(reply);
+    }
+
+    pub(super) fn announce_tag(&mut self, name: &str, value: String, reply: oneshot::Sender<()>) {
+        let mut tags = self.own_tags();
+        tags.insert(name, value);
+        if tags_fit(&tags) {
+            self.set_tags(tags);
+        }
+        self.reply_when_notified(reply);
+    }
+
+    fn reply_when_notified(&mut self, reply: oneshot::Sender<()>) {
         let notified = self.notify_members(ANNOUNCE_LIMIT);
         self.tasks.spawn(async move {
             notified.await;

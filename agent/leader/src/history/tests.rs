@@ -3,6 +3,7 @@ use std::collections::BTreeSet;
 use super::*;
 use agent_gossip::{Status as MemberStatus, Tags};
 use agent_state::{Command, Outcome, Stamped};
+use agent_types::restart::{RESTART_TIME_MAX, STOPPED_TAG};
 
 const CLUSTER: Uuid = Uuid::from_u128(500);
 
@@ -20,6 +21,7 @@ struct Leader {
     members: Vec<Arc<Member>>,
     store: Store,
     bootstrap: bool,
+    unix_ms: u64,
     recorder: HistoryRecorder,
 }
 
@@ -31,6 +33,7 @@ impl Leader {
             members: Vec::new(),
             store: Store::default(),
             bootstrap,
+            unix_ms: 7,
             recorder: HistoryRecorder::default(),
         };
         leader.store.advance(1);
@@ -84,16 +87,27 @@ impl Leader {
             members: &self.members,
             store: &self.store,
             bootstrap: self.bootstrap,
-            unix_ms: 7,
+            unix_ms: self.unix_ms,
         });
     }
 
-    /// Writes everything that the history lacks, and returns the texts.
+    /// Writes everything that the history lacks, and returns the texts that are not about runs.
     fn write(&mut self) -> Vec<String> {
+        self.write_and_select(|entry| entry.run().is_none())
+    }
+
+    /// Writes everything that the history lacks, and returns the texts about runs.
+    fn write_runs(&mut self) -> Vec<String> {
+        self.write_and_select(|entry| entry.run().is_some())
+    }
+
+    fn write_and_select(&mut self, is_wanted: fn(&HistoryEntry) -> bool) -> Vec<String> {
         let mut texts = Vec::new();
         self.observe();
         while let Some(entry) = self.recorder.next() {
-            texts.push(entry.text.clone());
+            if is_wanted(&entry) {
+                texts.push(entry.text.clone());
+            }
             self.apply(Command::History(Box::new(entry)));
             self.observe();
         }
@@ -130,8 +144,22 @@ impl Leader {
     }
 
     fn last_evidence(&self) -> &str {
-        let last = self.store.history().last();
-        last.map_or("", |entry| &entry.evidence)
+        self.last_entry().map_or("", |entry| &entry.evidence)
+    }
+
+    /// The last entry that is not about a run.
+    fn last_entry(&self) -> Option<&Arc<HistoryEntry>> {
+        let mut entries = self.store.history().iter();
+        entries.rfind(|entry| entry.run().is_none())
+    }
+
+    /// Replaces a member by another run of its process.
+    fn start(&mut self, id: RaftId, generation: u64, release: &str) -> &mut Member {
+        self.gossip(id, MemberStatus::Alive, &[]);
+        let member = Arc::make_mut(self.members.last_mut().unwrap());
+        member.generation = generation;
+        member.tags.insert("release", release);
+        member
     }
 }
 
@@ -264,7 +292,7 @@ fn the_manual_bootstrap_has_not_ended_while_gossip_may_still_find_the_flag() {
     assert_eq!(leader.write(), [""; 0]);
     leader.gossip(1, MemberStatus::Alive, &[]);
     assert_eq!(leader.write().len(), 1);
-    let last = leader.store.history().last();
+    let last = leader.last_entry();
     assert_eq!(last.unwrap().event, HistoryEvent::BootstrapEnded);
 }
 
@@ -283,4 +311,49 @@ fn a_repair_is_recorded_once_when_its_server_votes() {
     assert_eq!(leader.write(), ["s2 became a voter", repair]);
     leader.hand_over(2);
     assert_eq!(leader.write(), ["s2 became the leader"]);
+}
+
+#[test]
+fn releases_restarts_and_failures_are_recorded_once() {
+    let mut leader = Leader::with_cluster_id(&[1, 2], false);
+    leader.start(1, 1, "0.7.0");
+    leader.start(2, 1, "0.7.0");
+    let releases = ["s1 runs release 0.7.0", "s2 runs release 0.7.0"];
+    assert_eq!(leader.write_runs(), releases);
+
+    leader.start(2, 1, "0.7.0").tags.insert(STOPPED_TAG, "7");
+    assert_eq!(leader.write_runs(), ["s2 stopped gracefully"]);
+    leader.start(2, 2, "0.8.0");
+    assert_eq!(leader.write_runs(), ["s2 is back, with release 0.8.0"]);
+    leader.start(2, 2, "0.8.0").status = MemberStatus::Failed;
+    assert_eq!(leader.write_runs(), ["s2 failed"]);
+
+    // A leader whose gossip is behind adds nothing.
+    leader.hand_over(1);
+    leader.start(2, 1, "0.7.0");
+    assert_eq!(leader.write_runs(), [""; 0]);
+}
+
+#[test]
+fn a_stopped_server_fails_only_when_its_time_is_up() {
+    let mut leader = Leader::with_cluster_id(&[1, 2], false);
+    leader.write();
+    let member = leader.start(2, 1, "0.7.0");
+    member.tags.insert(STOPPED_TAG, "7");
+    member.status = MemberStatus::Failed;
+    assert_eq!(leader.write_runs(), ["s2 stopped gracefully"]);
+
+    leader.unix_ms += RESTART_TIME_MAX.as_millis() as u64;
+    assert_eq!(leader.write_runs(), ["s2 has not returned after its stop"]);
+}
+
+/// A leader of 0.6.0 reads an entry about a run as "is a voter", and would then never record the promotion.
+#[test]
+fn a_learner_gets_no_entry_about_its_run() {
+    let mut leader = Leader::with_cluster_id(&[1], true);
+    leader.write();
+    leader.join(2);
+    assert_eq!(leader.write_runs(), [""; 0]);
+    leader.promote(2);
+    assert_eq!(leader.write_runs().len(), 1);
 }

@@ -10,6 +10,7 @@ use super::formation::peer_of;
 use crate::{Error, Node, Phase, Server};
 use agent_gossip::Status;
 use agent_rpc::{Answer, Request, Response};
+use agent_types::restart::STOPPED_TAG;
 
 /// Timeout for a leaving server to be removed from the Raft configuration. Consul's value.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -95,6 +96,14 @@ impl Node {
                 tracing::warn!(target: "consul", "stopping while still the leader: no server took over in time");
             } else if has_led && !server.consensus.status().is_leader() {
                 server.finish_writes().await;
+            }
+
+            // A server that stops because of an error is not restarting.
+            let is_planned = *self.inner.phase.borrow() == Phase::Running;
+            if is_planned && server.consensus.status().peers.len() > 1 {
+                let stopped_ms = self.env().clock.unix_ms().to_string();
+                let lan = &self.membership().lan;
+                lan.announce_tag(STOPPED_TAG, stopped_ms).await;
             }
         }
         self.shutdown().await;

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use strum::{EnumString, IntoStaticStr};
 
 use super::{Change, Indexes};
 
@@ -22,6 +23,9 @@ const TEXT_CHARS_MAX: usize = 300;
 /// Start of the evidence of an entry about a repair. Agents up to release 0.6.0 could not decode another event, so a repair
 /// is stored as a repeated [`HistoryEvent::Voter`] with this mark.
 const REPAIR_MARK: &str = "repair ";
+
+/// Start of the evidence of an entry about a [`ServerRun`], which is stored like a repair.
+const RUN_MARK: &str = "process ";
 
 /// What happened. Append only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +78,51 @@ pub struct HistoryEntry {
     pub index: u64,
 }
 
+/// What gossip says about one run of a voter's process.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServerRun {
+    /// The gossip generation, which increases with every start.
+    pub generation: u64,
+    /// How far the run has got.
+    pub stage: RunStage,
+    /// The server's release; empty if it announces none.
+    pub release: String,
+}
+
+/// The stages of a [`ServerRun`], in the only order in which they can occur.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, EnumString, IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
+pub enum RunStage {
+    /// The server is alive.
+    Running,
+    /// The server has stopped gracefully, and is expected back.
+    Stopped,
+    /// The server has failed, or has not returned in time after a stop.
+    Failed,
+}
+
+impl ServerRun {
+    /// The evidence of the entry about this run. [`HistoryEntry::run`] is the inverse.
+    pub fn evidence(&self) -> String {
+        let stage: &str = self.stage.into();
+        format!("{RUN_MARK}{} {stage} {}", self.generation, self.release)
+    }
+}
+
 impl HistoryEntry {
+    /// The run that the entry is about, if it is about one.
+    pub fn run(&self) -> Option<ServerRun> {
+        if self.event != HistoryEvent::Voter {
+            return None;
+        }
+        let mut words = self.evidence.strip_prefix(RUN_MARK)?.splitn(3, ' ');
+        Some(ServerRun {
+            generation: words.next()?.parse().ok()?,
+            stage: words.next()?.parse().ok()?,
+            release: words.next()?.to_owned(),
+        })
+    }
+
     /// The evidence of the entry about a repair. `id` tells the repairs of one server apart.
     pub fn repair_evidence(id: &str) -> String {
         format!("{REPAIR_MARK}{id}")

@@ -1,0 +1,77 @@
+//! Entries about the processes of the voters: their releases, restarts and failures. Pure.
+
+use std::sync::Arc;
+
+use super::Observed;
+use agent_gossip::{Member, Status};
+use agent_raft::RaftId;
+use agent_state::{HistoryEntry, HistoryEvent, RunStage, ServerRun};
+use agent_types::restart::{STOPPED_TAG, is_tag_in_time};
+use agent_types::version::RELEASE_TAG;
+
+impl Observed<'_> {
+    /// The entry about a voter whose process is further than the history says.
+    pub(super) fn change_of_run(&self, history: &[Arc<HistoryEntry>]) -> Option<HistoryEntry> {
+        let mut voters = self.status.voters.iter();
+        voters.find_map(|&id| self.change_of_voter(id, history))
+    }
+
+    fn change_of_voter(&self, id: RaftId, history: &[Arc<HistoryEntry>]) -> Option<HistoryEntry> {
+        let peer = self.status.peers.get(&id)?;
+        let mut members = self.members.iter();
+        let member = members.find(|member| member.id == peer.node_id)?;
+        // With new data, the process is not this voter any more.
+        let raft_id = member.tags.get("raft_id");
+        if raft_id.is_some_and(|tag| tag.parse() != Ok(id)) {
+            return None;
+        }
+        let run = run_of(member, self.unix_ms)?;
+
+        let mut since_joining = history
+            .iter()
+            .rev()
+            .filter(|entry| entry.raft_id == id)
+            .take_while(|entry| entry.event != HistoryEvent::Joined);
+        let recorded = since_joining.find_map(|entry| entry.run());
+        // The gossip of a new leader may be behind the history.
+        let position = |run: &ServerRun| (run.generation, run.stage);
+        if recorded.as_ref().map(position) >= Some(position(&run)) {
+            return None;
+        }
+
+        let text = describe(&peer.name, &run, recorded.as_ref());
+        Some(self.entry(HistoryEvent::Voter, id, &peer.name, text, run.evidence()))
+    }
+}
+
+/// The run of a member, unless the member is leaving the cluster.
+fn run_of(member: &Member, unix_ms: u64) -> Option<ServerRun> {
+    let stage = match (member.status, member.tags.get(STOPPED_TAG)) {
+        (Status::Leaving | Status::Left, _) => return None,
+        (Status::Alive, None) => RunStage::Running,
+        (Status::Alive, Some(_)) => RunStage::Stopped,
+        (Status::Failed, Some(stopped)) if is_tag_in_time(stopped, unix_ms) => RunStage::Stopped,
+        (Status::Failed, _) => RunStage::Failed,
+    };
+    Some(ServerRun {
+        generation: member.generation,
+        stage,
+        release: member.tags.get(RELEASE_TAG).unwrap_or_default().to_owned(),
+    })
+}
+
+fn describe(name: &str, run: &ServerRun, recorded: Option<&ServerRun>) -> String {
+    let release = match run.release.as_str() {
+        "" => "0.2.0 or older",
+        release => release,
+    };
+    match (run.stage, recorded) {
+        (RunStage::Running, None) => format!("{name} runs release {release}"),
+        (RunStage::Running, Some(_)) => format!("{name} is back, with release {release}"),
+        (RunStage::Stopped, _) => format!("{name} stopped gracefully"),
+        (RunStage::Failed, Some(before)) if before.stage == RunStage::Stopped => {
+            format!("{name} has not returned after its stop")
+        }
+        (RunStage::Failed, _) => format!("{name} failed"),
+    }
+}
