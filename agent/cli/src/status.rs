@@ -73,6 +73,7 @@ pub(super) struct Diagnosis {
     pub(super) problems: Vec<Problem>,
     pub(super) survivor: Option<Survivor>,
     history: Vec<HistoryEntry>,
+    restarting: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -319,6 +320,7 @@ impl Diagnosis {
                 match (server.healthy, self.leader.is_empty()) {
                     (true, false) => "healthy",
                     (true, true) => "alive",
+                    (false, _) if self.restarting.contains(&server.name) => "restarting",
                     (false, _) => "unhealthy",
                 },
                 &number(server.last_term),

@@ -3,6 +3,7 @@
 //! `docs/operate/status.md` lists the problems, and `tests/processes/diagnosis.rs` follows each remedy.
 
 mod alarms;
+mod consequences;
 mod damage;
 mod datacenters;
 mod local;
@@ -13,6 +14,7 @@ mod outage;
 mod proxies;
 mod quorum;
 mod quota;
+mod restarts;
 mod servers;
 mod sync;
 mod takeover;
@@ -26,6 +28,7 @@ use agent_tls::expiry::{ROTATE_CA, date, is_due};
 use agent_types::diagnosis::Severity::{Critical, Warning};
 use agent_types::diagnosis::{CatalogHealth, Kind, Problem, Step, quote};
 pub use quorum::survivor;
+pub use restarts::restarting;
 
 /// Most names in a list. More are counted.
 const NAMES_MAX: usize = 5;
@@ -64,7 +67,7 @@ pub fn problems(
         // The remedies of these need a leader, or would take another server away.
         Some(health) => {
             found.extend(non_voters::problems(observed, servers, unix_ms));
-            found.extend(servers::problems(observed, health, servers));
+            found.extend(servers::problems(observed, health, servers, unix_ms));
             found.extend(members::failed(observed, servers));
             found.extend(members::acl_mismatch(observed));
             found.extend(takeover::missing_agents(observed));
@@ -82,6 +85,7 @@ pub fn problems(
     found.extend(datacenters::not_replicated(observed, servers));
     found.extend(expiring_certificates(observed, unix_ms));
     found.extend(observed.catalog.iter().flat_map(failing_checks));
+    consequences::mark_checks(&mut found, observed, servers);
     if let Some(owner) = &observed.owner {
         let managed = found.iter_mut().filter(|one| one.kind.changes_agents());
         managed.for_each(|problem| problem.set_steps(vec![ask_operator(owner)]));

@@ -95,6 +95,8 @@ pub enum Kind {
     ServerNotVoting,
     /// Clients have other ACL settings than the servers.
     AclMismatch,
+    /// A server has stopped gracefully a short time ago. Nothing needs to be done, but no other server should stop.
+    ServerRestarting,
     /// A kind of another release.
     #[default]
     #[serde(other)]
@@ -129,6 +131,7 @@ impl Kind {
             | Self::MeshRootExpiry
             | Self::FailedMembers
             | Self::AclMismatch
+            | Self::ServerRestarting
             | Self::Takeover
             | Self::CriticalNodes
             | Self::CriticalServices
@@ -220,6 +223,9 @@ pub struct Problem {
     /// What to do, in order.
     #[serde(default)]
     pub steps: Vec<Step>,
+    /// The kind of the problem that fully explains this one. People are shown only the cause.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caused_by: Option<Kind>,
 }
 
 impl Problem {
@@ -231,6 +237,7 @@ impl Problem {
             what: what.into(),
             remedy: String::new(),
             steps: Vec::new(),
+            caused_by: None,
         };
         problem.set_steps(steps);
         problem
@@ -336,17 +343,22 @@ pub struct Survivor {
     pub last_index: u64,
 }
 
-/// Formats problems for a terminal, each after an empty line. A command stands alone on its line.
+/// Formats problems for a terminal, each after an empty line, without those that another one explains. A command stands
+/// alone on its line.
 pub fn print(problems: &[Problem]) -> String {
     let mut text = String::new();
     // Writing to a string cannot fail.
     for problem in problems {
+        if problem.caused_by.is_some() {
+            continue;
+        }
         let severity = match problem.severity {
             Severity::Critical => "CRITICAL",
+            Severity::Warning if problem.kind == Kind::ServerRestarting => "RESTARTING",
             Severity::Warning => "WARNING",
         };
         let _ = writeln!(text, "\n{severity}: {}", escape::line(&problem.what));
-        if problem.steps.is_empty() {
+        if problem.steps.is_empty() && !problem.remedy.is_empty() {
             let _ = writeln!(text, "  {}", escape::line(&problem.remedy));
         }
         for (step, number) in problem.steps.iter().zip(1..) {

@@ -111,6 +111,7 @@ impl Findings {
         }
         lines.extend(self.catalog.iter().flat_map(CatalogHealth::lines));
 
+        self.problems.retain(|problem| problem.caused_by.is_none());
         causes::remove_explained(&mut self, status);
         // The first problem is the most severe one, and the operator does one thing at a time.
         let mut own = Some(operator_steps(status, access, self.follows_conditions));

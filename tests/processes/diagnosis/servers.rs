@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::Value;
-use tests::{Cluster, LAST_RELEASE, SERVERS, eventually, released_agent};
+use tests::{Cluster, LAST_RELEASE, SERVERS, Signal, eventually, released_agent};
 
 use super::{put, servers, status, wait_for_kinds, wait_for_problem};
 
@@ -37,6 +37,60 @@ fn failed_agents_are_removed_and_the_number_of_voters_is_corrected() {
         .run(&cluster, 2)
         .success();
     wait_for_kinds(&cluster, "A", &[]);
+}
+
+#[test]
+fn a_graceful_stop_is_a_restart_and_a_crash_is_one_warning() {
+    let mut cluster = servers(&SERVERS);
+    wait_for_kinds(&cluster, "A", &[]);
+    let consequences = [
+        "no-failure-tolerance",
+        "critical-nodes",
+        "critical-services",
+    ];
+
+    cluster["C"].signal(Signal::TERM);
+    cluster["C"].wait_for_exit();
+    wait_for_kinds(
+        &cluster,
+        "A",
+        &[&["server-restarting"], &consequences[..]].concat(),
+    );
+    let screen = cluster["A"].cli(&["status"]);
+    // Scripts wait for the code 0 before they restart the next server.
+    assert_eq!(screen.code, Some(3));
+    assert!(screen.stdout.contains("RESTARTING: Server C"), "{screen:?}");
+    assert!(!screen.stdout.contains("WARNING"), "{screen:?}");
+
+    cluster["C"].start(&["-server"]);
+    wait_for_kinds(&cluster, "A", &[]);
+    wait_for_runs(&cluster, &["running", "stopped", "running"]);
+
+    cluster["C"].kill();
+    wait_for_kinds(
+        &cluster,
+        "A",
+        &[&["server-down"], &consequences[..]].concat(),
+    );
+    let screen = cluster["A"].cli(&["status"]);
+    assert_eq!(screen.stdout.matches("WARNING").count(), 1, "{screen:?}");
+    wait_for_runs(&cluster, &["running", "stopped", "running", "failed"]);
+}
+
+/// Waits until the timeline ends with these events about the process of server C.
+#[track_caller]
+fn wait_for_runs(cluster: &Cluster, wanted: &[&str]) {
+    eventually(&format!("the timeline of C is {wanted:?}"), || {
+        let status = status(cluster, "A")?;
+        let events = status["Timeline"].as_array().expect("a list").iter();
+        let runs = events.filter(|event| event["Node"] == "C" && event["Release"].is_string());
+        let found: Vec<_> = runs.filter_map(|event| event["Event"].as_str()).collect();
+        if found.ends_with(wanted) {
+            Ok(())
+        } else {
+            Err(format!("{found:?}"))
+        }
+    });
 }
 
 #[test]

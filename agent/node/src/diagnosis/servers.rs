@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::observed::{last_contact, member, quorum};
-use super::{damage, force_leave, leave, list};
+use super::{consequences, damage, force_leave, leave, list, restarts};
 use crate::ClusterObservations;
 use agent_gossip::Status;
 use agent_leader::autopilot::{ClusterHealth, ServerHealth};
@@ -17,16 +17,31 @@ pub(super) fn problems(
     observed: &ClusterObservations,
     health: &ClusterHealth,
     servers: &[ServerHealth],
+    unix_ms: u64,
 ) -> Vec<Problem> {
     let last_index = servers.iter().map(|server| server.last_index).max();
     let last_index = last_index.unwrap_or_default();
-    let unhealthy = servers.iter().filter(|server| !server.healthy);
-    let mut found: Vec<Problem> = unhealthy
+    let cluster = Cluster {
+        observed,
+        servers,
+        restarting: restarts::restarting(observed, servers, unix_ms),
+    };
+
+    let mut found: Vec<Problem> = cluster
+        .broken()
         .filter_map(|server| unhealthy_server(observed, server, last_index))
         .collect();
+    let restarting = cluster.restarting.iter();
+    found.extend(restarting.map(|name| restarts::notice(name, servers)));
+
     if servers.len() > 1 {
-        let cluster = Cluster { observed, servers };
-        found.extend((health.failure_tolerance == 0).then(|| cluster.no_tolerance(last_index)));
+        if health.failure_tolerance == 0 {
+            let mut tolerance = cluster.no_tolerance(last_index);
+            if cluster.tolerance_returns() {
+                consequences::merge_tolerance(&mut found, &mut tolerance);
+            }
+            found.push(tolerance);
+        }
         found.extend(cluster.bootstrap_flags());
         found.extend(cluster.even_voters());
         found.extend(cluster.mixed_releases());
@@ -133,6 +148,8 @@ fn unhealthy_server(
 struct Cluster<'a> {
     observed: &'a ClusterObservations,
     servers: &'a [ServerHealth],
+    /// The names of the servers that are restarting.
+    restarting: Vec<&'a str>,
 }
 
 impl Cluster<'_> {
@@ -140,12 +157,37 @@ impl Cluster<'_> {
         self.servers.iter().filter(|server| server.voter).count()
     }
 
+    /// The unhealthy servers that are not restarting.
+    fn broken(&self) -> impl Iterator<Item = &ServerHealth> {
+        let unhealthy = self.servers.iter().filter(|server| !server.healthy);
+        unhealthy.filter(|server| !self.restarting.contains(&server.name.as_str()))
+    }
+
+    /// Whether the cluster would tolerate a failure if all of its servers were back.
+    fn tolerance_returns(&self) -> bool {
+        let is_peer = |name: &str| self.servers.iter().any(|server| server.name == name);
+        let rejoining = self.restarting.iter().filter(|name| !is_peer(name));
+        self.voters() + rejoining.count() > 2
+    }
+
     /// The first step of a remedy that stops a server, if that is not safe now.
     fn repair_first(&self) -> Option<Step> {
-        let unhealthy = self.servers.iter().filter(|server| !server.healthy);
-        let names: Vec<&str> = unhealthy.map(|server| server.name.as_str()).collect();
-        let text = format!("Repair the unhealthy servers first: {}.", list(&names));
-        (!names.is_empty()).then(|| Step::manual(text))
+        let (leaving, broken): (Vec<_>, Vec<_>) = self
+            .broken()
+            .partition(|server| server.member_status == Status::Leaving.to_string());
+        let names = |servers: &[&ServerHealth]| {
+            list(&Vec::from_iter(servers.iter().map(|server| &server.name)))
+        };
+        let text = if !broken.is_empty() {
+            format!("Repair the unhealthy servers first: {}.", names(&broken))
+        } else if !self.restarting.is_empty() {
+            format!("Wait for the restart of {}.", list(&self.restarting))
+        } else if !leaving.is_empty() {
+            format!("Wait for {} to leave.", names(&leaving))
+        } else {
+            return None;
+        };
+        Some(Step::manual(text))
     }
 
     fn add_server(&self) -> Step {

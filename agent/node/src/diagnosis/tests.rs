@@ -9,10 +9,11 @@ use agent_gossip::{Member, Status, Tags};
 use agent_leader::autopilot::ClusterHealth;
 use agent_raft::codec::WireLogId;
 use agent_rpc::ServerStatus;
-use agent_state::CaRoot;
+use agent_state::{CaRoot, Check, HistoryEntry, HistoryEvent, RunStage, SERF_HEALTH, ServerRun};
 use agent_tls::expiry::CertificateFile;
 use agent_types::alarm::{Alarm, AlarmKind};
-use agent_types::diagnosis::Severity;
+use agent_types::diagnosis::{HealthCounts, Severity, print};
+use agent_types::restart::{RESTART_TIME_MAX, STOPPED_TAG};
 
 const OWN: Uuid = Uuid::from_u128(500);
 const DAY: i64 = 86_400;
@@ -553,4 +554,148 @@ fn a_stored_root_with_a_damaged_text_is_a_problem() {
         .push_str("-----BEGIN CERTIFICATE-----\nMIIB\n");
     let found = cluster.problems();
     assert!(found[0].what.starts_with("Proxies cannot use"), "{found:?}");
+}
+
+/// Three servers, of which gossip and the catalog miss the second.
+fn without_second_server() -> Cluster {
+    let mut cluster = Cluster::of(3);
+    cluster.lose(2, Status::Failed);
+    cluster.observed.health.as_mut().unwrap().failure_tolerance = 0;
+    let counts = HealthCounts {
+        total: 3,
+        passing: 2,
+        warning: 0,
+        critical: 1,
+    };
+    cluster.observed.catalog = Some(CatalogHealth {
+        services: counts,
+        nodes: counts,
+        ..CatalogHealth::default()
+    });
+    cluster.observed.critical_checks = vec![check("s2", SERF_HEALTH, "")];
+    cluster
+}
+
+fn check(node: &str, id: &str, service: &str) -> Arc<Check> {
+    Arc::new(Check {
+        node: node.into(),
+        check_id: id.into(),
+        service_id: service.into(),
+        ..Check::default()
+    })
+}
+
+fn entry(event: HistoryEvent, age_seconds: u64, evidence: String) -> Arc<HistoryEntry> {
+    Arc::new(HistoryEntry {
+        unix_ms: (NOW as u64 - age_seconds) * 1000,
+        event,
+        raft_id: 2,
+        node: "s2".to_owned(),
+        text: String::new(),
+        evidence,
+        index: 0,
+    })
+}
+
+impl Cluster {
+    /// The kinds of the problems that people are shown.
+    fn causes(&self) -> Vec<Kind> {
+        let problems = self.problems().into_iter();
+        let causes = problems.filter(|problem| problem.caused_by.is_none());
+        causes.map(|problem| problem.kind).collect()
+    }
+
+    fn announce_stop(&mut self, n: usize, age_seconds: i64) {
+        let stopped_ms = (NOW - age_seconds) * 1000;
+        let tags = &mut self.member(n).tags;
+        tags.insert(STOPPED_TAG, stopped_ms.to_string());
+    }
+}
+
+#[test]
+fn a_dead_server_gives_one_message_and_keeps_all_kinds() {
+    let cluster = without_second_server();
+    assert_eq!(cluster.causes(), [Kind::ServerDown]);
+
+    let problems = cluster.problems();
+    assert!(problems[0].what.contains("The failure tolerance is 0"));
+    let kinds: Vec<_> = problems[1..].iter().map(|problem| problem.kind).collect();
+    let consequences = [
+        Kind::NoFailureTolerance,
+        Kind::CriticalNodes,
+        Kind::CriticalServices,
+    ];
+    assert_eq!(kinds, consequences);
+}
+
+#[test]
+fn a_dead_server_hides_no_problem_with_another_cause() {
+    let mut cluster = without_second_server();
+    let checks = &mut cluster.observed.critical_checks;
+    checks.push(check("s1", "http", "web"));
+    assert_eq!(cluster.causes(), [Kind::ServerDown, Kind::CriticalServices]);
+
+    cluster.observed.critical_checks[1] = check("s1", "disk", "");
+    assert!(cluster.causes().contains(&Kind::CriticalNodes));
+
+    cluster.lose(3, Status::Failed);
+    assert_eq!(cluster.causes()[0], Kind::NoFailureTolerance);
+}
+
+#[test]
+fn a_stopped_server_is_restarting_for_a_bounded_time() {
+    let mut cluster = without_second_server();
+    let time_max = RESTART_TIME_MAX.as_secs() as i64;
+    cluster.announce_stop(2, time_max - 1);
+    assert_eq!(
+        print(&cluster.problems()),
+        "\nRESTARTING: Server s2 has stopped gracefully, and is expected back. \
+         The failure tolerance is 0: if one more voter fails, the cluster loses its quorum.\n"
+    );
+    assert!(!format!("{:?}", cluster.problems()).contains("Repair"));
+
+    // The second time is that of a clock that is far ahead.
+    for age in [time_max, -time_max] {
+        cluster.announce_stop(2, age);
+        assert_eq!(cluster.causes(), [Kind::ServerDown]);
+    }
+}
+
+#[test]
+fn a_restart_includes_a_short_time_to_catch_up() {
+    let run = |stage, age_seconds| {
+        let run = ServerRun {
+            generation: 1,
+            stage,
+            release: String::new(),
+        };
+        entry(HistoryEvent::Voter, age_seconds, run.evidence())
+    };
+    for (before, age_seconds, status, kind) in [
+        (RunStage::Stopped, 1, Status::Alive, Kind::ServerRestarting),
+        (RunStage::Stopped, 30, Status::Alive, Kind::ServerUnhealthy),
+        (RunStage::Stopped, 1, Status::Failed, Kind::ServerDown),
+        (RunStage::Failed, 1, Status::Alive, Kind::ServerUnhealthy),
+    ] {
+        let mut cluster = without_second_server();
+        cluster.lose(2, status);
+        cluster.observed.history = vec![run(before, 40), run(RunStage::Running, age_seconds)];
+        assert_eq!(cluster.causes(), [kind], "{before:?} {age_seconds}");
+    }
+}
+
+#[test]
+fn only_the_leave_of_the_bootstrap_server_is_a_restart() {
+    let mut cluster = Cluster::of(3);
+    cluster.lose(2, Status::Left);
+    cluster.servers.remove(1);
+    cluster.observed.health.as_mut().unwrap().failure_tolerance = 0;
+    cluster.observed.history = vec![entry(HistoryEvent::Left, 5, String::new())];
+    assert_eq!(cluster.causes(), [Kind::NoFailureTolerance]);
+
+    cluster.member(2).tags.insert("bootstrap", "1");
+    assert_eq!(cluster.causes(), [Kind::ServerRestarting]);
+
+    cluster.observed.history = vec![entry(HistoryEvent::Left, 500, String::new())];
+    assert_eq!(cluster.causes(), [Kind::NoFailureTolerance]);
 }

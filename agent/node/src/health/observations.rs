@@ -25,7 +25,7 @@ use agent_leader::autopilot::ClusterHealth;
 use agent_leader::peers::server_addr;
 use agent_local::SyncReport;
 use agent_rpc::{ProxyStatus, ReplicationProblems, Request, ServerStatus, StateUsage};
-use agent_state::{Answer, CaRoot, Feature, HistoryEntry, Query};
+use agent_state::{Answer, CaRoot, Check, Feature, HistoryEntry, Query};
 use agent_tls::expiry::CertificateFile;
 use agent_types::alarm::Alarm;
 use agent_types::diagnosis::CatalogHealth;
@@ -57,6 +57,8 @@ pub struct ClusterObservations {
     pub joint_voters: Option<[Vec<Uuid>; 2]>,
     /// The health of the catalog, from any server.
     pub catalog: Option<CatalogHealth>,
+    /// The critical checks that the caller may read, if absent servers may explain all critical nodes.
+    pub critical_checks: Vec<Arc<Check>>,
     /// The proxies and gateways, from any server.
     pub proxies: Vec<ProxyStatus>,
     /// The size of the state, from the leader.
@@ -159,6 +161,7 @@ impl Node {
             },
             ..ClusterObservations::default()
         };
+        observations.critical_checks = node.critical_checks(&observations).await;
         if let Some(health) = &observations.health {
             if health.servers.iter().any(|server| !server.voter)
                 && let Some(Answer::Autopilot(Some(config))) = node.look_up(Query::Autopilot).await
@@ -200,6 +203,25 @@ impl Node {
         }
         node.redact_members(&mut observations, permissions).await;
         Ok(observations)
+    }
+
+    /// All critical checks, if so few nodes are critical that they may all be servers which gossip misses.
+    async fn critical_checks(&self, observed: &ClusterObservations) -> Vec<Arc<Check>> {
+        let absent = observed
+            .members
+            .iter()
+            .filter(|member| member.status == Status::Failed && server_addr(member).is_some());
+        let critical = observed.catalog.map_or(0, |catalog| catalog.nodes.critical);
+        if critical == 0 || critical > absent.count() {
+            return Vec::new();
+        }
+        let query = Query::StateChecks {
+            state: "critical".to_owned(),
+        };
+        match self.look_up(query).await {
+            Some(Answer::Checks(checks)) => checks,
+            _ => Vec::new(),
+        }
     }
 
     /// Collects only what explains why this server has no leader. Its cost does not grow with the state or the pool.
