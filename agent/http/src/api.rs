@@ -109,6 +109,7 @@ api_of_node! {
     async fn observe_cluster(&self, permissions: &Permissions) -> Result<ClusterObservations, NodeError>;
     async fn proxy_status(&self) -> Result<ProxyList, NodeError>;
     async fn traffic(&self, all_servers: bool) -> Result<TrafficReport, NodeError>;
+    async fn activity(&self, all_servers: bool) -> Result<Vec<agent_rpc::ServerActivity>, NodeError>;
     async fn state_usage(&self, is_detailed: bool) -> Result<StateUsage, NodeError>;
     async fn fire(&self, event: UserEvent) -> Result<(), NodeError>;
     async fn update_coordinate(&self, node: &str, place: Coordinate) -> Result<(), NodeError>;

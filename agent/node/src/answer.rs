@@ -79,6 +79,7 @@ macro_rules! plain_request {
             | Request::Status { .. }
             | Request::Proxies { .. }
             | Request::Traffic { .. }
+            | Request::Activity { .. }
     };
 }
 
@@ -207,6 +208,10 @@ impl Node {
                 .traffic(all_servers)
                 .map(|report| Response(report.map(Box::new).map(Answer::Traffic)))
                 .boxed(),
+            Request::Activity { all_servers } => self
+                .activity(all_servers)
+                .map(|found| Response(found.map(Answer::Activity)))
+                .boxed(),
             Request::ServerLimits => at_once(Ok(Answer::ServerLimits(server.server_limits()))),
             Request::SilentServers => server.silent_servers(deadline).map(Response).boxed(),
             Request::ReportProxies { agent, proxies } => {
@@ -306,6 +311,7 @@ impl Node {
             Request::Status { catalog } => node.answer_status(catalog).await,
             Request::Proxies { .. } => node.proxy_status().await.map(Answer::Proxies),
             Request::Traffic { .. } => node.traffic(true).await.map(Box::new).map(Answer::Traffic),
+            Request::Activity { .. } => node.activity(true).await.map(Answer::Activity),
             Request::Fire(event) => node.fire(event).await.map(|()| Answer::Done),
             // Fetched before it gets a slot, so that a silent datacenter blocks no backup of this one.
             Request::Save { stale } => match node.route().save(stale).await {

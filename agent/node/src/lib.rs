@@ -5,6 +5,7 @@
     allow(clippy::disallowed_methods, reason = "tests choose their permissions")
 )]
 
+mod activity;
 mod answer;
 pub mod diagnosis;
 pub mod events;

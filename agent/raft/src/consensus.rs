@@ -170,6 +170,7 @@ pub struct Consensus {
     /// For the leader's own tasks. A batch runs on the thread of its first proposal, which must not be one of requests.
     timer_proposals: Arc<ProposalBatcher>,
     confirmations: Arc<ReadIndexBatcher>,
+    telemetry: Arc<Telemetry>,
     /// openraft's metrics, for reads of the state that need no message to its thread.
     metrics: WatchReceiverOf<TypeConfig, openraft::RaftMetrics<TypeConfig>>,
     /// Notified when the leader, the role or the configuration changes. Closed when Raft has stopped.
@@ -317,7 +318,8 @@ impl Consensus {
             roles,
             reader,
             proposals: ProposalBatcher::new(raft.clone(), telemetry.clone()),
-            timer_proposals: ProposalBatcher::new(raft.clone(), telemetry),
+            timer_proposals: ProposalBatcher::new(raft.clone(), telemetry.clone()),
+            telemetry,
             confirmations: ReadIndexBatcher::new(raft.clone(), direct),
             contacts,
             raft,
@@ -417,6 +419,11 @@ impl Consensus {
 
     fn is_blocked(&self) -> bool {
         self.disk_space.borrow().is_blocked()
+    }
+
+    /// The number of proposals that this server has committed since it started, and the sum of their commit times.
+    pub fn commit_totals(&self) -> (u64, Duration) {
+        self.telemetry.commit_totals()
     }
 
     /// Refuses proposals while the disk is full.

@@ -1,5 +1,6 @@
 //! Metrics of Raft, with Consul's names.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ pub(super) struct Telemetry {
     leader: Counter,
     follower: Counter,
     roles: Mutex<Roles>,
+    commits: AtomicU64,
+    commit_microseconds: AtomicU64,
 }
 
 /// The elections and roles that have been counted.
@@ -61,6 +64,8 @@ impl Telemetry {
             leader: metrics.counter("raft.state.leader", &[]),
             follower: metrics.counter("raft.state.follower", &[]),
             roles: Mutex::default(),
+            commits: AtomicU64::new(0),
+            commit_microseconds: AtomicU64::new(0),
             metrics,
             clock,
         })
@@ -75,6 +80,21 @@ impl Telemetry {
         let unix_ms = self.clock.unix_ms();
         self.proposals.count_at(unix_ms, entries);
         self.commit_time.record_at(unix_ms, took, entries);
+
+        let entries = entries as u64;
+        let microseconds = took.as_micros() as u64 * entries;
+        self.commits.fetch_add(entries, Ordering::Relaxed);
+        self.commit_microseconds
+            .fetch_add(microseconds, Ordering::Relaxed);
+    }
+
+    /// The number of all committed proposals, and the sum of their commit times.
+    pub(super) fn commit_totals(&self) -> (u64, Duration) {
+        let microseconds = self.commit_microseconds.load(Ordering::Relaxed);
+        (
+            self.commits.load(Ordering::Relaxed),
+            Duration::from_micros(microseconds),
+        )
     }
 
     /// Counts each round of pre-votes as an election. Without a quorum, a server gets no further than that.

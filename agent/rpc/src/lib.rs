@@ -31,7 +31,9 @@ pub use state_check::{
     FileReport, Finding, Findings, HashAnswer, ServerState, StateHash, StateReport, StateRequest,
     Verdict,
 };
-pub use usage::{ServerLimits, StateUsage, TrafficCounts, TrafficReport, TrafficRow};
+pub use usage::{
+    ServerActivity, ServerLimits, StateUsage, TrafficCounts, TrafficReport, TrafficRow,
+};
 pub use watch::{ListUpdate, ListVersion, WatchReply};
 
 use agent_acl::TokenRules;
@@ -206,6 +208,11 @@ pub enum Request {
         /// The read.
         request: Box<Request>,
     },
+    /// Returns the totals of requests and commits. Servers up to 0.6.0 refuse it.
+    Activity {
+        /// Whether the receiver adds those of the other servers.
+        all_servers: bool,
+    },
 }
 
 /// The promise that `-bootstrap-expect` requires of every server before one of them forms the cluster.
@@ -298,6 +305,8 @@ pub enum Answer {
     FileState(FileState),
     /// To [`Request::Watch`].
     Watched(Box<WatchReply>),
+    /// To [`Request::Activity`].
+    Activity(Vec<ServerActivity>),
 }
 
 /// The response to a [`Request`] on the wire.

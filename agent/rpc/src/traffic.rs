@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -42,6 +43,8 @@ struct Counts {
     /// With their numbers, the oldest first.
     slices: VecDeque<(u64, Tables)>,
     waiting: Tables,
+    /// All completed requests.
+    total: u64,
 }
 
 /// What a request is about.
@@ -132,6 +135,11 @@ impl Traffic {
         report
     }
 
+    /// The number of all completed requests, and the time in which they were counted.
+    pub fn total(&self, now: Instant) -> (u64, Duration) {
+        (self.lock().total, now.saturating_duration_since(self.start))
+    }
+
     fn second(&self, now: Instant) -> u64 {
         now.saturating_duration_since(self.start).as_secs()
     }
@@ -183,7 +191,12 @@ impl Drop for Sample {
             waiting: 0,
         };
         let number = self.traffic.second(now) / SLICE_SECONDS;
-        let Counts { slices, waiting } = &mut *self.traffic.lock();
+        let Counts {
+            slices,
+            waiting,
+            total,
+        } = &mut *self.traffic.lock();
+        *total += weight;
         if slices.back().is_none_or(|(last, _)| *last < number) {
             slices.retain(|(old, _)| old + FULL_SLICES >= number);
             slices.push_back((number, Tables::default()));

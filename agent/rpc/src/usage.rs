@@ -45,6 +45,22 @@ pub struct ServerLimits {
     pub has_history: bool,
 }
 
+/// What a server has done since it started. The difference between two readings gives rates.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ServerActivity {
+    /// Node name.
+    pub name: String,
+    /// Time since the start, by a monotonic clock.
+    pub uptime_milliseconds: u64,
+    /// Completed requests, counted as for a [`TrafficReport`].
+    pub requests: u64,
+    /// Writes that it has committed as the leader.
+    pub commits: u64,
+    /// The sum of their commit times.
+    pub commit_microseconds: u64,
+}
+
 /// The requests of about the last minute. Each list has its busiest rows, the busiest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]

@@ -92,6 +92,7 @@ fn specific(route: Route, method: &str) -> &'static [&'static str] {
         (Route::Event(Event::Fire), _) => &["node", "service", "tag"],
         (Route::Event(Event::List), _) => &["name"],
         (Route::Mesh(Mesh::DiscoveryChain), _) => &["compile-dc"],
+        (Route::Ui(Ui::Cluster), _) => &["activity"],
         (Route::Ui(Ui::Nodes), _) => &["filter", "summary", "release"],
         (Route::Ui(Ui::Node), _) => &["release"],
         (Route::Ui(Ui::Services), _) => &["filter", "health"],

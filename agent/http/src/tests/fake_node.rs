@@ -307,6 +307,10 @@ impl Api for Arc<FakeNode> {
         Ok(agent_rpc::TrafficReport::default())
     }
 
+    async fn activity(&self, _: bool) -> Result<Vec<agent_rpc::ServerActivity>, NodeError> {
+        Ok(Vec::new())
+    }
+
     async fn state_usage(&self, _: bool) -> Result<agent_rpc::StateUsage, NodeError> {
         Ok(agent_rpc::StateUsage::default())
     }

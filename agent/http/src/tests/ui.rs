@@ -302,6 +302,16 @@ async fn the_cluster_is_shown_with_its_problems_and_history_also_without_a_leade
         evidence: "voters: a".into(),
         index: 0,
     })));
+    bench.fake.apply(Command::History(Box::new(HistoryEntry {
+        unix_ms: 1_604_670_705_250,
+        event: HistoryEvent::Voter,
+        raft_id: 3,
+        node: "a".into(),
+        text: "a stopped gracefully".into(),
+        // Logs and snapshots contain this form.
+        evidence: "process 17 stopped 0.7.0".into(),
+        index: 0,
+    })));
     let path = "/v1/internal/ui/cluster";
     let mut shown = bench.get(path).await.json();
     let history = json!([{
@@ -312,6 +322,18 @@ async fn the_cluster_is_shown_with_its_problems_and_history_also_without_a_leade
         "Evidence": "voters: a",
     }]);
     assert_eq!(shown["History"].take(), history);
+    let timeline = shown["Timeline"].take();
+    assert_eq!(timeline[0]["Event"], "bootstrapped");
+    let stopped = json!({
+        "UnixMilliseconds": 1_604_670_705_250_u64,
+        "Event": "stopped",
+        "Node": "a",
+        "RaftID": "3",
+        "Release": "0.7.0",
+        "Text": "a stopped gracefully",
+        "Evidence": "",
+    });
+    assert_eq!(timeline[1], stopped);
     let server = |n: u8, status: &str, healthy: bool, contact: &str| {
         json!({
             "Name": format!("s{n}"),
@@ -356,6 +378,8 @@ async fn the_cluster_is_shown_with_its_problems_and_history_also_without_a_leade
         "Problems": null,
         "Certificates": [],
         "History": null,
+        "Timeline": null,
+        "Restarting": [],
     });
     assert_eq!(shown, rest);
 

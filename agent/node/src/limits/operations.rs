@@ -150,6 +150,7 @@ impl Operation {
             Request::ReportProxies { .. } => exempt("Internal.ReportProxies"),
             Request::Proxies { .. } => read("Internal.ProxyStatus"),
             Request::Traffic { .. } => exempt("Operator.Top"),
+            Request::Activity { .. } => exempt("Internal.Activity"),
             Request::StateUsage { .. } => exempt("Operator.StateUsage"),
             Request::ReplicationProblems => exempt("Internal.ReplicationProblems"),
             Request::ServerLimits => exempt("Internal.ServerLimits"),

@@ -281,6 +281,7 @@ pub(super) fn is_repeatable(request: &Request) -> bool {
         | Request::Proxies { .. }
         | Request::ReportProxies { .. }
         | Request::Traffic { .. }
+        | Request::Activity { .. }
         | Request::StateUsage { .. }
         | Request::ServerLimits
         | Request::SilentServers

@@ -438,6 +438,7 @@ impl Server {
             | Request::Health
             | Request::Status { .. }
             | Request::Traffic { .. }
+            | Request::Activity { .. }
             | Request::ReplicationProblems
             | Request::StateUsage { .. } => need(Resource::Operator, "", Access::Read),
             Request::RemovePeer(_)

@@ -1,6 +1,9 @@
 //! `GET /v1/internal/ui/cluster`: the diagnosis that the overview of the web interface and `agent status` show.
 
+use std::time::Duration;
+
 use serde::Serialize;
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::blocking::check_scope;
@@ -13,10 +16,13 @@ use crate::{Api, Server};
 use agent_leader::autopilot::ServerHealth;
 use agent_node::ClusterObservations;
 use agent_node::diagnosis::observed::{last_contact, member, quorum, servers};
-use agent_node::diagnosis::{problems, survivor};
-use agent_rpc::StateUsage;
-use agent_state::{HistoryEntry, HistoryEvent};
+use agent_node::diagnosis::{problems, restarting, survivor};
+use agent_rpc::{ServerActivity, StateUsage};
+use agent_state::{HistoryEntry, HistoryEvent, RunStage};
 use agent_types::diagnosis::{CatalogHealth, Problem, Survivor};
+
+/// Longest time by which `?activity` delays the response.
+const ACTIVITY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Servers, problems with their remedies, certificates and history of the cluster. Answers without a leader, too.
 pub(crate) async fn cluster<A: Api>(
@@ -26,7 +32,12 @@ pub(crate) async fn cluster<A: Api>(
     check_scope(server.settings(), &request.params)?;
     let observed = server.api().observe_cluster(server.permissions()).await?;
     let servers = servers(&observed);
-    let shown = Overview::of(&observed, &servers, server.datacenter(), server.unix_ms());
+    let mut shown = Overview::of(&observed, &servers, server.datacenter(), server.unix_ms());
+    if request.params.has("activity") {
+        // The diagnosis matters most when the servers do not respond, so an error only leaves the list empty.
+        let activity = timeout(ACTIVITY_TIMEOUT, server.api().activity(true)).await;
+        shown.activity = Some(activity.ok().and_then(Result::ok).unwrap_or_default());
+    }
     Ok(server.json(&request.params, &shown))
 }
 
@@ -52,8 +63,15 @@ struct Overview<'a> {
     /// Only if the quorum is lost, and the logs of all remaining servers were compared.
     survivor: Option<Survivor>,
     certificates: Vec<Certificate>,
-    /// The oldest first.
+    /// The changes of membership and leadership, the oldest first.
     history: Vec<HistoryView<'a>>,
+    /// The same, together with the releases, restarts and failures of the voters.
+    timeline: Vec<TimelineEvent<'a>>,
+    /// The names of the servers that have stopped gracefully a short time ago.
+    restarting: Vec<&'a str>,
+    /// Only with `?activity`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    activity: Option<Vec<ServerActivity>>,
 }
 
 /// A server of the Raft configuration. Without a leader, only gossip says whether it is healthy, and times are empty.
@@ -94,6 +112,21 @@ struct HistoryView<'a> {
     evidence: &'a str,
 }
 
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct TimelineEvent<'a> {
+    unix_milliseconds: u64,
+    event: &'static str,
+    node: &'a str,
+    /// A server gets a new one when it loses its data. It is a string, because JavaScript would round the number.
+    #[serde(rename = "RaftID")]
+    raft_id: String,
+    /// Null unless the event is `running`, `stopped` or `failed`.
+    release: Option<String>,
+    text: &'a str,
+    evidence: &'a str,
+}
+
 impl<'a> Overview<'a> {
     fn of(
         observed: &'a ClusterObservations,
@@ -127,8 +160,16 @@ impl<'a> Overview<'a> {
             history: observed
                 .history
                 .iter()
+                .filter(|entry| entry.run().is_none())
                 .map(|entry| HistoryView::of(entry))
                 .collect(),
+            timeline: observed
+                .history
+                .iter()
+                .map(|entry| TimelineEvent::of(entry))
+                .collect(),
+            restarting: restarting(observed, servers, unix_ms),
+            activity: None,
         }
     }
 }
@@ -162,20 +203,47 @@ impl<'a> HistoryView<'a> {
     fn of(entry: &'a HistoryEntry) -> Self {
         Self {
             at: time(entry.unix_ms),
-            event: match entry.event {
-                HistoryEvent::FormedAlone | HistoryEvent::FormedTogether => "formed",
-                HistoryEvent::Joined => "joined",
-                HistoryEvent::Voter if entry.is_repair() => "repaired",
-                HistoryEvent::Voter => "voter",
-                HistoryEvent::Left => "left",
-                HistoryEvent::Removed => "removed",
-                HistoryEvent::Leader => "leader",
-                HistoryEvent::BootstrapEnded => "bootstrap-ended",
-            },
+            event: event_name(entry),
             node: &entry.node,
             text: &entry.text,
             evidence: &entry.evidence,
         }
+    }
+}
+
+impl<'a> TimelineEvent<'a> {
+    fn of(entry: &'a HistoryEntry) -> Self {
+        let run = entry.run();
+        let event = match run.as_ref().map(|run| run.stage) {
+            Some(RunStage::Running) => "running",
+            Some(RunStage::Stopped) => "stopped",
+            Some(RunStage::Failed) => "failed",
+            None if entry.event == HistoryEvent::FormedAlone => "bootstrapped",
+            None => event_name(entry),
+        };
+        let is_mark = run.is_some() || entry.is_repair();
+        Self {
+            unix_milliseconds: entry.unix_ms,
+            event,
+            node: &entry.node,
+            raft_id: entry.raft_id.to_string(),
+            release: run.map(|run| run.release),
+            text: &entry.text,
+            evidence: if is_mark { "" } else { &entry.evidence },
+        }
+    }
+}
+
+fn event_name(entry: &HistoryEntry) -> &'static str {
+    match entry.event {
+        HistoryEvent::FormedAlone | HistoryEvent::FormedTogether => "formed",
+        HistoryEvent::Joined => "joined",
+        HistoryEvent::Voter if entry.is_repair() => "repaired",
+        HistoryEvent::Voter => "voter",
+        HistoryEvent::Left => "left",
+        HistoryEvent::Removed => "removed",
+        HistoryEvent::Leader => "leader",
+        HistoryEvent::BootstrapEnded => "bootstrap-ended",
     }
 }
 
