@@ -162,9 +162,7 @@ bench: prepare
 screenshots:
 	$(CARGO) build $(PROGRAMS)
 	cd agent/ui && npm ci --silent
-	target/debug/operator local up --dir $(DEMO_DIR) --detach
-	cd agent/ui && SERVERS=http://127.0.0.1:8500 node --test screenshots.js; \
-	    code=$$?; cd ../..; target/debug/operator local destroy --yes --dir $(DEMO_DIR); exit $$code
+	cd agent/ui && SERVERS=http://127.0.0.1:8500 node --test screenshots.js
 
 ## Sends the same requests to the agent and to CONSUL=PATH, and prints the differences
 ## GROUP="kv acl": only these files of tests/compare/requests; GROUP=random or random-agent, SEED=N: one seed again

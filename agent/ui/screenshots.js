@@ -1,6 +1,9 @@
-/** Takes the pictures of the documentation anew: `make screenshots`, which starts a cluster for it. */
+/** Takes the pictures of the documentation anew: `make screenshots`. It starts a cluster on the default ports. */
 
-import { spawn } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
@@ -8,6 +11,9 @@ import { api, open } from "./tests/browser.js";
 
 const folder = "../../docs/images";
 const viewport = { width: 1200, height: 680 };
+const OPERATOR = "../../target/debug/operator";
+/** The pause before and after the rollout, which sets it apart in the timeline. */
+const SETTLE_MS = 8_000;
 
 const SERVICES = [
   { name: "api", tags: ["v2"], instances: 3, failing: 1, upstreams: ["billing", "inventory", "search"] },
@@ -50,7 +56,6 @@ features:
 
 /** The address of each picture, and what it must show. */
 const PICTURES = {
-  overview: ["dc1/overview", "main table"],
   services: ["dc1/services", "main table"],
   topology: ["dc1/services/api/topology", "main:has(.narrow) .diagram button"],
   key: ["dc1/kv/shop/settings.yaml/edit", "main button[type=submit]"],
@@ -87,7 +92,77 @@ async function register({ name, tags, failing = 0, inMaintenance = 0, source, up
   await api("PUT", "/v1/catalog/register", { ...node, Service });
 }
 
-test("pictures", async (context) => {
+/**
+ * Waits until a condition holds.
+ * @param {AbortSignal} signal
+ * @param {() => Promise<boolean>} condition
+ */
+async function until(signal, condition) {
+  while (!(await condition().catch(() => false))) {
+    await setTimeout(200, undefined, { signal });
+  }
+}
+
+/**
+ * Writes the manifest of the cluster. The operator restarts the servers when `settings` change.
+ * @param {string} file
+ * @param {object} settings
+ */
+function writeManifest(file, settings) {
+  const spec = { servers: 3, clients: 2, config: { ui_config: { enabled: true }, ...settings } };
+  const manifest = {
+    apiVersion: "consulcluster.dev/v1alpha1",
+    kind: "ConsulCluster",
+    metadata: { name: "demo" },
+    spec,
+  };
+  writeFileSync(file, JSON.stringify(manifest));
+}
+
+/** Writes keys at a changing rate, for the charts. */
+async function writeKeys() {
+  const count = Math.round(8 + 5 * Math.sin(Date.now() / 4_000));
+  const write = () => api("PUT", `/v1/kv/orders/${crypto.randomUUID()}`, SETTINGS);
+  await Promise.allSettled(Array.from({ length: count }, write));
+}
+
+test("pictures", { timeout: 300_000 }, async (context) => {
+  const directory = mkdtempSync(join(tmpdir(), "screenshots-"));
+  const manifest = join(directory, "demo.yaml");
+  const place = ["--dir", join(directory, "demo")];
+  writeManifest(manifest, {});
+  const operator = spawn(OPERATOR, ["local", "up", manifest, ...place], { stdio: "ignore" });
+  const exited = once(operator, "exit");
+  context.after(async () => {
+    operator.kill("SIGINT");
+    await exited;
+    spawnSync(OPERATOR, ["local", "destroy", "--yes", ...place]);
+    rmSync(directory, { recursive: true });
+  });
+  /** @type {(event: string, count: number) => Promise<boolean>} */
+  const isHealthyAfter = async (event, count) => {
+    const { Timeline, Problems } = await api("GET", "/v1/internal/ui/cluster");
+    const found = Timeline.filter((/** @type {{Event: string}} */ { Event }) => Event === event);
+    return found.length >= count && Problems.length === 0;
+  };
+  await until(context.signal, () => isHealthyAfter("bootstrap-ended", 1));
+
+  const overview = await open(context, "dc1/overview", { viewport, expected: /Failed to load resource/ });
+  await setTimeout(SETTLE_MS);
+  writeManifest(manifest, { raft_trailing_logs: 5_000 });
+  await until(context.signal, async () => {
+    await writeKeys();
+    return isHealthyAfter("stopped", 3);
+  });
+  for (const end = Date.now() + SETTLE_MS; Date.now() < end; await setTimeout(200)) {
+    await writeKeys();
+  }
+
+  await overview.getByText("All servers are healthy").waitFor();
+  const charts = await overview.locator(".chart").first().boundingBox();
+  const clip = { x: 0, y: 0, width: viewport.width, height: (charts?.y ?? 0) + (charts?.height ?? 0) + 16 };
+  await overview.screenshot({ path: join(folder, "overview.png"), fullPage: true, clip });
+
   for (const service of SERVICES) {
     for (let at = 0; at < service.instances; at += 1) {
       await register(service, at);

@@ -16,15 +16,40 @@ test("overview shows the leader and every server", async (context) => {
   await page.getByText(`${voters} of ${voters} voters alive, ${Math.floor(voters / 2) + 1} needed`).waitFor();
   assert.match(page.url(), /\/ui\/dc1\/overview$/);
   const { History } = await api("GET", "/v1/internal/ui/cluster");
+  await page.getByText(/Details of \d+ events/).click();
   const formed = page.getByRole("listitem").filter({ hasText: History[0].Text }).locator("time").first();
   assert.match(await formed.innerText(), /\d:\d\d:\d\d/);
   const { Release } = await api("GET", "/v1/internal/ui/cluster");
   await row(leader.Node).getByRole("cell", { name: Release, exact: true }).waitFor();
   await assertAccessible(page);
-  const events = page.locator(".timeline li:visible");
-  assert.equal(await events.count(), 3);
-  await page.getByText(/Details of \d+ events/).click();
-  assert.ok((await events.count()) > 3);
+});
+
+test("the timeline shows the manual bootstrap, also in words", async (context) => {
+  const page = await open(context, "dc1/overview", { viewport: { width: 390, height: 800 } });
+  const drawing = page.getByRole("img", { name: "Manual bootstrap" });
+  await drawing.getByText("-bootstrap").waitFor();
+  const { Release } = await api("GET", "/v1/internal/ui/cluster");
+  const lanes = page.getByRole("list", { name: "States of each server" }).getByRole("listitem");
+  await lanes.filter({ hasText: `A: started with -bootstrap, leader, release ${Release}` }).waitFor();
+  await lanes.filter({ hasText: `B: joined, voter, release ${Release}` }).waitFor();
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
+});
+
+test("the charts follow requests, commits and the state", async (context) => {
+  const page = await open(context, "dc1/overview");
+  const chart = (/** @type {string} */ title) => page.locator(".chart").filter({ hasText: title });
+  await chart("Size of the state")
+    .getByText(/peak [\d.]+ \w*B/)
+    .waitFor();
+  await api("PUT", "/v1/kv/overview-chart", "x");
+  context.after(() => api("DELETE", "/v1/kv/overview-chart"));
+  await chart("Commit time")
+    .getByText(/peak [\d.]+ ms/)
+    .waitFor();
+  await chart("Requests")
+    .getByText(/peak (?!0\/s)/)
+    .waitFor();
+  assert.match(String(await chart("Size of the state").locator("path").getAttribute("d")), /^M.*L/);
 });
 
 variant("critical services and nodes are problems, and their counts lead to the lists", async (context) => {

@@ -14,7 +14,12 @@ test("an open page follows a new leader, and says when the cluster and the agent
   const row = page.getByRole("row").filter({ hasText: "leader" });
   const before = await row.getByRole("link").textContent();
 
-  kill(leader);
+  const lane = page
+    .getByRole("list", { name: "States of each server" })
+    .getByRole("listitem")
+    .filter({ hasText: new RegExp(`^${before}:`) });
+
+  kill(leader, "SIGTERM");
   await row
     .getByRole("link")
     .filter({ hasNotText: String(before) })
@@ -22,10 +27,20 @@ test("an open page follows a new leader, and says when the cluster and the agent
   await page
     .getByRole("row")
     .filter({ hasText: String(before) })
-    .filter({ hasText: "unhealthy" })
+    .filter({ hasText: "restarting" })
     .waitFor();
+  await lane.filter({ hasText: /restarting\.$/ }).waitFor();
+  await page
+    .getByRole("status")
+    .filter({ hasText: /Restarting.*failure tolerance is 0/ })
+    .waitFor();
+  await page.getByRole("link", { name: "1 critical nodes" }).waitFor();
+  assert.equal(await page.locator(".notice.warning, .notice.critical").count(), 0);
+  await assertAccessible(page);
 
   kill(far);
+  await page.getByRole("row").filter({ hasText: "unhealthy" }).waitFor();
+  await page.locator(".span.down").waitFor();
   await page.getByRole("alert").getByText("No cluster leader").first().waitFor();
   await assertOutageIsExplained(page, String(before));
 
@@ -59,9 +74,12 @@ async function assertOutageIsExplained(page, dead) {
   await assertAccessible(page);
 }
 
-/** @param {number} at */
-function kill(at) {
+/**
+ * @param {number} at
+ * @param {NodeJS.Signals} [signal]
+ */
+function kill(at, signal = "SIGKILL") {
   const pid = pids[at];
   assert.ok(pid, "PIDS names no process");
-  process.kill(pid, "SIGKILL");
+  process.kill(pid, signal);
 }

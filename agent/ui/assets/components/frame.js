@@ -7,22 +7,50 @@ import { notice } from "./parts.js";
 
 /** @typedef {import("../lib/render.js").Children} Children */
 
-/** @type {[string, string[], boolean?][]} Name, address, and whether it is about ACLs. */
-const PAGES = [
-  ["Overview", ["overview"]],
-  ["Services", ["services"]],
-  ["Nodes", ["nodes"]],
-  ["Key/Value", ["kv", ""]],
-  ["Sessions", ["sessions"]],
-  ["Intentions", ["intentions"]],
-  ["Proxies", ["proxies"]],
-  ["Config entries", ["config"]],
-  ["Prepared queries", ["queries"]],
-  ["Traffic", ["traffic"]],
-  ["Tokens", ["acls", "tokens"], true],
-  ["Policies", ["acls", "policies"], true],
-  ["Roles", ["acls", "roles"], true],
-  ["Auth methods", ["acls", "auth-methods"], true],
+/** @typedef {[string, string[]]} Entry The name and the address of a page. */
+
+/** @type {{title: string, needsAcls?: boolean, pages: Entry[]}[]} */
+const GROUPS = [
+  {
+    title: "Cluster",
+    pages: [
+      ["Overview", ["overview"]],
+      ["Traffic", ["traffic"]],
+    ],
+  },
+  {
+    title: "Catalog",
+    pages: [
+      ["Services", ["services"]],
+      ["Nodes", ["nodes"]],
+      ["Prepared queries", ["queries"]],
+    ],
+  },
+  {
+    title: "Data",
+    pages: [
+      ["Key/Value", ["kv", ""]],
+      ["Sessions", ["sessions"]],
+    ],
+  },
+  {
+    title: "Service mesh",
+    pages: [
+      ["Intentions", ["intentions"]],
+      ["Proxies", ["proxies"]],
+      ["Config entries", ["config"]],
+    ],
+  },
+  {
+    title: "Access control",
+    needsAcls: true,
+    pages: [
+      ["Tokens", ["acls", "tokens"]],
+      ["Policies", ["acls", "policies"]],
+      ["Roles", ["acls", "roles"]],
+      ["Auth methods", ["acls", "auth-methods"]],
+    ],
+  },
 ];
 
 /**
@@ -63,9 +91,9 @@ export function frame(state, page) {
       "nav",
       { class: "pages", "aria-label": "Pages" },
       h(
-        "ul",
+        "div",
         null,
-        PAGES.map((one) => entry(state, one)),
+        GROUPS.map((pages) => group(state, pages)),
       ),
     ),
     h(
@@ -85,18 +113,43 @@ export function frame(state, page) {
 
 /**
  * @param {FrameState} state
- * @param {[string, string[], boolean?]} entry
+ * @param {(typeof GROUPS)[0]} group
  */
-function entry({ dc, segments, access }, [name, target, isAcl]) {
-  if (isAcl && !(config.ACLsEnabled && access.canReadAcls)) {
+function group(state, { title, needsAcls, pages }) {
+  if (needsAcls && !(config.ACLsEnabled && state.access.canReadAcls)) {
     return null;
   }
+  return [
+    h("p", { "aria-hidden": "true" }, title),
+    h(
+      "ul",
+      { "aria-label": title },
+      pages.map((page) => entry(state, page)),
+    ),
+  ];
+}
+
+/**
+ * @param {FrameState} state
+ * @param {Entry} entry
+ */
+function entry({ dc, segments }, [name, target]) {
   const isOpen = target.every((segment, at) => segment === "" || segment === segments[at]);
   return h(
     "li",
     { key: name },
-    h("a", { href: address(dc, ...target), "aria-current": isOpen ? "page" : undefined }, name),
+    h("a", { href: address(dc, ...target), "aria-current": isOpen ? "page" : undefined, created: reveal }, name),
   );
+}
+
+/**
+ * On a phone, scrolls the menu to the link of the open page.
+ * @param {HTMLElement} link
+ */
+function reveal(link) {
+  if (link.ariaCurrent) {
+    link.closest("nav")?.scrollTo({ left: link.offsetLeft - (innerWidth - link.offsetWidth) / 2 });
+  }
 }
 
 /** @param {FrameState} state */

@@ -8,7 +8,8 @@ import { h } from "../lib/render.js";
 import { loginAddress } from "../lib/routes.js";
 import { token } from "../lib/token.js";
 import { catalogCards, catalogVerdict } from "./overview/catalog.js";
-import { timeline } from "./overview/history.js";
+import { Charts } from "./overview/charts.js";
+import { History } from "./overview/history.js";
 import { problemList } from "./overview/problems.js";
 import { serverTable } from "./overview/servers.js";
 
@@ -26,7 +27,18 @@ import { serverTable } from "./overview/servers.js";
  * @property {import("./overview/catalog.js").Catalog | null} Catalog
  * @property {import("./overview/problems.js").Problem[]} Problems
  * @property {{Name: string, ExpiresAt: string}[]} Certificates
- * @property {import("./overview/history.js").Step[]} History
+ * @property {import("./overview/lanes.js").ServerEvent[]} Timeline
+ * @property {string[]} Restarting
+ * @property {import("./overview/charts.js").Activity[]} [Activity]
+ * @property {{Bytes: number} | null} State
+ */
+
+/**
+ * The parts of the page that remember something.
+ * @typedef {object} Parts
+ * @property {TableState} servers
+ * @property {History} history
+ * @property {Charts} charts
  */
 
 const REFRESH_MS = 2_000;
@@ -38,15 +50,15 @@ const REFRESH_MS = 2_000;
 export default function overview(context) {
   const title = () => "Overview";
   /** @type {import("../lib/live.js").Live<Cluster>} */
-  const cluster = context.live("/v1/internal/ui/cluster", {}, REFRESH_MS);
-  const servers = new TableState(context.update);
+  const cluster = context.live("/v1/internal/ui/cluster", { activity: true }, REFRESH_MS);
+  const parts = { servers: new TableState(context.update), history: new History(context), charts: new Charts() };
   return {
     title,
     view: () => [
       heading("Overview"),
       cluster.error?.status === 403 && !cluster.error.isUnknownToken
         ? forbidden(context)
-        : loaded(cluster, (data) => show(context, data, servers, cluster.error)),
+        : loaded(cluster, (data) => show(context, data, parts, cluster.error)),
     ],
   };
 }
@@ -70,25 +82,27 @@ function elsewhere(context) {
 /**
  * @param {Context} context
  * @param {Cluster} cluster
- * @param {TableState} state
+ * @param {Parts} parts
  * @param {import("../lib/http.js").ApiError} [error] Of the last request, if `cluster` is older.
  */
-function show(context, cluster, state, error) {
+function show(context, cluster, parts, error) {
   return [
     error && error.status >= 500
       ? notice("critical", `Stale data: this page cannot be updated (${error.message}).`)
       : null,
     cluster.Problems.length === 0 && !error ? verdict(cluster) : null,
     problemList(context, cluster.Problems),
-    context.dc !== config.LocalDatacenter && cluster.Problems.length > 0
+    context.dc !== config.LocalDatacenter &&
+    cluster.Problems.some((problem) => problem.Steps.length > 0 && !problem.CausedBy)
       ? notice("info", `Run these commands with an agent of ${context.dc}.`)
       : null,
     h("div", { class: "cards", key: "cards" }, raftCard(cluster), catalogCards(context, cluster.Catalog)),
-    section("Servers", serverTable(context, cluster.Servers, state)),
     h(
       "div",
-      { class: "halves", key: "halves" },
-      section("History", timeline(cluster.History)),
+      { key: "sections" },
+      section("History", parts.history.view(cluster)),
+      section("Activity since this page was opened", parts.charts.view(cluster)),
+      section("Servers", serverTable(context, cluster, parts.servers)),
       section(
         "Identity and certificates",
         facts([

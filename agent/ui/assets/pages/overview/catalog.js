@@ -44,13 +44,14 @@ export function catalogCards(context, catalog) {
  * @param {Counts} counts
  */
 function counts(list, noun, { Total, Passing, Warning, Critical }) {
-  /** @type {(state: import("../../components/parts.js").Health, count: number, status?: string) => import("../../lib/render.js").Children} */
-  const link = (state, count, status = state) =>
+  /** @type {(state: import("../../components/parts.js").Health, count: number, status?: string, label?: string) => import("../../lib/render.js").Children} */
+  const link = (state, count, status = state, label = state) =>
     count > 0
       ? h(
           "a",
-          { href: `${list}?status=${status}`, class: state, "aria-label": `${number(count)} ${state} ${noun}` },
-          health(state, `${number(count)} ${state}`),
+          { href: `${list}?status=${status}`, class: state },
+          health(state, `${number(count)} ${label}`),
+          h("span", { class: "spoken" }, ` ${noun}`),
         )
       : null;
   return [
@@ -59,13 +60,13 @@ function counts(list, noun, { Total, Passing, Warning, Critical }) {
       { class: "total" },
       h("a", { href: list, "aria-label": `${number(Total)} ${noun} in total` }, number(Total)),
     ),
-    // What has no checks counts as passing.
     h(
       "p",
       { class: "counts" },
       link("critical", Critical),
       link("warning", Warning),
-      link("passing", Passing, "passing,unknown"),
+      // The lists tell these two apart.
+      link("passing", Passing, "passing,unknown", "passing or unchecked"),
     ),
   ];
 }

@@ -1,35 +1,127 @@
-/** How the cluster was formed and how its servers changed, as a short timeline. */
+/** The history of the servers: a timeline with a lane for each server, and the same as text. */
 
 import { exactTime } from "../../components/parts.js";
 import { plural } from "../../lib/format.js";
 import { h } from "../../lib/render.js";
+import { episodesOf, lanesOf } from "./lanes.js";
+import { drawing } from "./timeline.js";
 
-/** @typedef {{At: string, Text: string, Evidence: string}} Step */
+/** @typedef {import("../overview.js").Cluster} Cluster */
+/** @typedef {import("./lanes.js").ServerEvent} ServerEvent */
+/** @typedef {import("./lanes.js").Lane} Lane */
 
-/** So many of the latest events are shown after the first one; the rest is folded. */
-const LATEST = 2;
+const LEGEND = ["joined", "voter", "leader", "restarting", "down"];
 
-/** @param {Step[]} history The oldest first. */
-export function timeline(history) {
-  if (history.length === 0) {
-    return h("p", { class: "empty" }, "No events are recorded.");
+/** The section of the overview. It keeps the width that the timeline may use. */
+export class History {
+  /** In pixels; 0 until it is measured. @private */
+  width = 0;
+
+  /** @param {import("../../lib/page.js").Context} context */
+  constructor(context) {
+    /** @private */
+    this.observer = new ResizeObserver(([entry]) => {
+      this.width = Math.floor(entry?.contentRect.width ?? 0);
+      // Drawing inside the observer would change the size again in the same frame.
+      requestAnimationFrame(context.update);
+    });
+    context.signal.addEventListener("abort", () => this.observer.disconnect());
   }
-  const brief = history.filter((_, at) => at === 0 || at >= history.length - LATEST);
-  return h(
-    "div",
-    { class: "history" },
-    list(brief.map((step) => ({ ...step, Evidence: "" }))),
-    h("details", null, h("summary", null, `Details of ${plural(history.length, "event")}`), list(history)),
-  );
+
+  /** @param {Cluster} cluster */
+  view(cluster) {
+    const recorded = cluster.Timeline;
+    if (recorded.length === 0) {
+      return h("p", { class: "empty" }, "No events are recorded.");
+    }
+    const events = [...recorded, ...unrecorded(cluster)];
+    const lanes = lanesOf(events, cluster.Restarting);
+    const episodes = episodesOf(events);
+    return h(
+      "div",
+      { class: "history" },
+      h(
+        "div",
+        { class: "lanes" },
+        h(
+          "ul",
+          { class: "names", "aria-label": "States of each server" },
+          lanes.map((lane) =>
+            h("li", { title: lane.name }, lane.name, h("span", { class: "spoken" }, `: ${laneText(lane)}.`)),
+          ),
+        ),
+        h(
+          "div",
+          {
+            class: "drawing",
+            role: "img",
+            tabindex: "0",
+            "aria-label": ["Timeline of the servers", ...episodes.map(({ title }) => title)].join(". "),
+            created: (element) => this.observer.observe(element),
+          },
+          this.width > 0 ? drawing({ events, lanes, episodes }, this.width) : null,
+        ),
+      ),
+      h(
+        "p",
+        { class: "states-key", "aria-hidden": "true" },
+        LEGEND.map((state) => h("span", { class: state }, state)),
+        "Time is not to scale.",
+      ),
+      h("details", null, h("summary", null, `Details of ${plural(recorded.length, "event")}`), eventList(recorded)),
+    );
+  }
 }
 
-/** @param {Step[]} steps */
-function list(steps) {
+/**
+ * The events that the history lacks because there is no leader to record them.
+ * @param {Cluster} cluster
+ * @returns {ServerEvent[]}
+ */
+function unrecorded({ Leader, Servers, Restarting }) {
+  if (Leader) {
+    return [];
+  }
+  /** @type {(Event: string, Node: string) => ServerEvent} */
+  const event = (Event, Node) => {
+    return { UnixMilliseconds: Date.now(), Event, Node, RaftID: "", Release: null, Text: "", Evidence: "" };
+  };
+  const absent = Servers.filter((server) => !server.Healthy);
+  return [
+    ...absent.map(({ Name }) => event(Restarting.includes(Name) ? "stopped" : "failed", Name)),
+    event("leader", ""),
+  ];
+}
+
+/**
+ * A lane in words, such as "joined, voter, release 0.7.0, restarting, voter".
+ * @param {Lane} lane
+ */
+function laneText({ spans, marks, bootstrap }) {
+  const parts = [
+    ...(bootstrap ? [{ at: 0, text: "started with -bootstrap" }] : []),
+    ...spans.map(({ from, state }) => ({ at: from, text: state })),
+    ...marks.map(({ at, kind, text }) => ({ at, text: kind === "release" ? `release ${text}` : text })),
+  ];
+  return parts
+    .sort((left, right) => left.at - right.at)
+    .map(({ text }) => text)
+    .join(", ");
+}
+
+/** @param {ServerEvent[]} events */
+function eventList(events) {
   return h(
     "ol",
     { class: "timeline" },
-    steps.map(({ At, Text, Evidence }) =>
-      h("li", null, exactTime(At), h("p", null, Text), Evidence ? h("p", { class: "detail" }, Evidence) : null),
+    events.map(({ UnixMilliseconds, Text, Evidence }) =>
+      h(
+        "li",
+        null,
+        exactTime(UnixMilliseconds),
+        h("p", null, Text),
+        Evidence ? h("p", { class: "detail" }, Evidence) : null,
+      ),
     ),
   );
 }

@@ -10,6 +10,7 @@ import { h } from "../../lib/render.js";
  * @property {"critical" | "warning"} Severity
  * @property {string} What
  * @property {{Text: string, Command: string}[]} Steps
+ * @property {string} [CausedBy] The kind of the problem that fully explains this one.
  */
 
 /** The list that shows what a problem is about. @type {Record<string, string>} */
@@ -20,7 +21,11 @@ const LISTS = { "critical-services": "services", "critical-nodes": "nodes" };
  * @param {Problem[]} problems
  */
 export function problemList(context, problems) {
-  return problems.map(({ Kind, Severity, What, Steps }) => {
+  const causes = problems.filter((problem) => !problem.CausedBy);
+  return causes.map(({ Kind, Severity, What, Steps }) => {
+    if (Kind === "server-restarting") {
+      return notice("info", h("strong", null, "Restarting. "), withCode(What));
+    }
     const list = LISTS[Kind];
     const link = list ? [" ", h("a", { href: `${context.link(list)}?status=critical` }, `Show these ${list}`)] : null;
     return notice(

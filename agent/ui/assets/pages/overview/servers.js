@@ -22,13 +22,13 @@ import { h } from "../../lib/render.js";
 
 /**
  * @param {import("../../lib/page.js").Context} context
- * @param {Server[]} rows
+ * @param {import("../overview.js").Cluster} cluster
  * @param {import("../../components/table.js").TableState} state
  */
-export function serverTable(context, rows, state) {
+export function serverTable(context, { Servers, Restarting }, state) {
   return table({
     label: "Servers",
-    rows,
+    rows: Servers,
     key: ({ Name, ID }) => `${Name} ${ID}`,
     empty: "This agent knows of no server.",
     state,
@@ -41,7 +41,7 @@ export function serverTable(context, rows, state) {
       {
         label: "Health",
         sort: ({ Healthy }) => Number(Healthy),
-        cell: ({ Healthy }) => (Healthy ? health("passing", "healthy") : health("critical", "unhealthy")),
+        cell: (server) => (Restarting.includes(server.Name) ? health("warning", "restarting") : serverHealth(server)),
       },
       { label: "Role", sort: ({ Status }) => Status, cell: role },
       {
@@ -59,6 +59,11 @@ export function serverTable(context, rows, state) {
       { label: "Address", cell: ({ Address }) => h("span", { class: "code" }, Address) },
     ],
   });
+}
+
+/** @param {Server} server */
+function serverHealth({ Healthy }) {
+  return Healthy ? health("passing", "healthy") : health("critical", "unhealthy");
 }
 
 /** @param {Server} server */
