@@ -158,10 +158,13 @@ test("pictures", { timeout: 300_000 }, async (context) => {
     await writeKeys();
   }
 
+  // The clients restart after the servers.
+  await overview.getByRole("link", { name: "5 nodes in total" }).waitFor();
   await overview.getByText("All servers are healthy").waitFor();
   const charts = await overview.locator(".chart").first().boundingBox();
   const clip = { x: 0, y: 0, width: viewport.width, height: (charts?.y ?? 0) + (charts?.height ?? 0) + 16 };
   await overview.screenshot({ path: join(folder, "overview.png"), fullPage: true, clip });
+  await overview.close();
 
   for (const service of SERVICES) {
     for (let at = 0; at < service.instances; at += 1) {
@@ -177,6 +180,7 @@ test("pictures", { timeout: 300_000 }, async (context) => {
     const page = await open(context, path, { viewport });
     await page.locator(content).first().waitFor();
     await page.screenshot({ path: join(folder, `${name}.png`), fullPage: true });
+    await page.close();
   }
 });
 

@@ -26,7 +26,7 @@ const CHARACTER = 6.6;
 const STEP_WIDTH_MIN = 8;
 const PAUSE_STEPS_MAX = 5;
 /** Leaves room for the word "restarting". */
-const ABSENCE_STEPS = 5.5;
+const ABSENCE_STEPS = 8;
 
 const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
 const day = new Intl.DateTimeFormat(undefined, { month: "short", day: "numeric" });
