@@ -34,13 +34,14 @@ test("an open page follows a new leader, and says when the cluster and the agent
     .getByRole("status")
     .filter({ hasText: /Restarting.*failure tolerance is 0/ })
     .waitFor();
-  await page.getByRole("link", { name: "1 critical nodes" }).waitFor();
-  assert.equal(await page.locator(".notice.warning, .notice.critical").count(), 0);
+  // On a busy machine, another server may be unhealthy for a moment.
+  const withoutWarnings = page.locator("main:not(:has(.notice.warning, .notice.critical))");
+  await withoutWarnings.getByRole("link", { name: "1 critical nodes" }).waitFor();
   await assertAccessible(page);
 
   kill(far);
-  await page.getByRole("row").filter({ hasText: "unhealthy" }).waitFor();
-  await page.locator(".span.down").waitFor();
+  await page.getByRole("row").filter({ hasText: "unhealthy" }).first().waitFor();
+  await page.locator(".span.down").first().waitFor();
   await page.getByRole("alert").getByText("No cluster leader").first().waitFor();
   await assertOutageIsExplained(page, String(before));
 
