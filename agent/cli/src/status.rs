@@ -1,5 +1,6 @@
 //! `agent status`: an agent's diagnosis of its cluster, on one screen.
 
+use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -9,12 +10,13 @@ use serde_json::Value;
 
 use super::api::ApiFlags;
 use super::help::CONNECTION;
-use super::table::{self, row};
 use super::{CommandResult, Failure, Io};
 use agent_client::{Client, Error, query};
 use agent_raft::recovery::LostServer;
 use agent_rpc::StateUsage;
+use agent_types::colour::{Palette, Tone};
 use agent_types::diagnosis::{self, CatalogHealth, Problem, Severity, Step, Survivor};
+use agent_types::table::{self, Cell, toned};
 use agent_types::{duration, size};
 
 /// Exit code if there is a critical problem.
@@ -63,6 +65,8 @@ pub(super) struct Diagnosis {
     datacenter: String,
     pub(super) node: String,
     release: String,
+    #[serde(rename = "PID")]
+    pid: Option<u32>,
     pub(super) leader: String,
     pub(super) voters: usize,
     quorum: usize,
@@ -117,7 +121,8 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
             writeln!(io.out, "{json:#}")?;
         }
         Format::Pretty => {
-            io.out.write_all(diagnosis.print().as_bytes())?;
+            let palette = Palette::select(std::io::stdout().is_terminal(), io.env);
+            io.out.write_all(diagnosis.print(palette).as_bytes())?;
             let mut steps = diagnosis.problems.iter().flat_map(|problem| &problem.steps);
             if steps.clone().any(|step| !step.verb.is_empty()) {
                 if is_remote {
@@ -187,8 +192,18 @@ fn or<'a>(text: &'a str, empty: &'a str) -> &'a str {
     if text.is_empty() { empty } else { text }
 }
 
+/// A row with a label and an ordinary value.
+fn row(cells: [&str; 2]) -> Vec<Cell> {
+    toned(Tone::Normal, cells)
+}
+
+/// A row whose value is good or bad.
+fn rated(label: &str, tone: Tone, value: &str) -> Vec<Cell> {
+    vec![(Tone::Normal, label.to_owned()), (tone, value.to_owned())]
+}
+
 /// The rows about the quota, the history and limits. A limit is no problem, but is easily forgotten.
-fn state_facts(usage: &StateUsage) -> Vec<Vec<String>> {
+fn state_facts(usage: &StateUsage) -> Vec<Vec<Cell>> {
     let state = format!("{}; quota {}", size::print(usage.bytes), usage.quota_text());
     let history = usage.history_seconds.map(Duration::from_secs);
     let history = history.map_or("off".to_owned(), |age| {
@@ -244,31 +259,36 @@ impl Diagnosis {
             .collect()
     }
 
-    fn print(&self) -> String {
+    fn print(&self, palette: Palette) -> String {
         let release = format!(
             "{} {}",
             agent_types::version::PRODUCT,
             or(&self.release, "0.2.0")
         );
-        let agent = match self.node.as_str() {
-            "" => release,
-            node => format!("{node}, {release}"),
+        let agent = match (self.node.as_str(), self.pid) {
+            ("", _) => release,
+            (node, None) => format!("{node}, {release}"),
+            (node, Some(pid)) => format!("{node}, {release}, PID {pid}"),
         };
         let alive = self.servers.iter().filter(|server| server.is_live_voter());
+        let alive = alive.count();
         let quorum = format!(
-            "{} of {} voters alive, {} needed",
-            alive.count(),
-            self.voters,
-            self.quorum
+            "{alive} of {} voters alive, {} needed",
+            self.voters, self.quorum
         );
+        let quorum_tone = diagnosis::quorum_tone(alive, self.voters, self.quorum);
+        let leader = match self.leader.as_str() {
+            "" => rated("Leader", Tone::Bad, "none"),
+            name => rated("Leader", Tone::Good, name),
+        };
         let tolerance = self.failure_tolerance.to_string();
         let known = |is_known: bool, text| if is_known { text } else { "-" };
         let mut facts = vec![
             row(["Agent", &agent]),
             row(["Datacenter", &self.datacenter]),
             row(["Cluster ID", or(&self.cluster_id, "-")]),
-            row(["Leader", or(&self.leader, "none")]),
-            row(["Quorum", known(self.voters > 0, &quorum)]),
+            leader,
+            rated("Quorum", quorum_tone, known(self.voters > 0, &quorum)),
             row([
                 "Failure tolerance",
                 known(!self.leader.is_empty(), &tolerance),
@@ -287,10 +307,10 @@ impl Diagnosis {
         for repair in repairs.rev().take(REPAIRS_MAX) {
             facts.push(row(["Repair", &format!("{}: {}", repair.at, repair.text)]));
         }
-        let mut text = table::print(&facts);
+        let mut text = table::paint(&facts, palette);
         if !self.servers.is_empty() {
             text.push('\n');
-            text.push_str(&self.servers());
+            text.push_str(&table::paint(&self.server_rows(), palette));
         }
         let checks = match self.catalog {
             Some(catalog) if catalog.filtered_by_acls => {
@@ -300,35 +320,46 @@ impl Diagnosis {
             None => "Checks were not counted.",
         };
         text.push_str(&match &self.problems[..] {
-            [] => format!("\nNo problem with servers, members or certificates. {checks}\n"),
-            problems => diagnosis::print(problems),
+            [] => {
+                let verdict = "No problem with servers, members or certificates.";
+                format!("\n{} {checks}\n", palette.paint(Tone::Good, verdict))
+            }
+            problems => diagnosis::paint(problems, palette),
         });
         text
     }
 
     /// The table of the servers.
     pub(super) fn servers(&self) -> String {
-        let mut rows = vec![row([
+        table::paint(&self.server_rows(), Palette::Plain)
+    }
+
+    fn server_rows(&self) -> Vec<Vec<Cell>> {
+        let head = [
             "Server", "Address", "Role", "Health", "Term", "Index", "Release",
-        ])];
+        ];
+        let mut rows = vec![toned(Tone::Heading, head)];
         let number = |number: Option<u64>| number.map_or("-".to_owned(), |n| n.to_string());
         rows.extend(self.servers.iter().map(|server| {
-            row([
-                &server.name,
-                &server.address,
-                &server.status,
-                match (server.healthy, self.leader.is_empty()) {
-                    (true, false) => "healthy",
-                    (true, true) => "alive",
-                    (false, _) if self.restarting.contains(&server.name) => "restarting",
-                    (false, _) => "unhealthy",
-                },
-                &number(server.last_term),
-                &number(server.last_index),
-                or(&server.release, "-"),
-            ])
+            let (tone, health) = match (server.healthy, self.leader.is_empty()) {
+                (true, false) => (Tone::Good, "healthy"),
+                (true, true) => (Tone::Warning, "alive"),
+                (false, _) if self.restarting.contains(&server.name) => {
+                    (Tone::Warning, "restarting")
+                }
+                (false, _) => (Tone::Bad, "unhealthy"),
+            };
+            vec![
+                (Tone::Normal, server.name.clone()),
+                (Tone::Normal, server.address.clone()),
+                (Tone::Normal, server.status.clone()),
+                (tone, health.to_owned()),
+                (Tone::Normal, number(server.last_term)),
+                (Tone::Normal, number(server.last_index)),
+                (Tone::Normal, or(&server.release, "-").to_owned()),
+            ]
         }));
-        table::print(&rows)
+        rows
     }
 }
 
@@ -343,7 +374,9 @@ mod tests {
             {"Status": "voter", "Healthy": false, "LastContact": "12ms"},
             {"Status": "voter", "Healthy": false, "LastContact": "1m3s"},
             {"Status": "non-voter", "Healthy": true}]}"#;
-        let screen = serde_json::from_str::<Diagnosis>(response).unwrap().print();
+        let screen = serde_json::from_str::<Diagnosis>(response)
+            .unwrap()
+            .print(Palette::Plain);
         assert!(screen.contains("2 of 3 voters alive, 2 needed"), "{screen}");
     }
 
@@ -352,7 +385,9 @@ mod tests {
         let response = r#"{"ClusterID": "", "Datacenter": "dc1", "Leader": "s1", "Voters": 1, "Quorum": 1,
             "FailureTolerance": 0, "Problems": [], "Certificates": [], "History": [],
             "Servers": [{"Name": "s1", "Address": "10.0.0.1:8300", "Status": "leader", "Healthy": true}]}"#;
-        let screen = serde_json::from_str::<Diagnosis>(response).unwrap().print();
+        let screen = serde_json::from_str::<Diagnosis>(response)
+            .unwrap()
+            .print(Palette::Plain);
         for part in [
             "consulcluster 0.2.0",
             "10.0.0.1:8300",

@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
 
+use super::colour::{Palette, Tone};
 use super::escape;
 
 /// Path at which an agent answers with its diagnosis.
@@ -346,6 +347,11 @@ pub struct Survivor {
 /// Formats problems for a terminal, each after an empty line, without those that another one explains. A command stands
 /// alone on its line.
 pub fn print(problems: &[Problem]) -> String {
+    paint(problems, Palette::Plain)
+}
+
+/// Formats problems as [`print()`] does, with severities and commands in colour.
+pub fn paint(problems: &[Problem], palette: Palette) -> String {
     let mut text = String::new();
     // Writing to a string cannot fail.
     for problem in problems {
@@ -353,9 +359,11 @@ pub fn print(problems: &[Problem]) -> String {
             continue;
         }
         let severity = match problem.severity {
-            Severity::Critical => "CRITICAL",
-            Severity::Warning if problem.kind == Kind::ServerRestarting => "RESTARTING",
-            Severity::Warning => "WARNING",
+            Severity::Critical => palette.paint(Tone::Bad, "CRITICAL"),
+            Severity::Warning if problem.kind == Kind::ServerRestarting => {
+                palette.paint(Tone::Warning, "RESTARTING")
+            }
+            Severity::Warning => palette.paint(Tone::Warning, "WARNING"),
         };
         let _ = writeln!(text, "\n{severity}: {}", escape::line(&problem.what));
         if problem.steps.is_empty() && !problem.remedy.is_empty() {
@@ -367,11 +375,23 @@ pub fn print(problems: &[Problem]) -> String {
                 _ => writeln!(text, "  {number}. {}", escape::line(&step.text)),
             };
             if !step.command.is_empty() {
-                let _ = writeln!(text, "       {}", escape::line(&step.command));
+                let command = palette.paint(Tone::Command, &escape::line(&step.command));
+                let _ = writeln!(text, "       {command}");
             }
         }
     }
     text
+}
+
+/// The tone of a count of live voters, of which a quorum is `needed`.
+pub fn quorum_tone(alive: usize, voters: usize, needed: usize) -> Tone {
+    if alive < needed.max(1) {
+        Tone::Bad
+    } else if alive < voters {
+        Tone::Warning
+    } else {
+        Tone::Good
+    }
 }
 
 /// Quotes a word for a POSIX shell, unless it needs no quotes.

@@ -4,6 +4,7 @@
 pub mod alarm;
 pub mod archive;
 pub mod cidr;
+pub mod colour;
 pub mod coordinate;
 pub mod diagnosis;
 pub mod document;

@@ -51,6 +51,9 @@ struct Overview<'a> {
     /// Name and version of the agent that answers. The name is empty if it describes another datacenter.
     node: &'a str,
     release: &'static str,
+    /// Process ID of that agent, unless the name is empty.
+    #[serde(rename = "PID", skip_serializing_if = "Option::is_none")]
+    pid: Option<u32>,
     /// Node name; empty without a leader.
     leader: &'a str,
     voters: usize,
@@ -144,6 +147,7 @@ impl<'a> Overview<'a> {
             datacenter,
             node: &observed.node,
             release: agent_types::version::AGENT_VERSION,
+            pid: (!observed.node.is_empty()).then(std::process::id),
             leader: leader.map_or("", |server| &server.name),
             voters,
             quorum: quorum(voters),

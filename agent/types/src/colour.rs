@@ -1,0 +1,96 @@
+//! Colour in the output of commands. Pure.
+//!
+//! Colour only stresses what the words say, so the text is the same without it.
+
+use anstyle::{AnsiColor, Style};
+
+/// Whether an output gets colour.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Palette {
+    /// Text without escape sequences.
+    Plain,
+    /// The terminal's own colours.
+    Ansi,
+}
+
+/// What a piece of text means to the reader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tone {
+    /// Ordinary text.
+    Normal,
+    /// The head of a table.
+    Heading,
+    /// Supporting detail, such as a time or a log line.
+    Detail,
+    /// A command to copy.
+    Command,
+    /// A healthy state.
+    Good,
+    /// A state that needs attention, or is in transition.
+    Warning,
+    /// A failure.
+    Bad,
+}
+
+impl Palette {
+    /// Selects colour for a terminal that can show it, unless `NO_COLOR` has a value. `env` looks up a variable.
+    pub fn select(is_terminal: bool, env: impl Fn(&str) -> Option<String>) -> Self {
+        let is_refused = env("NO_COLOR").is_some_and(|value| !value.is_empty());
+        let is_capable = env("TERM").is_some_and(|name| name != "dumb");
+        if is_terminal && is_capable && !is_refused {
+            Self::Ansi
+        } else {
+            Self::Plain
+        }
+    }
+
+    /// The text in the colour of its tone.
+    pub fn paint(self, tone: Tone, text: &str) -> String {
+        match self {
+            Self::Plain => text.to_owned(),
+            Self::Ansi => {
+                let style = tone.style();
+                format!("{style}{text}{style:#}")
+            }
+        }
+    }
+}
+
+impl Tone {
+    fn style(self) -> Style {
+        match self {
+            Self::Normal => Style::new(),
+            Self::Heading => Style::new().bold(),
+            Self::Detail => Style::new().dimmed(),
+            Self::Command => AnsiColor::Cyan.on_default(),
+            Self::Good => AnsiColor::Green.on_default(),
+            Self::Warning => AnsiColor::Yellow.on_default(),
+            Self::Bad => AnsiColor::Red.on_default().bold(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_capable_terminal_without_no_color_gets_colour() {
+        for (is_terminal, term, no_color, expected) in [
+            (true, Some("xterm"), None, Palette::Ansi),
+            (true, Some("xterm"), Some(""), Palette::Ansi),
+            (true, Some("xterm"), Some("1"), Palette::Plain),
+            (true, Some("dumb"), None, Palette::Plain),
+            (true, None, None, Palette::Plain),
+            (false, Some("xterm"), None, Palette::Plain),
+        ] {
+            let env = |name: &str| match name {
+                "TERM" => term.map(str::to_owned),
+                "NO_COLOR" => no_color.map(str::to_owned),
+                _ => None,
+            };
+            let palette = Palette::select(is_terminal, env);
+            assert_eq!(palette, expected, "{is_terminal} {term:?} {no_color:?}");
+        }
+    }
+}
