@@ -7,6 +7,8 @@ LONG_ROUNDS ?= 10
 FRESH_SUITES ?= bookworm trixie
 FRESH_ACCOUNTS ?= root user
 DEMO_DIR ?= target/demo
+# The demo's ConsulCluster, which the user may edit while it runs.
+DEMO_FILE = $(DEMO_DIR:/=).yaml
 # From the list that kustomize reads, so that `make fix` also writes those of new resources.
 CRDS := $(addprefix crds/,$(shell sed -n 's/^  - //p' crds/kustomization.yaml))
 # The chart's copy of $$crd in a recipe. Helm would warn about a symbolic link.
@@ -62,13 +64,15 @@ help:
 
 # In a terminal it goes on until Ctrl-C, so that one can kill agents and watch. Otherwise it ends by itself.
 ## Builds both binaries, and forms a cluster on this machine by the manual bootstrap
+## DEMO_WAIT=1: runs until Ctrl-C also if the output is no terminal
 demo:
 	@tests/scripts/setup build
 	$(CARGO) build $(PROGRAMS)
-	@if [ -t 1 ]; then \
-	    exec target/debug/operator local up --dir $(DEMO_DIR); \
+	@[ -e $(DEMO_FILE) ] || install -D -m 600 operator/local/demo.yaml $(DEMO_FILE)
+	@if [ -t 1 ] || [ -n "$(DEMO_WAIT)" ]; then \
+	    exec target/debug/operator local up $(DEMO_FILE) --dir $(DEMO_DIR); \
 	else \
-	    target/debug/operator local up --dir $(DEMO_DIR) --detach && \
+	    target/debug/operator local up $(DEMO_FILE) --dir $(DEMO_DIR) --detach && \
 	    target/debug/operator local status --dir $(DEMO_DIR); \
 	    code=$$?; target/debug/operator local down --dir $(DEMO_DIR); exit $$code; \
 	fi

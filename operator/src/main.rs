@@ -3,6 +3,7 @@
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
+use agent_types::colour::Palette;
 use clap::Parser;
 use operator::cli::{Cli, Stalled, completions};
 use operator_kubectl::program as plugin;
@@ -22,8 +23,11 @@ fn main() -> ExitCode {
     let filter = tracing_subscriber::EnvFilter::try_new(cli.log_filter(configured.as_deref()));
     let filter =
         filter.unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(cli.log_filter(None)));
+    let palette = Palette::select(std::io::stderr().is_terminal(), |name| {
+        std::env::var(name).ok()
+    });
     tracing_subscriber::fmt()
-        .with_ansi(std::io::stderr().is_terminal())
+        .with_ansi(palette == Palette::Ansi)
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .init();

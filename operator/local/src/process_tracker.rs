@@ -134,6 +134,11 @@ impl Local {
         }
     }
 
+    /// The process ID of an agent, as of the last observation or start.
+    pub fn pid(&self, name: &str) -> Option<i32> {
+        self.found(name).map(|found| found.identity.pid)
+    }
+
     pub(super) fn found(&self, name: &str) -> Option<&Found> {
         self.agents.get(name)?.found.as_ref()
     }

@@ -7,6 +7,7 @@ mod causes;
 
 use std::time::Duration;
 
+use agent_types::colour::Palette;
 use agent_types::diagnosis::{self, CatalogHealth, Kind, Problem, Severity, Step, quote};
 use agent_types::duration;
 use serde::Deserialize;
@@ -89,20 +90,30 @@ impl Findings {
     }
 
     /// Renders quorum, health and problems.
-    pub fn render(mut self, status: &ConsulClusterStatus, access: &Access) -> String {
+    pub fn render(self, status: &ConsulClusterStatus, access: &Access) -> String {
+        self.paint(status, access, Palette::Plain)
+    }
+
+    /// Renders the same text with colour.
+    pub fn paint(
+        mut self,
+        status: &ConsulClusterStatus,
+        access: &Access,
+        palette: Palette,
+    ) -> String {
         let mut lines = Vec::new();
         if self.voters > 0 {
             let alive = self.servers.iter().filter(|server| server.is_live_voter());
+            let alive = alive.count();
             let mut line = format!(
-                "{} of {} voters alive, {} needed",
-                alive.count(),
-                self.voters,
-                self.quorum
+                "{alive} of {} voters alive, {} needed",
+                self.voters, self.quorum
             );
             if !self.leader.is_empty() {
                 line.push_str(&format!("; failure tolerance {}", self.failure_tolerance));
             }
-            lines.push(("quorum", line));
+            let tone = diagnosis::quorum_tone(alive, self.voters, self.quorum);
+            lines.push(("quorum", palette.paint(tone, &line)));
         }
         let mut restarting = causes::restarting_voters(&self);
         restarting.retain(|name| !self.restarting.iter().any(|reported| reported == name));
@@ -127,8 +138,11 @@ impl Findings {
                 _ => problem.connect(&access.agent, &access.flags, |step| step.node.is_empty()),
             }
         }
+        // The status of a local cluster lists no conditions, so only a problem can explain its stall.
+        let is_local_stall = access.resource.is_none() && status.phase == Some(Phase::Stalled);
         let needs_user = |steps: &Vec<Step>| {
-            steps.iter().any(|step| !step.command.is_empty()) && status.phase != Some(Phase::Paused)
+            let has_command = steps.iter().any(|step| !step.command.is_empty());
+            is_local_stall || (has_command && status.phase != Some(Phase::Paused))
         };
         if let Some(steps) = own.filter(needs_user) {
             let what =
@@ -139,7 +153,7 @@ impl Findings {
         let lines = lines
             .iter()
             .map(|(name, text)| format!("{name:<12} {text}\n"));
-        lines.collect::<String>() + &diagnosis::print(&self.problems)
+        lines.collect::<String>() + &diagnosis::paint(&self.problems, palette)
     }
 }
 

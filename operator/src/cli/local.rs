@@ -1,9 +1,12 @@
 //! `operator local`: a ConsulCluster as local processes.
 
+mod advice;
 mod copy;
 mod destroy;
 mod down;
+mod hints;
 mod locate;
+mod preflight;
 mod progress;
 mod snapshot;
 mod status;
@@ -18,7 +21,7 @@ use clap::Subcommand;
 pub(super) enum Command {
     /// Start a cluster and reconcile it with its manifest until interrupted
     Up(up::Args),
-    /// Show the state of a cluster and its problems; as a table, exits with 2 if it is stalled
+    /// Show the state of a cluster, its processes and its problems; as a table, exits with 2 if it is stalled or stopped
     Status(status::Args),
     /// Save a snapshot of a running cluster to a file
     Snapshot(snapshot::Args),

@@ -1,5 +1,6 @@
 //! `operator cluster` with real agents: the manual bootstrap from a file, changes, faults and recovery.
 
+mod commands;
 mod copies;
 mod faults;
 mod local;

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
-use anyhow::{bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 
 use super::ClusterSelector;
 use operator_api::crd::ConsulCluster;
@@ -29,7 +29,13 @@ pub(super) fn find(selector: &ClusterSelector) -> anyhow::Result<PathBuf> {
         (None, None) => only_cluster()?,
     };
     ensure!(dir.is_dir(), "there is no cluster in {}", dir.display());
-    check_is_cluster(&dir)?;
+    fs::read_dir(&dir).with_context(|| format!("cannot read {}", dir.display()))?;
+    // A typing error must not delete anything else.
+    ensure!(
+        is_cluster(&dir),
+        "{} is not a cluster directory",
+        dir.display()
+    );
     Ok(dir)
 }
 
@@ -37,7 +43,7 @@ fn only_cluster() -> anyhow::Result<PathBuf> {
     let entries = fs::read_dir(PARENT).into_iter().flatten().flatten();
     let mut dirs: Vec<_> = entries
         .map(|entry| entry.path())
-        .filter(|path| path.is_dir())
+        .filter(|path| is_cluster(path))
         .collect();
     dirs.sort();
     match dirs.as_slice() {
@@ -46,29 +52,23 @@ fn only_cluster() -> anyhow::Result<PathBuf> {
         ),
         [only] => Ok(only.clone()),
         several => {
-            let names: Vec<_> = several
-                .iter()
-                .filter_map(|dir| dir.file_name()?.to_str())
-                .collect();
+            let dirs: Vec<_> = several.iter().map(|dir| dir.to_string_lossy()).collect();
             bail!(
-                "there are several clusters in {PARENT}, select one: {}",
-                names.join(", ")
+                "there are several clusters, select one with --dir: {}",
+                dirs.join(", ")
             )
         }
     }
 }
 
-/// Rejects a directory that never contained a cluster, so that a typing error deletes nothing else.
-fn check_is_cluster(dir: &Path) -> anyhow::Result<()> {
-    let ours = |entry: fs::DirEntry| {
+/// Whether a cluster was ever started in this directory.
+pub(super) fn is_cluster(dir: &Path) -> bool {
+    let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.any(|entry| {
         let name = entry.file_name();
         let name = name.to_string_lossy();
         name == "state.json" || name.contains("-server-")
-    };
-    if fs::read_dir(dir)?.flatten().any(ours) {
-        return Ok(());
-    }
-    bail!("{} is not a cluster directory", dir.display())
+    })
 }
 
 /// The resource as it was last used. Without `state.json` it is derived from the agents' data
@@ -143,7 +143,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let cluster_dir = ClusterDir::open(dir.path()).unwrap();
         assert!(cluster(&cluster_dir, &State::default()).is_err());
-        assert!(check_is_cluster(cluster_dir.path()).is_err());
+        assert!(!is_cluster(cluster_dir.path()));
         fs::create_dir(cluster_dir.data("app-server-1")).unwrap();
         assert!(cluster(&cluster_dir, &State::default()).is_err());
         for number in 0..4 {
@@ -156,7 +156,7 @@ mod tests {
             (told.metadata.name.as_deref(), told.spec.servers),
             (Some("demo"), 5)
         );
-        assert!(check_is_cluster(cluster_dir.path()).is_ok());
+        assert!(is_cluster(cluster_dir.path()));
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! `operator local status`: observes a cluster without changing it.
 
+mod tables;
+
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -9,18 +11,15 @@ use agent_client::Client;
 use anyhow::Result;
 use k8s_openapi::jiff::Timestamp;
 
-use super::up::own_command;
-use super::{ClusterSelector, locate};
+use super::hints::{self, display_path, shell_path};
+use super::{ClusterSelector, advice, locate, progress};
 use crate::cli::Stalled;
-use agent_types::diagnosis::{self, quote};
-use agent_types::table;
-use operator_api::crd::{
-    ConsulCluster, ConsulClusterStatus, MemberRole, MemberStatus, Phase, condition,
-};
+use agent_types::diagnosis;
+use operator_api::crd::{ConsulCluster, ConsulClusterStatus, MemberRole, Phase, condition};
 use operator_local::Local;
 use operator_local::cluster_dir::{ClusterDir, LOCK};
 use operator_plan::findings::{Access, Findings};
-use operator_plan::observe::{Agent, Observed};
+use operator_plan::observe::Observed;
 use operator_plan::plan::{Step, plan};
 
 /// Time limit for the diagnosis. Without a leader, the agent waits two seconds twice.
@@ -67,10 +66,25 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         Output::Yaml => serde_yaml::to_string(&cluster)?,
         Output::Observed => crate::yaml::without_tags(&observed)?,
         Output::Table | Output::Wide => {
-            let tables = tables(&cluster, &status, &observed, args.output == Output::Wide);
-            let (findings, server) = findings(&local, &status).await.unwrap_or_default();
-            let access = access(&local, &server, is_abandoned);
-            super::super::print(&format!("{tables}\n{}", findings.render(&status, &access)))?;
+            let palette = progress::palette();
+            // A stall, such as lost data, matters even if nothing runs.
+            let is_stopped =
+                is_abandoned && local.running().is_empty() && !matches!(step, Step::Stalled(_));
+            let text = if is_stopped {
+                let name = &local.desired().name;
+                let dir = display_path(local.cluster_dir().path());
+                let start = hints::resume(&local).paint(palette);
+                format!("{name} is stopped; its data is in {dir}\n{start}\n")
+            } else {
+                let tables = tables::paint(&local, &status, &observed, args.output, palette);
+                let (findings, server) = findings(&local, &status).await.unwrap_or_default();
+                let access = Access {
+                    resume: is_abandoned.then(|| resume_step(&local, &step)),
+                    ..access(&local, &server)
+                };
+                format!("{tables}{}", findings.paint(&status, &access, palette))
+            };
+            super::super::print(&text)?;
             return match status.phase {
                 Some(Phase::Stalled) => Err(Stalled.into()),
                 _ => Ok(()),
@@ -82,7 +96,10 @@ pub(super) async fn run(args: &Args) -> Result<()> {
 /// The status of the resource at this moment.
 pub(super) fn current(local: &Local, observed: &Observed, step: &Step) -> ConsulClusterStatus {
     let now = Timestamp::now();
-    operator_plan::status::status(local.cluster(), local.desired(), observed, step, now)
+    let mut status =
+        operator_plan::status::status(local.cluster(), local.desired(), observed, step, now);
+    advice::reword(&mut status, step);
+    status
 }
 
 /// Whether the kernel lists no lock on the directory's lock file. Taking the lock to find out would refuse an operator
@@ -97,8 +114,10 @@ fn is_unlocked(dir: &Path) -> bool {
 
 /// Says in the status that nothing carries out the next step.
 fn mark_abandoned(status: &mut ConsulClusterStatus, step: &Step) {
-    let message =
-        format!("no operator is running for this cluster; the next step would be: {step}");
+    let message = format!(
+        "no operator is running for this cluster; the next step would be: {}",
+        advice::step(step)
+    );
     for found in &mut status.conditions {
         let value = match found.type_.as_str() {
             condition::STALLED => "True",
@@ -127,103 +146,24 @@ async fn findings(local: &Local, status: &ConsulClusterStatus) -> Option<(Findin
     Some((client.get_json(diagnosis::PATH).await.ok()?, address))
 }
 
-fn access(local: &Local, server: &str, is_abandoned: bool) -> Access {
-    let dir = local.cluster_dir().path();
-    let word = |path: &Path| quote(&path.to_string_lossy()).into_owned();
-    let start = format!(
-        "{} local up --resume --detach --dir {}",
-        quote(&own_command()),
-        word(dir)
-    );
-    let text = "No operator is running for this cluster, so nothing is repaired. Run it until the cluster is ready:";
+fn access(local: &Local, server: &str) -> Access {
     Access {
-        agent: word(local.program()),
+        agent: shell_path(local.program()),
         flags: vec![format!("-http-addr={server}")],
         resource: None,
         new_token: Timestamp::now().as_second().to_string(),
-        resume: is_abandoned.then(|| diagnosis::Step::shell(text, start)),
+        resume: None,
     }
 }
 
-/// The columns of `kubectl get`, then one line per agent and per alarm.
-fn tables(
-    cluster: &ConsulCluster,
-    status: &ConsulClusterStatus,
-    observed: &Observed,
-    wide: bool,
-) -> String {
-    let mut agents = vec![table::row([
-        "NODE",
-        "ADDRESS",
-        "PROCESS",
-        "ROLE",
-        "LAST-LOG-INDEX",
-        "BOOTSTRAP",
-    ])];
-    agents.extend(status.members.iter().map(|m| server_row(m, observed)));
-    agents.extend(observed.clients.iter().map(client_row));
-    let whole = table::print(&cluster_table(cluster, status, wide));
-    let alarms = status.alarms.iter();
-    let alarms: String = alarms.map(|alarm| format!("\nalarm: {alarm}\n")).collect();
-    format!("{whole}\n{}{alarms}", table::print(&agents))
-}
-
-/// The text, or `-`.
-fn or_dash(text: Option<&str>) -> String {
-    text.unwrap_or("-").to_owned()
-}
-
-/// The cluster, with the columns of `kubectl get`.
-fn cluster_table(
-    cluster: &ConsulCluster,
-    status: &ConsulClusterStatus,
-    wide: bool,
-) -> [Vec<String>; 2] {
-    let phase = status.phase.map(|phase| format!("{phase:?}"));
-    let clients = format!("{}/{}", status.clients, cluster.spec.clients);
-    let mut columns = vec![
-        ("NAME", or_dash(cluster.metadata.name.as_deref())),
-        ("READY", or_dash(status.ready.as_deref())),
-        ("PHASE", or_dash(phase.as_deref())),
-        ("LEADER", or_dash(status.leader.as_deref())),
-        ("VOTERS", status.voters.to_string()),
-        ("CLIENTS", clients),
-        ("VERSION", or_dash(status.version.as_deref())),
-    ];
-    if wide {
-        columns.extend([
-            ("CLUSTER-ID", or_dash(status.cluster_id.as_deref())),
-            ("FLAGGED", or_dash(status.flagged.as_deref())),
-            ("MESSAGE", or_dash(status.message.as_deref())),
-        ]);
-    }
-    let (head, row): (Vec<_>, _) = columns.into_iter().unzip();
-    [head.into_iter().map(str::to_owned).collect(), row]
-}
-
-fn server_row(member: &MemberStatus, observed: &Observed) -> Vec<String> {
-    let agent = observed.servers.get(&member.name);
-    let role = member.role.map(|role| format!("{role:?}").to_lowercase());
-    let index = member.last_log_index.map(|index| index.to_string());
-    let runs = agent.is_some_and(|agent| agent.running().is_some());
-    let flag = if member.bootstrap_flag { "yes" } else { "no" };
-    vec![
-        member.name.clone(),
-        or_dash(member.address.as_deref()),
-        process_word(runs),
-        or_dash(role.as_deref()),
-        or_dash(index.as_deref()),
-        flag.to_owned(),
-    ]
-}
-
-fn client_row((name, agent): (&String, &Agent)) -> Vec<String> {
-    let address = agent.answers.as_ref().map(|answers| &answers.address);
-    let host = address.and_then(|address| Some(address.rsplit_once(':')?.0));
-    let process = process_word(agent.running().is_some());
-    table::row([name, &or_dash(host), &process, "client", "-", "-"])
-}
-
-fn process_word(runs: bool) -> String {
-    if runs { "running" } else { "stopped" }.to_owned()
+/// The remedy for a cluster without an operator, whose next step would be `step`.
+fn resume_step(local: &Local, step: &Step) -> diagnosis::Step {
+    let text = match step {
+        Step::Stalled(stall) => format!(
+            "No operator is running for this cluster, and one would stall: {}. Then run it:",
+            advice::stall(stall)
+        ),
+        _ => "No operator is running for this cluster, so nothing is repaired. Run it until the cluster is ready:".to_owned(),
+    };
+    diagnosis::Step::shell(text, hints::resume_command(local))
 }

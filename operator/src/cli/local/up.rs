@@ -1,23 +1,25 @@
 //! `operator local up`: observes, plans and applies until the cluster matches its file, and keeps
 //! it so.
 
-use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use agent_types::diagnosis::quote;
-use anyhow::{Result, anyhow, bail};
+use agent_types::colour::Tone;
+use anyhow::{Result, bail};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::hints::{self, Hint, display_path, own_command, shell_path};
+use super::preflight::{
+    check_addresses, check_change, check_new, check_rolling_change, read_cluster, warn,
+};
 use super::progress::Progress;
-use super::{copy, down, locate, snapshot};
-use operator_api::crd::{ConsulCluster, ConsulClusterStatus, warnings, warnings_local};
-use operator_api::names::GRPC_PORT;
+use super::{ClusterSelector, advice, copy, down, locate, snapshot};
+use operator_api::crd::{ConsulCluster, ConsulClusterStatus};
 use operator_local::cluster_dir::ClusterDir;
-use operator_local::{Local, Tokens, address, process, program};
-use operator_plan::agent_config::{splits_gossip, web_interface};
+use operator_local::{Local, address, process, program};
 use operator_plan::observe::Observed;
-use operator_plan::plan::{ClusterState, Plan, Stall, Step};
+use operator_plan::plan::{ClusterState, Launch, Plan, Stall, Step, Waiting};
 
 /// Interval between observations while a change is in progress. Agents need 50 to 100 ms for most
 /// of them.
@@ -34,14 +36,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval for writing a status in which only numbers changed.
 const STATUS_INTERVAL: Duration = Duration::from_secs(5);
-/// How long an address may be in use before the start fails: the kernel releases the address of a
-/// killed agent after a moment.
-const ADDRESS_TIME_MAX: Duration = Duration::from_secs(1);
-/// Ports of a server: RPC, LAN gossip, WAN gossip and HTTP.
-const PORTS: [u16; 4] = [8300, 8301, 8302, 8500];
 
 /// The cluster of `operator local up` without a file.
-const DEFAULT_CLUSTER: &str = include_str!("../../../../deploy/samples/three-servers.yaml");
+const DEFAULT_CLUSTER: &str = include_str!("../../../local/demo.yaml");
 
 /// Arguments of `operator local up`.
 #[derive(Debug, clap::Args)]
@@ -51,8 +48,9 @@ pub(in crate::cli) struct Args {
     /// Directory for data and logs of the agents [default: .consulcluster/NAME]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Continue with the ConsulCluster that was last used in --dir, instead of a file
-    #[arg(long, requires = "dir", conflicts_with = "file")]
+    /// Continue with the ConsulCluster that was last used, instead of a file; needs --dir unless
+    /// .consulcluster has exactly one cluster
+    #[arg(long, conflicts_with = "file")]
     resume: bool,
     /// Exit when the cluster is ready and leave the agents running
     #[arg(long)]
@@ -81,13 +79,12 @@ pub(super) async fn run(args: Args) -> Result<()> {
     down::stop_all(&mut up.local, &mut up.progress).await?;
     end?;
     let data = up.local.cluster_dir().path().display().to_string();
-    let word = |path: &Path| quote(&path.to_string_lossy()).into_owned();
     let mut next = format!("{} local up", own_command());
-    next.extend(args.file.map(|file| format!(" {}", word(&file))));
+    next.extend(args.file.map(|file| format!(" {}", shell_path(&file))));
     next.extend(args.resume.then_some(" --resume"));
-    next.extend(args.dir.map(|dir| format!(" --dir {}", word(&dir))));
-    up.progress
-        .print(&format!("the data is in {data}\nnext: {next}"));
+    next.extend(args.dir.map(|dir| format!(" --dir {}", shell_path(&dir))));
+    up.progress.print(&format!("the data is in {data}"));
+    up.progress.hint(&Hint::command("next", next));
     Ok(())
 }
 
@@ -159,22 +156,27 @@ struct Up {
     /// The last step and its error, if it failed. A retry prints only a new error.
     failure: Option<(Step, String)>,
     kept: Option<(ConsulClusterStatus, Instant)>,
+    /// The hints of the last steady state. Only new ones are printed.
+    hints: Vec<Hint>,
 }
 
 impl Up {
     fn new(args: &Args) -> Result<Self> {
         let file = args.file.as_deref().map(File::new);
-        let resumed = args.dir.as_deref().filter(|_| args.resume);
-        let resumed = resumed.map(|dir| locate::driver(ClusterDir::open_read_only(dir)?));
-        let resumed = resumed.transpose()?;
+        let resumed = if args.resume {
+            let selector = ClusterSelector {
+                name: None,
+                dir: args.dir.clone(),
+            };
+            let dir = ClusterDir::open_read_only(&locate::find(&selector)?)?;
+            Some(locate::driver(dir)?)
+        } else {
+            None
+        };
         let cluster = match (&args.file, &resumed) {
             (Some(path), _) => read_cluster(path)?,
             (None, Some(before)) => before.cluster().clone(),
-            (None, None) => {
-                let mut sample = operator_api::crd::read(DEFAULT_CLUSTER)?;
-                (sample.spec.resources, sample.spec.client_pods) = (None, None);
-                sample
-            }
+            (None, None) => operator_api::crd::read(DEFAULT_CLUSTER)?,
         };
         warn(&cluster);
         let agent = args
@@ -186,7 +188,15 @@ impl Up {
         if let Some(base) = args.bind_base {
             address::check(base)?;
         }
-        let cluster_dir = ClusterDir::open(&locate::path(&name, args.dir.as_deref()))?;
+        let dir = match &resumed {
+            Some(before) => before.cluster_dir().path().to_owned(),
+            None => locate::path(&name, args.dir.as_deref()),
+        };
+        if !locate::is_cluster(&dir) {
+            check_new(&cluster, args.bind_base.unwrap_or(address::BASE))?;
+        }
+
+        let cluster_dir = ClusterDir::open(&dir)?;
         let agent = PathBuf::from(display_path(&program));
         let state = copy::adopt(&cluster_dir, cluster_dir.load(), &agent)?;
         let found = process::find(cluster_dir.path(), program.file_name().unwrap_or_default());
@@ -211,7 +221,7 @@ impl Up {
         snapshot::check_restore_file(&cluster)?;
         let mut local = Local::new(cluster_dir, state, program, base, cluster);
         check_addresses(&mut local)?;
-        // From here on `locate::check_is_cluster` recognizes the directory.
+        // From here on `locate::is_cluster` recognizes the directory.
         local.save_resource()?;
         Ok(Up {
             local,
@@ -223,6 +233,7 @@ impl Up {
             rests: None,
             failure: None,
             kept: None,
+            hints: Vec::new(),
         })
     }
 
@@ -259,7 +270,7 @@ impl Up {
                     continue;
                 }
                 Step::Hibernated { .. } => {
-                    self.report_rest(step.to_string());
+                    self.report_rest(Tone::Normal, step.to_string());
                     if self.detach || self.wait_steady(interrupt).await {
                         return Ok(());
                     }
@@ -267,6 +278,10 @@ impl Up {
                 }
                 Step::Stalled(stall) => {
                     self.report_stalled(stall)?;
+                    SLOW_POLL_INTERVAL
+                }
+                Step::Wait(Waiting::Retry(failure)) => {
+                    self.report_rest(Tone::Warning, advice::retry(failure));
                     SLOW_POLL_INTERVAL
                 }
                 Step::Wait(waiting) => {
@@ -307,16 +322,26 @@ impl Up {
         }
         match self.local.apply(step).await {
             Ok(()) => {
-                if let Step::Join { .. } = step {
-                    self.progress
-                        .detail("Successfully joined cluster by contacting 1 nodes.");
+                match step {
+                    Step::Join { .. } => self
+                        .progress
+                        .detail("Successfully joined cluster by contacting 1 nodes."),
+                    Step::StartFirst(launch)
+                    | Step::StartAgain(launch)
+                    | Step::RestartDead(launch) => {
+                        self.report_processes(std::slice::from_ref(launch));
+                    }
+                    Step::StartServers(launches) | Step::StartClients(launches) => {
+                        self.report_processes(launches);
+                    }
+                    _ => {}
                 }
                 Duration::ZERO
             }
             Err(error) => {
                 let text = error.to_string();
                 if last_error.as_ref() != Some(&text) {
-                    self.progress.detail(&format!("failed, retrying: {text}"));
+                    self.progress.warning(&format!("failed, retrying: {text}"));
                 }
                 self.failure = Some((step.clone(), text));
                 RETRY_INTERVAL
@@ -338,43 +363,30 @@ impl Up {
             "steady: {voters} of {} servers vote, {leader} leads, {clients} clients, cluster {id}",
             state.desired.servers
         );
-        let first = state.desired.server_slots.first();
-        let first = first.map_or("", |slot| &slot.address);
-        self.progress.step(&text);
-        if let Some(path) = web_interface(&self.local.cluster().spec) {
-            let address = format!("http://{first}:8500{path}");
-            self.progress.print(&format!("web interface: {address}"));
+        self.progress.outcome(Tone::Good, &text);
+
+        let mut hints = hints::for_cluster(&self.local);
+        if self.detach {
+            hints.push(hints::down(&self.local));
+        } else {
+            let file = self.file.as_ref().map(|file| file.path.as_path());
+            hints.extend(hints::for_foreground(&self.local, leader, file));
         }
-        self.progress.print(&self.next_commands(first));
+        for hint in hints.iter().filter(|hint| !self.hints.contains(hint)) {
+            self.progress.hint(hint);
+        }
+        self.hints = hints;
     }
 
-    /// Commands that are useful now.
-    fn next_commands(&self, first: &str) -> String {
-        let default = first == address::BASE.to_string();
-        let http = if default {
-            String::new()
-        } else {
-            format!(" -http-addr={first}:8500")
-        };
-        let (agent, operator) = (display_path(self.local.program()), own_command());
-        let dir = self.local.cluster_dir().path();
-        let name = &self.local.desired().name;
-        let usual =
-            std::env::current_dir().is_ok_and(|cwd| cwd.join(locate::path(name, None)) == dir);
-        let selector = if usual {
-            name.clone()
-        } else {
-            format!("--dir {}", display_path(dir))
-        };
-        if self.detach {
-            return format!(
-                "next: {agent} members{http}, or: {operator} local status {selector}, or: {operator} local down {selector}"
-            );
+    /// Prints the process and the log of each agent that a step has started.
+    fn report_processes(&mut self, launches: &[Launch]) {
+        for Launch { name, .. } in launches {
+            if let Some(pid) = self.local.pid(name) {
+                let log = display_path(&self.local.cluster_dir().log(name));
+                self.progress
+                    .detail(&format!("{name}: PID {pid}, log in {log}"));
+            }
         }
-        format!(
-            "next, in another terminal: {agent} members{http}, or: {operator} local status {selector}\n\
-             here: Ctrl-C stops the agents and keeps their data"
-        )
     }
 
     /// Waits for the next full observation; true if interrupted.
@@ -392,19 +404,19 @@ impl Up {
     }
 
     fn report_stalled(&mut self, stall: &Stall) -> Result<()> {
-        let text = stall.to_string();
+        let text = advice::stall(stall);
         if self.detach || (!self.ever_steady && matches!(stall, Stall::StartFails { .. })) {
             bail!("{text}");
         }
-        self.report_rest(format!("stalled: {text}"));
+        self.report_rest(Tone::Bad, format!("stalled: {text}"));
         Ok(())
     }
 
     /// Prints once why nothing happens.
-    fn report_rest(&mut self, text: String) {
+    fn report_rest(&mut self, tone: Tone, text: String) {
         self.steady = false;
         if self.rests.as_ref() != Some(&text) {
-            self.progress.step(&text);
+            self.progress.outcome(tone, &text);
             self.rests = Some(text);
         }
     }
@@ -438,12 +450,13 @@ impl Up {
                 self.steady = false;
                 self.local.set_resource(cluster);
                 if let Err(error) = check_addresses(&mut self.local) {
-                    self.progress.detail(&format!("warning: {error}"));
+                    self.progress.warning(&format!("warning: {error}"));
                 }
             }
             Err(error) => {
                 let text = crate::cli::message(&error);
-                self.progress.step(&format!("change ignored: {text}"));
+                self.progress
+                    .outcome(Tone::Warning, &format!("change ignored: {text}"));
             }
         }
     }
@@ -467,18 +480,6 @@ impl Up {
     }
 }
 
-/// The path relative to the working directory, if possible.
-fn display_path(path: &Path) -> String {
-    let cwd = std::env::current_dir().ok();
-    let below = cwd.and_then(|cwd| path.strip_prefix(cwd).ok());
-    let below = below.filter(|below| !below.as_os_str().is_empty());
-    below.unwrap_or(path).display().to_string()
-}
-
-pub(super) fn own_command() -> String {
-    std::env::current_exe().map_or_else(|_| "operator".to_owned(), |path| display_path(&path))
-}
-
 /// Evidence of step 4 of the manual bootstrap.
 fn verified(state: &ClusterState<'_>) -> String {
     let Some(leader) = state.leader else {
@@ -493,88 +494,4 @@ fn verified(state: &ClusterState<'_>) -> String {
         "verified: raft.num_peers = {} on {}; raft.last_log_index = {indexes}",
         leader.raft.num_peers, leader.slot.name
     )
-}
-
-fn warn(cluster: &ConsulCluster) {
-    for warning in [warnings(&cluster.spec), warnings_local(&cluster.spec)].concat() {
-        eprintln!("warning: {warning}");
-    }
-}
-
-/// Reads the file, and checks that the agents would answer the operator, and that nothing is asked for
-/// that has no local effect and would be missed.
-fn read_cluster(path: &Path) -> Result<ConsulCluster> {
-    let cluster = super::super::read_cluster(path)?;
-    if let Some(from) = cluster.spec.copies_from() {
-        bail!(
-            "{}: spec.bootstrap.from only works on Kubernetes: remove it, and copy the data with `agent migrate -from {} -to URL` when the cluster is steady",
-            path.display(),
-            from.address
-        );
-    }
-    Tokens::read(&cluster.spec).map_err(|missing| anyhow!("{}: {missing}", path.display()))?;
-    Ok(cluster)
-}
-
-/// Checks that running agents will answer the operator, and each other, while they are replaced.
-fn check_rolling_change(before: &ConsulCluster, now: &ConsulCluster) -> Result<()> {
-    if splits_gossip(&before.spec, &now.spec) {
-        bail!(
-            "spec.config.encrypt: a restarted server could not gossip with the running ones; run `operator local down` first, or add the key with encrypt_verify_incoming and encrypt_verify_outgoing set to false"
-        );
-    }
-    Ok(Tokens::check_change(&before.spec, &now.spec)?)
-}
-
-/// Checks the fields that cannot change. The CRD has the same rules for the API server.
-fn check_change(before: &ConsulCluster, now: &ConsulCluster) -> Result<()> {
-    let (old, new) = (&before.spec, &now.spec);
-    let fields = [
-        ("metadata.name", before.metadata.name == now.metadata.name),
-        ("spec.datacenter", old.datacenter == new.datacenter),
-        ("spec.domain", old.domain == new.domain),
-        ("spec.nodePrefix", old.node_prefix == new.node_prefix),
-        ("spec.restoreFrom", old.restore_from == new.restore_from),
-    ];
-    if let Some((field, _)) = fields.iter().find(|(_, same)| !same) {
-        bail!("{field} cannot change");
-    }
-    let (from, to) = (old.servers, new.servers);
-    if (from - to).abs() > 2 {
-        bail!("spec.servers changes by at most two at a time, not from {from} to {to}");
-    }
-    Ok(())
-}
-
-/// Fails if an address is in use, before any agent is started.
-fn check_addresses(local: &mut Local) -> Result<()> {
-    let since = Instant::now();
-    while let Some((slot, address, error)) = address_in_use(local) {
-        if since.elapsed() > ADDRESS_TIME_MAX {
-            bail!(
-                "cannot use {address} for {slot}: {error}; stop the process that uses it, or choose other addresses \
-                 with --bind-base"
-            );
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
-    Ok(())
-}
-
-/// The first address in use, the agent that needs it, and the error.
-fn address_in_use(local: &mut Local) -> Option<(String, SocketAddrV4, std::io::Error)> {
-    let running = local.running();
-    let grpc = local.cluster().spec.has_mesh().then_some(GRPC_PORT);
-    let desired = local.desired();
-    let slots = desired.wanted().iter().chain(&desired.client_slots);
-    let needed = slots.filter(|slot| !running.contains_key(&slot.name));
-    needed
-        .filter_map(|slot| Some((slot, slot.address.parse::<Ipv4Addr>().ok()?)))
-        .find_map(|(slot, ip)| {
-            PORTS.into_iter().chain(grpc).find_map(|port| {
-                let address = SocketAddrV4::new(ip, port);
-                let error = TcpListener::bind(address).err()?;
-                Some((slot.name.clone(), address, error))
-            })
-        })
 }

@@ -65,6 +65,14 @@ fn a_change_with_which_a_server_exits_is_rolled_back() {
             && message.contains("no-such-flag")
     });
     assert_eq!(others(), before);
+    let table = cluster.operator("status", &[]).stdout;
+    assert!(
+        table.contains("rolled back; correct the cluster's file"),
+        "{table}"
+    );
+    for text in [table, cluster.status().to_string(), cluster.log()] {
+        assert!(!text.contains("kubectl"), "{text}");
+    }
 
     let resource = std::fs::read_to_string(cluster.file()).unwrap();
     let mut resource: serde_json::Value = serde_yaml::from_str(&resource).unwrap();

@@ -111,14 +111,14 @@ impl LocalCluster {
 
     /// Running agents of this cluster: process id and command line.
     pub(crate) fn agents(&self) -> Vec<(u32, String)> {
-        let data_dir = self.dir().display().to_string();
+        let folder = self.folder.path().display().to_string();
         let entries = fs::read_dir("/proc").expect("/proc").flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         let lines = pids.filter_map(|pid: u32| {
             let line = fs::read_to_string(format!("/proc/{pid}/cmdline"))
                 .ok()?
                 .replace('\0', " ");
-            (line.contains(&data_dir) && line.contains("-data-dir")).then_some((pid, line))
+            (line.contains(&folder) && line.contains("-data-dir")).then_some((pid, line))
         });
         lines.collect()
     }

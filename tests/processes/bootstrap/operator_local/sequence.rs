@@ -75,7 +75,7 @@ fn assert_steps_are_printed_in_order(output: &str) {
         "start client demo-client-0 on 127.0.0.11 and demo-client-1 on 127.0.0.12",
         "steady: 3 of 3 servers vote",
         "web interface: http://127.0.0.1:8500/ui/",
-        "agent members -http-addr=127.0.0.1:8500, or: ",
+        "agent members -http-addr=127.0.0.1:8500\n",
     ] {
         let at = rest
             .find(part)

@@ -16,7 +16,7 @@ fn a_pause_of_all_disks_is_survived_and_the_operator_changes_nothing() {
         return;
     }
     let cluster = LocalCluster::new("{}");
-    let sample = std::fs::read_to_string(source_path("deploy/samples/three-servers.yaml"));
+    let sample = std::fs::read_to_string(source_path("operator/local/demo.yaml"));
     let demo = sample
         .expect("the sample")
         .replace("name: three-servers", "name: demo");

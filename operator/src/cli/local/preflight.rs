@@ -1,0 +1,136 @@
+//! What `operator local up` checks before it starts or changes agents.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow, bail};
+
+use operator_api::crd::{ConsulCluster, warnings, warnings_local};
+use operator_api::names::GRPC_PORT;
+use operator_local::process::Identity;
+use operator_local::{Local, Tokens, desired_state};
+use operator_plan::agent_config::splits_gossip;
+use operator_plan::plan::Desired;
+
+/// How long an address may be in use before the start fails: the kernel releases the address of a
+/// killed agent after a moment.
+const ADDRESS_TIME_MAX: Duration = Duration::from_secs(1);
+/// Interval for trying such an address again.
+const ADDRESS_INTERVAL: Duration = Duration::from_millis(10);
+/// Ports of a server: RPC, LAN gossip, WAN gossip and HTTP.
+const PORTS: [u16; 4] = [8300, 8301, 8302, 8500];
+
+/// Prints the warnings about the spec.
+pub(super) fn warn(cluster: &ConsulCluster) {
+    for warning in [warnings(&cluster.spec), warnings_local(&cluster.spec)].concat() {
+        eprintln!("warning: {warning}");
+    }
+}
+
+/// Reads the file, and checks that the agents would answer the operator, and that nothing is asked for
+/// that has no local effect and would be missed.
+pub(super) fn read_cluster(path: &Path) -> Result<ConsulCluster> {
+    let cluster = crate::cli::read_cluster(path)?;
+    if let Some(from) = cluster.spec.copies_from() {
+        bail!(
+            "{}: spec.bootstrap.from only works on Kubernetes: remove it, and copy the data with `agent migrate -from {} -to URL` when the cluster is steady",
+            path.display(),
+            from.address
+        );
+    }
+    Tokens::read(&cluster.spec).map_err(|missing| anyhow!("{}: {missing}", path.display()))?;
+    Ok(cluster)
+}
+
+/// Checks that running agents will answer the operator, and each other, while they are replaced.
+pub(super) fn check_rolling_change(before: &ConsulCluster, now: &ConsulCluster) -> Result<()> {
+    if splits_gossip(&before.spec, &now.spec) {
+        bail!(
+            "spec.config.encrypt: a restarted server could not gossip with the running ones; run `operator local down` first, or add the key with encrypt_verify_incoming and encrypt_verify_outgoing set to false"
+        );
+    }
+    Ok(Tokens::check_change(&before.spec, &now.spec)?)
+}
+
+/// Checks the fields that cannot change. The CRD has the same rules for the API server.
+pub(super) fn check_change(before: &ConsulCluster, now: &ConsulCluster) -> Result<()> {
+    let (old, new) = (&before.spec, &now.spec);
+    let fields = [
+        ("metadata.name", before.metadata.name == now.metadata.name),
+        ("spec.datacenter", old.datacenter == new.datacenter),
+        ("spec.domain", old.domain == new.domain),
+        ("spec.nodePrefix", old.node_prefix == new.node_prefix),
+        ("spec.restoreFrom", old.restore_from == new.restore_from),
+    ];
+    if let Some((field, _)) = fields.iter().find(|(_, same)| !same) {
+        bail!("{field} cannot change");
+    }
+    let (from, to) = (old.servers, new.servers);
+    if (from - to).abs() > 2 {
+        bail!("spec.servers changes by at most two at a time, not from {from} to {to}");
+    }
+    Ok(())
+}
+
+/// Checks what a new cluster needs. This comes before its directory is created, so that a refusal leaves nothing behind.
+pub(super) fn check_new(cluster: &ConsulCluster, base: Ipv4Addr) -> Result<()> {
+    super::snapshot::check_restore_file(cluster)?;
+    let desired = desired_state(cluster, base);
+    wait_for_addresses(|| address_in_use(cluster, &desired, &BTreeMap::new()))
+}
+
+/// Fails if an agent that is not running cannot have its address.
+pub(super) fn check_addresses(local: &mut Local) -> Result<()> {
+    wait_for_addresses(|| {
+        let running = local.running();
+        address_in_use(local.cluster(), local.desired(), &running)
+    })
+}
+
+/// An address that an agent needs and cannot bind.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "cannot use {address} for {agent}: {error}; stop the process that uses it, or choose other addresses with --bind-base"
+)]
+struct AddressInUse {
+    agent: String,
+    address: SocketAddrV4,
+    error: std::io::Error,
+}
+
+fn wait_for_addresses(mut probe: impl FnMut() -> Option<AddressInUse>) -> Result<()> {
+    let since = Instant::now();
+    while let Some(in_use) = probe() {
+        if since.elapsed() > ADDRESS_TIME_MAX {
+            return Err(in_use.into());
+        }
+        std::thread::sleep(ADDRESS_INTERVAL);
+    }
+    Ok(())
+}
+
+fn address_in_use(
+    cluster: &ConsulCluster,
+    desired: &Desired,
+    running: &BTreeMap<String, Identity>,
+) -> Option<AddressInUse> {
+    let grpc = cluster.spec.has_mesh().then_some(GRPC_PORT);
+    let slots = desired.wanted().iter().chain(&desired.client_slots);
+    let needed = slots.filter(|slot| !running.contains_key(&slot.name));
+    needed
+        .filter_map(|slot| Some((slot, slot.address.parse::<Ipv4Addr>().ok()?)))
+        .find_map(|(slot, ip)| {
+            PORTS.into_iter().chain(grpc).find_map(|port| {
+                let address = SocketAddrV4::new(ip, port);
+                let error = TcpListener::bind(address).err()?;
+                let agent = slot.name.clone();
+                Some(AddressInUse {
+                    agent,
+                    address,
+                    error,
+                })
+            })
+        })
+}
