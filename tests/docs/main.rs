@@ -7,6 +7,7 @@ mod named_pages;
 mod page;
 mod references;
 mod static_checks;
+mod surroundings;
 mod terminal;
 
 use std::collections::BTreeMap;
@@ -49,6 +50,7 @@ fn run(page: &Page) {
     symlink(envoy_binary(), bin.join("envoy")).expect("a new link");
     let work = folder.path().join("work");
     fs::create_dir(&work).expect("a new folder");
+    surroundings::prepare(&page.name, &bin, &work);
     let mut terminals = BTreeMap::new();
     let mut last = String::new();
     for Block { line, kind, text } in &page.blocks {
@@ -64,6 +66,10 @@ fn run(page: &Page) {
                 let key = (!last.is_empty()).then(|| last.clone());
                 let terminal = terminals.get_mut(&key).expect("a block before its output");
                 terminal.wait_for(&position, text);
+            }
+            Kind::Progress { terminal } => {
+                let terminal = terminals.get_mut(&Some(terminal.clone()));
+                terminal.expect("an open terminal").follow(&position, text);
             }
             Kind::Hcl => {
                 let base = "data_dir = \"data\"\nbind_addr = \"127.0.0.1\"\n";

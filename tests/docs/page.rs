@@ -15,6 +15,11 @@ pub(crate) enum Kind {
     ReadOnly,
     /// `text output`: lines that the block before it prints.
     Output,
+    /// `text terminal NAME`: the next lines that the program in that terminal prints, in order.
+    Progress {
+        /// The name of the terminal.
+        terminal: String,
+    },
     /// `hcl`: a part of an agent's configuration.
     Hcl,
     /// Anything else.
@@ -30,6 +35,9 @@ impl Kind {
             },
             ["sh", ..] => Kind::ReadOnly,
             ["text", "output"] => Kind::Output,
+            ["text", "terminal", name] => Kind::Progress {
+                terminal: name.to_owned(),
+            },
             ["hcl"] => Kind::Hcl,
             _ => Kind::Other,
         }

@@ -2,11 +2,14 @@
 
 use std::fs::{self, File};
 use std::io::Write as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, getpgid, kill_process};
 use tests::eventually;
+
+use crate::surroundings::MAKE_FLAGS;
 
 /// An open terminal. Its processes end with the process namespace of the test.
 pub(crate) struct Terminal {
@@ -16,7 +19,7 @@ pub(crate) struct Terminal {
     folder: PathBuf,
     /// Number of blocks so far.
     blocks: usize,
-    /// Length of the log before the last block.
+    /// Length of the log before the last block, or up to the last line that was followed.
     mark: usize,
 }
 
@@ -33,7 +36,9 @@ impl Terminal {
             .current_dir(folder)
             .env("PATH", format!("{}:{old_path}", bin.display()))
             .env("HOME", folder)
+            .env("MAKEFLAGS", MAKE_FLAGS)
             .env("TMPDIR", &temporary)
+            .process_group(0)
             .stdin(Stdio::piped())
             .stdout(out.try_clone().expect("a second handle"))
             .stderr(out)
@@ -101,21 +106,32 @@ impl Terminal {
     /// # Panics
     /// When a line does not appear.
     pub(crate) fn wait_for(&self, position: &str, text: &str) {
-        for wanted in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
-            eventually(&format!("{position}: {wanted:?} is printed"), || {
-                let printed = self.last();
-                printed.contains(wanted).then_some(()).ok_or(printed)
-            });
+        for wanted in text.lines() {
+            self.wait_for_line(position, wanted);
         }
     }
 
+    /// Waits for the lines of `text` in order. Later blocks see only what is printed after them.
+    ///
+    /// # Panics
+    /// When a line does not appear.
+    pub(crate) fn follow(&mut self, position: &str, text: &str) {
+        for wanted in text.lines() {
+            self.mark += self.wait_for_line(position, wanted);
+        }
+    }
+
+    fn wait_for_line(&self, position: &str, wanted: &str) -> usize {
+        eventually(&format!("{position}: {wanted:?} is printed"), || {
+            let printed = self.last();
+            end_of_match(&printed, wanted).ok_or(printed)
+        })
+    }
+
     fn press_ctrl_c(&self, position: &str) {
-        let shell = self.shell.id();
-        let children = fs::read_to_string(format!("/proc/{shell}/task/{shell}/children"));
-        let children = children.expect("Linux with its table of children");
-        for child in children.split_whitespace() {
-            let pid = child.parse().ok().and_then(Pid::from_raw);
-            kill_process(pid.expect("a process id"), Signal::INT).expect("it is a child");
+        for pid in foreground(Pid::from_child(&self.shell)) {
+            // It may have ended together with its parent.
+            let _ = kill_process(pid, Signal::INT);
         }
         eventually(
             &format!("{position}: Ctrl-C ends the program before"),
@@ -128,4 +144,39 @@ impl Terminal {
             },
         );
     }
+}
+
+/// The descendants of a process that are in its process group, which a terminal would interrupt.
+fn foreground(parent: Pid) -> Vec<Pid> {
+    let children = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children"));
+    let children = children.unwrap_or_default();
+    children
+        .split_whitespace()
+        .filter_map(|child| Pid::from_raw(child.parse().ok()?))
+        .filter(|child| getpgid(Some(*child)) == getpgid(Some(parent)))
+        .flat_map(|child| [vec![child], foreground(child)].concat())
+        .collect()
+}
+
+/// The end of the first line that contains `wanted`, in which `...` stands for any text.
+fn end_of_match(printed: &str, wanted: &str) -> Option<usize> {
+    let mut end = 0;
+    for line in printed.split_inclusive('\n') {
+        end += line.len();
+        let mut parts = wanted.split("...").map(str::trim);
+        let rest = parts.try_fold(line, |rest, part| Some(rest.split_once(part)?.1));
+        if rest.is_some() {
+            return Some(end);
+        }
+    }
+    None
+}
+
+#[test]
+fn an_excerpt_matches_within_one_line_and_in_order() {
+    let printed = "start a\nstop b now\n";
+    assert_eq!(end_of_match(printed, "start"), Some(8));
+    assert_eq!(end_of_match(printed, "stop ... now"), Some(printed.len()));
+    assert_eq!(end_of_match(printed, "now ... stop"), None);
+    assert_eq!(end_of_match(printed, "start ... now"), None);
 }

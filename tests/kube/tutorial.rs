@@ -1,10 +1,10 @@
-//! Runs the commands of the tutorials. The test bed takes the place of `make kind`.
+//! Runs the commands of the tutorial's second part. The test bed takes the place of `make kind`.
 
 use tests::{TestEnv, kubectl, wait_for};
 
 use crate::bad_days::{nth_block, run};
 
-const PAGE: &str = "docs/start/tutorial.md";
+const PAGE: &str = "docs/start/tutorial-kubernetes.md";
 const NAME: &str = "tutorial";
 
 #[test]
@@ -24,12 +24,19 @@ fn the_tutorial_works_as_printed() {
         is_complete.then_some(()).ok_or(events)
     });
 
-    let repaired = follow("4. Watch a repair", 0);
+    let step = "4. Damage a server's data";
+    let healed = follow(step, 0);
+    assert!(
+        contains_excerpt(&healed, &nth_block(PAGE, step, 1)),
+        "{healed}"
+    );
+
+    let repaired = follow("5. Lose a server and its volume", 0);
     assert!(repaired.lines().any(|line| line == "hello"), "{repaired}");
     assert_three_peers(&repaired);
     assert_ne!(id_of_server_2(&formed), id_of_server_2(&repaired));
 
-    let step = "5. Make a bad edit";
+    let step = "6. Make a bad edit";
     let before = env.server_uids(NAME);
     let status = follow(step, 0);
     let excerpt = nth_block(PAGE, step, 1);
@@ -37,13 +44,13 @@ fn the_tutorial_works_as_printed() {
     follow(step, 2);
     assert_eq!(env.server_uids(NAME).intersection(&before).count(), 2);
 
-    follow("6. Create a token for a service", 0);
-    follow("7. Run the service", 0);
-    let catalog = follow("7. Run the service", 1);
+    follow("7. Create a token for a service", 0);
+    follow("8. Run the service", 0);
+    let catalog = follow("8. Run the service", 1);
     let registered = api_pods(&catalog);
     assert_eq!(registered.len(), 2, "{catalog}");
 
-    let web = follow("8. Find the service through DNS", 0);
+    let web = follow("9. Find the service through DNS", 0);
     assert!(
         matches!(&api_pods(&web)[..], [found] if registered.contains(found)),
         "{web}"
