@@ -354,8 +354,8 @@ impl Scrubber {
                 Ok(rewritten?)
             }
             DataFile::Epochs => {
-                self.epochs.change(|own| own.must_save = true);
-                Ok(())
+                let epochs = self.epochs.clone();
+                self.blocking(move || epochs.save()).await
             }
         }
     }

@@ -1,6 +1,6 @@
 //! The epochs of this server, shared by its tasks and kept in `raft/epochs.json`.
 //!
-//! Nothing waits for the file. One that lags behind says less, but nothing false.
+//! Only a repair waits for the file. One that lags behind says less, but nothing false.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -65,6 +65,8 @@ pub(crate) struct EpochStore {
     knowledge: Mutex<Knowledge>,
     /// Notified of changes that must be saved.
     changed: watch::Sender<()>,
+    /// Held while the file is written, because a repair writes it too.
+    writing: Mutex<()>,
 }
 
 impl EpochStore {
@@ -92,6 +94,7 @@ impl EpochStore {
                 ..Knowledge::default()
             }),
             changed: watch::Sender::new(()),
+            writing: Mutex::new(()),
         })
     }
 
@@ -144,8 +147,9 @@ impl EpochStore {
         })
     }
 
-    /// Writes the file.
+    /// Writes the file. Blocks.
     pub(crate) fn save(&self) -> io::Result<()> {
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let epochs = self.read(Epochs::clone);
         let content = Content {
             version: VERSION,
