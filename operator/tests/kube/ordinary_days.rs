@@ -31,6 +31,7 @@ async fn run(script: &Script, runner: &mut Runner) {
     for day in &script.days {
         runner.play(day).await;
     }
+    runner.await_periodic_reconciles().await;
     let servers = runner.platform.world().agents.desired.servers;
     crate::ended(&runner.platform, servers, "the end");
 

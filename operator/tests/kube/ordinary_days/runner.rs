@@ -209,6 +209,12 @@ impl Runner {
         self.totals.simulated += world.now.duration_since(self.start_of_day);
     }
 
+    /// A token's Secret gets an edit of the cluster with the token's next periodic reconcile, which is due within a minute.
+    pub(super) async fn await_periodic_reconciles(&mut self) {
+        self.platform.world().now += SignedDuration::from_secs(60);
+        self.reconcile_resources().await;
+    }
+
     fn now(&self) -> Timestamp {
         self.platform.world().now
     }
