@@ -96,7 +96,13 @@ impl Kube {
             .any(|(kind, live)| self.metadata_patch(kind, live).is_some());
         let daemon_set = self.objects.daemon_set.as_ref();
         let awaits_labels = daemon_set.and_then(generation_label).is_some();
-        let is_done = done.map_or(state.common.is_empty(), |done| done == state) && !awaits_labels;
+        // Pods and claims show that keys were removed from the spec. Before the first pod, nothing does.
+        let shows_removal = !self.objects.pods.is_empty() || !self.objects.claims.is_empty();
+        let is_unchanged = match done {
+            Some(done) => done == state,
+            None => state.common.is_empty() && shows_removal,
+        };
+        let is_done = is_unchanged && !awaits_labels;
 
         let mut patches = templates;
         if is_outdated || !is_done || !patches.is_empty() {

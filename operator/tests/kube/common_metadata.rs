@@ -89,6 +89,19 @@ async fn every_object_has_it_from_its_creation() {
 }
 
 #[tokio::test]
+async fn it_is_removed_before_the_first_pod_by_a_new_operator() {
+    let platform = FakeKube::new(json!({"servers": 1}));
+    set_team(&platform, Some("a"));
+    platform.round(&platform.operator()).await;
+    assert_team_of(&platform, "serviceaccounts", "demo", Some("a"));
+    assert_eq!(platform.world().list("pods").count(), 0);
+
+    set_team(&platform, None);
+    assert!(platform.settle(&platform.operator()).await);
+    assert_team(&platform, None);
+}
+
+#[tokio::test]
 async fn it_is_added_changed_and_removed_without_a_restart() {
     let platform = settled(spec()).await;
     rest(&platform).await;
