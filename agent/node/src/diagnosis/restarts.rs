@@ -24,6 +24,13 @@ pub fn restarting<'a>(
         .iter()
         .filter(|server| is_restarting(observed, server, unix_ms))
         .map(|server| server.name.as_str());
+
+    // The first server may also leave for good. Only an even number of voters shows that it is missed.
+    let voters = servers.iter().filter(|server| server.voter).count();
+    if voters % 2 == 1 {
+        return peers.collect();
+    }
+
     let founders = observed
         .members
         .iter()

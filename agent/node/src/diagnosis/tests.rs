@@ -685,6 +685,16 @@ fn a_restart_includes_a_short_time_to_catch_up() {
 }
 
 #[test]
+fn a_bootstrap_server_that_leaves_three_voters_is_not_missed() {
+    let mut cluster = Cluster::of(4);
+    cluster.lose(2, Status::Left);
+    cluster.servers.remove(1);
+    cluster.member(2).tags.insert("bootstrap", "1");
+    cluster.observed.history = vec![entry(HistoryEvent::Left, 5, String::new())];
+    assert_eq!(cluster.causes(), []);
+}
+
+#[test]
 fn only_the_leave_of_the_bootstrap_server_is_a_restart() {
     let mut cluster = Cluster::of(3);
     cluster.lose(2, Status::Left);
