@@ -155,7 +155,7 @@ function columns(context, isOpen, toggle) {
           "button",
           { type: "button", class: "unfold", "aria-expanded": String(isOpen(row)), onclick: () => toggle(row) },
           icon("next"),
-          row.Service.ID,
+          h("span", null, row.Service.ID),
         ),
     },
     { label: "Status", sort: (row) => urgency(stateOf(row)), cell: (row) => checkStatus(row.Checks) },
