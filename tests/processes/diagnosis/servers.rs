@@ -56,11 +56,7 @@ fn a_graceful_stop_is_a_restart_and_a_crash_is_one_warning() {
         "A",
         &[&["server-restarting"], &consequences[..]].concat(),
     );
-    let screen = cluster["A"].cli(&["status"]);
-    // Scripts wait for the code 0 before they restart the next server.
-    assert_eq!(screen.code, Some(3));
-    assert!(screen.stdout.contains("RESTARTING: Server C"), "{screen:?}");
-    assert!(!screen.stdout.contains("WARNING"), "{screen:?}");
+    wait_for_only_message(&cluster, "RESTARTING: Server C");
 
     cluster["C"].start(&["-server"]);
     wait_for_kinds(&cluster, "A", &[]);
@@ -72,9 +68,23 @@ fn a_graceful_stop_is_a_restart_and_a_crash_is_one_warning() {
         "A",
         &[&["server-down"], &consequences[..]].concat(),
     );
-    let screen = cluster["A"].cli(&["status"]);
-    assert_eq!(screen.stdout.matches("WARNING").count(), 1, "{screen:?}");
+    wait_for_only_message(&cluster, "WARNING: ");
     wait_for_runs(&cluster, &["running", "stopped", "running", "failed"]);
+}
+
+/// Waits until `status` prints one message, and exits with 3. On a slow machine, the two other servers can lose their
+/// leader for a moment.
+#[track_caller]
+fn wait_for_only_message(cluster: &Cluster, start: &str) {
+    eventually(&format!("status prints only {start}"), || {
+        let screen = cluster["A"].cli(&["status"]);
+        let labels = ["RESTARTING:", "WARNING", "CRITICAL"];
+        let counts = labels.map(|label| screen.stdout.matches(label).count());
+        let is_only = counts.iter().sum::<usize>() == 1 && screen.stdout.contains(start);
+        (is_only && screen.code == Some(3))
+            .then_some(())
+            .ok_or(format!("{screen:?}"))
+    });
 }
 
 /// Waits until the timeline ends with these events about the process of server C.
