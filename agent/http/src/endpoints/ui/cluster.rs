@@ -147,7 +147,11 @@ impl<'a> Overview<'a> {
             datacenter,
             node: &observed.node,
             release: agent_types::version::AGENT_VERSION,
-            pid: (!observed.node.is_empty()).then(std::process::id),
+            pid: if observed.node.is_empty() {
+                None
+            } else {
+                crate::PROCESS_ID.get().copied()
+            },
             leader: leader.map_or("", |server| &server.name),
             voters,
             quorum: quorum(voters),
