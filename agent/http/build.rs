@@ -49,9 +49,10 @@ fn list(root: &Path, folder: &str, names: &mut Vec<String>) -> io::Result<()> {
             continue;
         }
         let path = format!("{folder}/{name}");
-        match entry.file_type()?.is_dir() {
-            true => list(root, &path, names)?,
-            false => names.push(path),
+        if entry.file_type()?.is_dir() {
+            list(root, &path, names)?
+        } else {
+            names.push(path)
         }
     }
     Ok(())

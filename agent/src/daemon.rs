@@ -157,9 +157,10 @@ pub(crate) fn run(
             }
         })?;
     }
-    let raft = match config.server {
-        true => Some(startup::retry(RuntimeThread::for_raft)?),
-        false => None,
+    let raft = if config.server {
+        Some(startup::retry(RuntimeThread::for_raft)?)
+    } else {
+        None
     };
     let limit = request_threads(&config);
     let (threads, _guard) = startup::retry(|| Threads::start(main.handle().clone(), limit))?;

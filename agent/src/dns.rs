@@ -111,9 +111,10 @@ impl Api for Node {
     }
 
     fn is_unchanged(&self, query: &Query, options: &ReadOptions, index: u64) -> bool {
-        match self.has_acls() {
-            false => Node::is_unchanged(self, query, options, index),
-            true => self.with_dns_token().is_unchanged(query, options, index),
+        if self.has_acls() {
+            self.with_dns_token().is_unchanged(query, options, index)
+        } else {
+            Node::is_unchanged(self, query, options, index)
         }
     }
 }

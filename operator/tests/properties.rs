@@ -470,9 +470,12 @@ fn process() -> impl Strategy<Value = Process> {
                     } else {
                         String::new()
                     },
-                    resize: resize.map(|is_due| match is_due {
-                        true => Resize::Due,
-                        false => Resize::Pending("Deferred".into()),
+                    resize: resize.map(|is_due| {
+                        if is_due {
+                            Resize::Due
+                        } else {
+                            Resize::Pending("Deferred".into())
+                        }
                     }),
                 })
             },

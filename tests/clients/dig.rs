@@ -112,9 +112,10 @@ fn cluster_with_names() -> Cluster {
         eventually("the last registrations have names", || {
             let names = ["web.service", "outside.service", "web.ingress"];
             let found = names.map(|of| dig(&cluster[name], &format!("{of}.consul SRV")));
-            match found.iter().all(|answer| answer.status() == "NOERROR") {
-                true => Ok(()),
-                false => Err("not yet"),
+            if found.iter().all(|answer| answer.status() == "NOERROR") {
+                Ok(())
+            } else {
+                Err("not yet")
             }
         });
     }

@@ -158,13 +158,14 @@ fn new_session(number: u64, behavior: &str) -> Request {
 
 fn session(random: &mut Random) -> Request {
     let number = random.below(3);
-    match once_in(random, 2) {
-        true => new_session(number, random.pick::<&str>(&["release", "delete"])),
-        false => writes(
+    if once_in(random, 2) {
+        new_session(number, random.pick::<&str>(&["release", "delete"]))
+    } else {
+        writes(
             "PUT",
             &format!("session/destroy/{{s{number}}}"),
             &Value::Null,
-        ),
+        )
     }
 }
 

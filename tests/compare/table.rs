@@ -199,9 +199,10 @@ fn parse(text: &str) -> Result<Group, String> {
         }
         // The last line of a body has no end, as when a program sends it.
         request.body.truncate(request.body.trim_end().len());
-        match request.method.is_empty() {
-            true => group.known.append(&mut request.known),
-            false => group.requests.push(request),
+        if request.method.is_empty() {
+            group.known.append(&mut request.known)
+        } else {
+            group.requests.push(request)
         }
     }
     Ok(group)

@@ -39,9 +39,12 @@ fn source(directory: &Path) -> String {
         code.split_whitespace().collect::<String>()
     };
     paths
-        .map(|path| match path.is_dir() {
-            true => source(&path),
-            false => text(&path),
+        .map(|path| {
+            if path.is_dir() {
+                source(&path)
+            } else {
+                text(&path)
+            }
         })
         .collect()
 }

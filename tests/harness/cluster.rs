@@ -212,9 +212,10 @@ impl Cluster {
         let id = format!("-id={}", self[name].node_id());
         let transfer = ["operator", "raft", "transfer-leader", &id];
         eventually(&format!("{name} leads"), || {
-            match self.leader_among(names) == name {
-                true => Ok(()),
-                false => Err(self[name].cli(&transfer).stderr),
+            if self.leader_among(names) == name {
+                Ok(())
+            } else {
+                Err(self[name].cli(&transfer).stderr)
             }
         });
     }

@@ -110,9 +110,10 @@ impl RaftRules {
     pub fn observe(&mut self, source: Source, observation: &Observation) -> Result<(), Violation> {
         let Source { disk, process } = source;
         let Some(id) = observation.cluster else {
-            return match observation.state.leads {
-                true => Err(format!("server {} leads without a cluster", observation.id)),
-                false => Ok(()),
+            return if observation.state.leads {
+                Err(format!("server {} leads without a cluster", observation.id))
+            } else {
+                Ok(())
             };
         };
         let server = self.servers.entry((observation.id, disk)).or_default();

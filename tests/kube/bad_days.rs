@@ -50,9 +50,10 @@ pub(crate) fn wait_reason(env: &TestEnv, kind: Resource, name: &str, reason: &st
             .as_array()
             .into_iter()
             .flatten();
-        match conditions.any(|condition| condition["reason"] == reason) {
-            true => Ok(object),
-            false => Err(object["status"].to_string()),
+        if conditions.any(|condition| condition["reason"] == reason) {
+            Ok(object)
+        } else {
+            Err(object["status"].to_string())
         }
     })
 }
@@ -367,9 +368,10 @@ fn two_dead_nodes_of_three_are_named_and_the_survivor_recovers() {
         // The code changes when no server is on a dead node any longer.
         let stalled = env.condition("c", "Stalled", "True").unwrap_or_default();
         let message = stalled["message"].to_string();
-        match stalled["reason"] == "QuorumLost" && !message.contains("not reporting") {
-            true => env.recovery_token("c"),
-            false => Err(message),
+        if stalled["reason"] == "QuorumLost" && !message.contains("not reporting") {
+            env.recovery_token("c")
+        } else {
+            Err(message)
         }
     });
     env.apply("c", json!({"servers": 3, "recovery": {"token": token}}));

@@ -70,9 +70,10 @@ fn first_server_loses_its_volume(phase: &str) {
         let message = stalled["message"].to_string();
         let token = env.recovery_token("c").ok();
         let is_offered = token.as_ref().is_some_and(|token| message.contains(token));
-        match env.ready_now("c") || is_offered || message.contains(NO_DATA) {
-            true => Ok((message, token)),
-            false => Err(message),
+        if env.ready_now("c") || is_offered || message.contains(NO_DATA) {
+            Ok((message, token))
+        } else {
+            Err(message)
         }
     });
     if let Some(token) = token {

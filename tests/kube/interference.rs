@@ -10,9 +10,10 @@ use crate::secure::{get_with_token, secret_value, wait_until_secured};
 fn wait_status_with(env: &TestEnv, part: &str) -> String {
     wait_for(&format!("the status contains {part:?}"), || {
         let status = env.get("c").map_err(|e| e.to_string())?["status"].to_string();
-        match status.contains(part) {
-            true => Ok(status),
-            false => Err(status),
+        if status.contains(part) {
+            Ok(status)
+        } else {
+            Err(status)
         }
     })
 }

@@ -61,9 +61,10 @@ fn copy_files(node: &str, source: &str, target: &str) {
     let copy = ["sh", "-c", script, source, target].map(str::to_owned);
     // The nodes of kind are containers.
     let on_node = ["docker", "exec", node].map(str::to_owned);
-    let words = match std::path::Path::new(source).exists() {
-        true => copy.to_vec(),
-        false => [on_node.as_slice(), &copy].concat(),
+    let words = if std::path::Path::new(source).exists() {
+        copy.to_vec()
+    } else {
+        [on_node.as_slice(), &copy].concat()
     };
     let copied = Command::new(&words[0]).args(&words[1..]).status();
     assert!(copied.expect("it starts").success());

@@ -59,11 +59,12 @@ pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
 
 /// A self-signed certificate for a host name, and the same followed by its key.
 pub(crate) fn self_signed(name: &str) -> (String, String) {
-    let key = match unless_consul(
+    let key = if unless_consul(
         "lets Envoy connect only with TLS 1.2, in which it accepts no P-384 key",
     ) {
-        true => KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384),
-        false => KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256),
+        KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384)
+    } else {
+        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
     };
     let key = key.expect("a key");
     let params = CertificateParams::new([name.to_owned()]).expect("a host name");

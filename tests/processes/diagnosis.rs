@@ -36,9 +36,10 @@ fn wait_for_problem(cluster: &Cluster, asked: &str, kind: &str, part: &str) -> R
         let screen = cluster[asked].cli(&["status"]);
         let mut steps = problem["Steps"].as_array().expect("a list").iter();
         let is_shown = |text: &Value| screen.stdout.contains(text.as_str().expect("a string"));
-        match steps.all(|step| is_shown(&step["Text"]) && is_shown(&step["Command"])) {
-            true => Ok(Remedy { problem, screen }),
-            false => Err(format!("{screen:?}")),
+        if steps.all(|step| is_shown(&step["Text"]) && is_shown(&step["Command"])) {
+            Ok(Remedy { problem, screen })
+        } else {
+            Err(format!("{screen:?}"))
         }
     })
 }

@@ -49,9 +49,10 @@ fn wait_for_check(agent: &Agent, id: &str, status: &str, output: &str) {
         let has_output = check["Output"]
             .as_str()
             .is_some_and(|text| text.contains(output));
-        match check["Status"] == status && has_output {
-            true => Ok(()),
-            false => Err(check.to_string()),
+        if check["Status"] == status && has_output {
+            Ok(())
+        } else {
+            Err(check.to_string())
         }
     });
 }

@@ -41,9 +41,10 @@ fn meet(cluster: &mut Cluster, originals: &[u8], copies: &[u8]) {
         cluster.choose(1, originals).0[0],
         cluster.choose(1, copies).0[0],
     );
-    match cluster.one_in(2) {
-        true => cluster.join(copy, original),
-        false => cluster.join(original, copy),
+    if cluster.one_in(2) {
+        cluster.join(copy, original)
+    } else {
+        cluster.join(original, copy)
     }
     cluster.wait_for_alarm(originals, &FORK_ALARMS);
     cluster.wait_for_alarm(copies, &FORK_ALARMS);
@@ -121,9 +122,10 @@ pub(crate) fn second_process(seed: u64) -> u64 {
         _ => cluster.start(copy, &server_joining(&SERVERS)),
     }
     cluster.wait_until("the copy has started or is refused", |cluster| {
-        match cluster.is_up(copy) || !cluster.is_running(copy) {
-            true => Ok(()),
-            false => Err("it still starts".to_owned()),
+        if cluster.is_up(copy) || !cluster.is_running(copy) {
+            Ok(())
+        } else {
+            Err("it still starts".to_owned())
         }
     });
     cluster.run_without(seconds(2), &ORIGINALS, &[copy]);
@@ -144,9 +146,10 @@ pub(crate) fn original_returns(seed: u64) -> u64 {
     let servers = [copies_of(&moved), stayed].concat();
     let members = [&servers[..], &[4]].concat();
     // Without power, the old addresses are silent. Otherwise they refuse connections.
-    let keep = match cluster.one_in(2) {
-        true => Keep::Nothing,
-        false => Keep::Everything,
+    let keep = if cluster.one_in(2) {
+        Keep::Nothing
+    } else {
+        Keep::Everything
     };
     for original in &moved {
         cluster.crash(*original, keep);

@@ -22,9 +22,10 @@ pub(crate) fn wrong_join(seed: u64) -> u64 {
             cluster.choose(1, &first).0[0],
             cluster.choose(1, &second).0[0],
         );
-        match cluster.one_in(2) {
-            true => cluster.join(one, other),
-            false => cluster.join(other, one),
+        if cluster.one_in(2) {
+            cluster.join(one, other)
+        } else {
+            cluster.join(other, one)
         }
         cluster.run_without(Duration::from_millis(300), &first, &second);
     }

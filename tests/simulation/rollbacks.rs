@@ -47,9 +47,10 @@ fn last_index(backups: &[Backup]) -> u64 {
 fn wait_until_complete(cluster: &mut Cluster, server: u8) {
     cluster.wait_until("it has every committed entry", |cluster| {
         let last = cluster.server_info(server).map(|info| info.last_index);
-        match last >= Some(cluster.committed()) {
-            true => Ok(()),
-            false => Err(format!("n{server} ends at {last:?}")),
+        if last >= Some(cluster.committed()) {
+            Ok(())
+        } else {
+            Err(format!("n{server} ends at {last:?}"))
         }
     });
 }

@@ -293,9 +293,10 @@ impl Swarm {
     /// A client of a host's agent, with the management token.
     fn api(&self, host: u8) -> Client {
         let client = self.cluster.client(host).with_timeout(COMMAND_TIMEOUT);
-        match self.topology.acls {
-            true => client.with_token(ROOT_TOKEN).expect("a valid header"),
-            false => client,
+        if self.topology.acls {
+            client.with_token(ROOT_TOKEN).expect("a valid header")
+        } else {
+            client
         }
     }
 

@@ -51,9 +51,12 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
     let all = plan.scenarios.iter().chain(plan.only_by_name);
     // The whole name of a scenario selects it alone, although other names may contain it.
     let is_whole_name = |part: &str| all.clone().any(|(name, _)| *name == part);
-    let matches = |name: &str, part: &str| match is_whole_name(part) {
-        true => name == part,
-        false => name.contains(part),
+    let matches = |name: &str, part: &str| {
+        if is_whole_name(part) {
+            name == part
+        } else {
+            name.contains(part)
+        }
     };
     let is_selected =
         |name: &str| filters.is_empty() || filters.iter().any(|part| matches(name, part));

@@ -198,9 +198,10 @@ impl ResolvedToken {
     /// # Errors
     /// [`Denied`] with the missing permission.
     pub fn need(&self, resource: Resource, name: &str, access: Access) -> Result<(), Denied> {
-        match self.may(resource, name, access) {
-            true => Ok(()),
-            false => Err(self.lacks(resource, name, access)),
+        if self.may(resource, name, access) {
+            Ok(())
+        } else {
+            Err(self.lacks(resource, name, access))
         }
     }
 
@@ -231,18 +232,20 @@ impl ResolvedToken {
         prefix: &str,
         access: Access,
     ) -> Result<(), Denied> {
-        match self.may_below(resource, prefix, access) {
-            true => Ok(()),
-            false => Err(self.lacks(resource, prefix, access)),
+        if self.may_below(resource, prefix, access) {
+            Ok(())
+        } else {
+            Err(self.lacks(resource, prefix, access))
         }
     }
 
     /// The error for a missing permission.
     pub fn lacks(&self, resource: Resource, name: &str, access: Access) -> Denied {
         let is_anonymous = self.accessor == ANONYMOUS_ACCESSOR;
-        let who = match is_anonymous {
-            true => "anonymous token".to_owned(),
-            false => format!("token with AccessorID '{}'", self.accessor),
+        let who = if is_anonymous {
+            "anonymous token".to_owned()
+        } else {
+            format!("token with AccessorID '{}'", self.accessor)
         };
         let access = match access {
             Access::Read => "read",
@@ -250,15 +253,15 @@ impl ResolvedToken {
             Access::Write => "write",
         };
         let what = resource.name();
-        let on = match resource.is_named() && !name.is_empty() {
-            true => format!(" on \"{name}\""),
-            false => String::new(),
+        let on = if resource.is_named() && !name.is_empty() {
+            format!(" on \"{name}\"")
+        } else {
+            String::new()
         };
-        let hint = match is_anonymous {
-            true => {
-                ". The anonymous token is used implicitly when a request does not specify a token."
-            }
-            false => "",
+        let hint = if is_anonymous {
+            ". The anonymous token is used implicitly when a request does not specify a token."
+        } else {
+            ""
         };
         Denied(format!(
             "Permission denied: {who} lacks permission '{what}:{access}'{on}{hint}"

@@ -54,9 +54,10 @@ impl Resolver {
             if cache.index == index
                 && let Some(token) = cache.tokens.get(secret)
             {
-                return match token.is_expired(unix_ms) {
-                    false => Ok(token.clone()),
-                    true => Err(not_found(acl)),
+                return if token.is_expired(unix_ms) {
+                    Err(not_found(acl))
+                } else {
+                    Ok(token.clone())
                 };
             }
         }
@@ -103,11 +104,10 @@ fn or_anonymous(secret: &str) -> &str {
 
 fn not_found(acl: &Acl) -> Denied {
     // A datacenter with replicated tokens is never bootstrapped itself.
-    let text = match acl.bootstrapped() == 0 && acl.is_empty() {
-        true => {
-            "ACL system must be bootstrapped before making any requests that require authorization: ACL not found"
-        }
-        false => "ACL not found",
+    let text = if acl.bootstrapped() == 0 && acl.is_empty() {
+        "ACL system must be bootstrapped before making any requests that require authorization: ACL not found"
+    } else {
+        "ACL not found"
     };
     Denied(text.to_owned())
 }

@@ -134,9 +134,10 @@ fn read(entry: &Entry, rules: &mut Rules) -> Result<(), Invalid> {
         .iter()
         .find(|(other, resource)| *other == name && (!is_prefix || resource.is_named()));
     let Some(&(_, resource)) = found else {
-        let text = match ENTERPRISE.contains(&key.as_str()) {
-            true => format!("{key:?} rules need Consul Enterprise, and are ignored"),
-            false => format!("unknown resource {:?} is ignored", entry.key),
+        let text = if ENTERPRISE.contains(&key.as_str()) {
+            format!("{key:?} rules need Consul Enterprise, and are ignored")
+        } else {
+            format!("unknown resource {:?} is ignored", entry.key)
         };
         rules.ignore(entry.at, text);
         return Ok(());

@@ -196,9 +196,10 @@ fn check_rule(rule: &AclBindingRule) -> Result<(), String> {
     let name = Interpolation::parse(&rule.bind_name);
     let name = name.or_else(|why| wrong(format!("BindName: {why}")))?;
     let good = |part: &str| part.chars().all(|c| is_name(&c.to_string()) || c == '/');
-    match name.texts().all(good) {
-        true => Ok(()),
-        false => wrong(format!("BindName {:?} is not a valid name", rule.bind_name)),
+    if name.texts().all(good) {
+        Ok(())
+    } else {
+        wrong(format!("BindName {:?} is not a valid name", rule.bind_name))
     }
 }
 

@@ -67,16 +67,17 @@ pub fn change(
     let Some((old, parsed)) = read(store, update)? else {
         return Ok(None);
     };
-    let roots = match same_root(&current(store)?, &parsed.settings) {
-        true => rows(store),
-        false => rotate(
+    let roots = if same_root(&current(store)?, &parsed.settings) {
+        rows(store)
+    } else {
+        rotate(
             store,
             &parsed.settings,
             old.cluster_id,
             update,
             stamp(now_ms, random),
             stamp(now_ms, random),
-        )?,
+        )?
     };
     let command = CaCommand::Set {
         config: Box::new(row(&parsed, old.cluster_id)?),

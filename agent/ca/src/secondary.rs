@@ -84,9 +84,10 @@ pub fn next_step(
         .iter()
         .map(|root| without_indexes(root))
         .collect();
-    Ok(match rows == current_rows {
-        true => Step::Wait(renew_at_ms),
-        false => Step::Apply(command(store, defaults, cluster_id, rows)?),
+    Ok(if rows == current_rows {
+        Step::Wait(renew_at_ms)
+    } else {
+        Step::Apply(command(store, defaults, cluster_id, rows)?)
     })
 }
 

@@ -233,9 +233,10 @@ impl Lines {
 fn datacenters(row: &Value) -> String {
     let names = row["Datacenters"].as_array().into_iter().flatten();
     let names: Vec<_> = names.filter_map(Value::as_str).collect();
-    match names.is_empty() {
-        true => "all".to_owned(),
-        false => names.join(", "),
+    if names.is_empty() {
+        "all".to_owned()
+    } else {
+        names.join(", ")
     }
 }
 
@@ -412,9 +413,10 @@ impl<'a> Call<'a> {
         let response = sent
             .and_then(Response::success)
             .map_err(Failure::because(failed))?;
-        match response.body.is_empty() {
-            true => Ok(Value::Null),
-            false => serde_json::from_slice(&response.body).map_err(Failure::because(failed)),
+        if response.body.is_empty() {
+            Ok(Value::Null)
+        } else {
+            serde_json::from_slice(&response.body).map_err(Failure::because(failed))
         }
     }
 

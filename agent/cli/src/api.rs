@@ -124,9 +124,10 @@ impl ApiFlags {
                     .into(),
             ));
         }
-        let client = match always || tls != ClientTls::default() {
-            true => client.with_tls(&tls, always).map_err(wrong())?,
-            false => client,
+        let client = if always || tls != ClientTls::default() {
+            client.with_tls(&tls, always).map_err(wrong())?
+        } else {
+            client
         };
         let client = client.with_proxy(&env);
         let client = match env("CONSUL_HTTP_AUTH") {

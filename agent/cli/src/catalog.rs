@@ -120,19 +120,18 @@ async fn nodes(flags: NodesFlags, io: &mut Io<'_>) -> CommandResult {
         false => table::row(["Node", "ID", "Address", "DC"]),
     }];
     for node in nodes {
-        rows.push(match detailed {
-            true => vec![
+        rows.push(if detailed {
+            vec![
                 node.node,
                 node.id,
                 node.address,
                 node.datacenter,
                 pairs(node.tagged_addresses),
                 pairs(node.meta),
-            ],
-            false => {
-                let id = node.id.get(..8).unwrap_or(&node.id).to_owned();
-                vec![node.node, id, node.address, node.datacenter]
-            }
+            ]
+        } else {
+            let id = node.id.get(..8).unwrap_or(&node.id).to_owned();
+            vec![node.node, id, node.address, node.datacenter]
         });
     }
     write!(io.out, "{}", table::print(&rows))?;

@@ -93,9 +93,10 @@ pub(super) fn install(io: &mut Io<'_>) -> CommandResult {
     for hook in &installed_shells(io)? {
         let shown = hook.file.display();
         let changed = add(hook).map_err(Failure::because(&shown.to_string()))?;
-        match changed {
-            true => writeln!(io.out, "installed in {shown}")?,
-            false => writeln!(io.out, "already installed in {shown}")?,
+        if changed {
+            writeln!(io.out, "installed in {shown}")?
+        } else {
+            writeln!(io.out, "already installed in {shown}")?
         }
     }
     Ok(0)
@@ -106,9 +107,10 @@ pub(super) fn uninstall(io: &mut Io<'_>) -> CommandResult {
     for hook in &installed_shells(io)? {
         let shown = hook.file.display();
         let changed = remove(hook).map_err(Failure::because(&shown.to_string()))?;
-        match changed {
-            true => writeln!(io.out, "removed from {shown}")?,
-            false => writeln!(io.out, "not installed in {shown}")?,
+        if changed {
+            writeln!(io.out, "removed from {shown}")?
+        } else {
+            writeln!(io.out, "not installed in {shown}")?
         }
     }
     Ok(0)

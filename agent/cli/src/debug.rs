@@ -171,9 +171,10 @@ impl Plan {
     }
 
     fn output(&self, archive: bool) -> String {
-        match archive {
-            true => archive::path_of(&self.folder).display().to_string(),
-            false => self.folder.display().to_string(),
+        if archive {
+            archive::path_of(&self.folder).display().to_string()
+        } else {
+            self.folder.display().to_string()
         }
     }
 

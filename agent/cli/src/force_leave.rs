@@ -30,9 +30,10 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     };
     let client = flags.api.client(io)?;
     let prune = flags::on(flags.prune);
-    let done = match flags::on(flags.wan) {
-        true => client.force_leave_wan(node, prune).await,
-        false => client.force_leave(node, prune).await,
+    let done = if flags::on(flags.wan) {
+        client.force_leave_wan(node, prune).await
+    } else {
+        client.force_leave(node, prune).await
     };
     done.map_err(Failure::because("Error force leaving"))?;
     Ok(0)

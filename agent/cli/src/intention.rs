@@ -173,9 +173,10 @@ async fn create(flags: CreateFlags, line: &Line<'_>, io: &mut Io<'_>) -> Command
         let new = Intention::deserialize(&intention);
         let new = new.map_err(Failure::because("Error: invalid intention"))?;
         let prefix = format!("Error creating intention {:?}", new.summary());
-        let existing = match flags::on(flags.replace) {
-            true => find(&client, &flags.server, &new).await,
-            false => Ok(None),
+        let existing = if flags::on(flags.replace) {
+            find(&client, &flags.server, &new).await
+        } else {
+            Ok(None)
         };
         let existing = existing.map_err(Failure::because(&prefix))?;
         let body = Bytes::from(intention.to_string());

@@ -116,9 +116,10 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         .await
         .map_err(Failure::because("error"))?;
     for pool in pools {
-        let name = match pool.wan {
-            true => "WAN".to_owned(),
-            false => format!("{} (LAN)", pool.datacenter),
+        let name = if pool.wan {
+            "WAN".to_owned()
+        } else {
+            format!("{} (LAN)", pool.datacenter)
         };
         writeln!(io.out, "\n{}:", escape::line(&name))?;
         let keys = if primary {

@@ -332,9 +332,10 @@ fn exit_code(flags: &Flags, status: ExitStatus, io: &mut Io<'_>) -> u8 {
         return 0;
     }
     io.warn(format!("Child process exited with error: {status}"));
-    match flags::on(flags.child_exit_code) {
-        true => 2,
-        false => 0,
+    if flags::on(flags.child_exit_code) {
+        2
+    } else {
+        0
     }
 }
 

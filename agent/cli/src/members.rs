@@ -58,9 +58,10 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         .map_err(Failure::because("Error retrieving members"))?;
     // Every agent is a member of its own LAN pool.
     if members.is_empty() && filter.is_none() {
-        io.warn(match flags::on(flags.wan) {
-            true => NO_WAN_MEMBERS,
-            false => NO_MEMBERS,
+        io.warn(if flags::on(flags.wan) {
+            NO_WAN_MEMBERS
+        } else {
+            NO_MEMBERS
         });
     }
     members.retain(|member| status.is_match(&member.status.to_string()));
@@ -68,9 +69,10 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         return Ok(NOTHING_MATCHED);
     }
     sort(&mut members);
-    let rows = match flags.detailed == Some(true) {
-        true => detailed(&members),
-        false => brief(&members),
+    let rows = if flags.detailed == Some(true) {
+        detailed(&members)
+    } else {
+        brief(&members)
     };
     io.out.write_all(table::print(&rows).as_bytes())?;
     Ok(0)

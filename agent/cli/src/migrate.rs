@@ -170,9 +170,10 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     )?;
     let plan = migration.plan().await.map_err(message)?;
     if matches!(mode, Mode::DryRun | Mode::Verify) {
-        let text = match is_json {
-            true => summary::json(&plan),
-            false => summary::plan(&plan, mode == Mode::Verify || flags::on(flags.prune)),
+        let text = if is_json {
+            summary::json(&plan)
+        } else {
+            summary::plan(&plan, mode == Mode::Verify || flags::on(flags.prune))
         };
         out.write_all(text.as_bytes())?;
         let differs = mode == Mode::Verify && plan.iter().any(|(_, tally)| summary::differs(tally));
@@ -195,9 +196,10 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     report(flags, Phase::Copying, "copying", &plan)?;
     let result = copy(flags, mode, &mut migration, &screen).await?;
     let failed = failed(&result);
-    let text = match is_json {
-        true => summary::json(&result),
-        false => summary::result(&result),
+    let text = if is_json {
+        summary::json(&result)
+    } else {
+        summary::result(&result)
     };
     out.write_all(text.as_bytes())?;
     let (phase, text) = match failed {
@@ -367,9 +369,12 @@ impl Flags {
             return Err(Failure::Usage(text.to_owned()));
         }
         let variables = io.env;
-        let env = |name: &str| match name.starts_with("CONSUL_") {
-            true => None,
-            false => variables(name),
+        let env = |name: &str| {
+            if name.starts_with("CONSUL_") {
+                None
+            } else {
+                variables(name)
+            }
         };
         let mut io = Io {
             out: &mut *io.out,

@@ -77,9 +77,10 @@ async fn own_name(client: &Client, wan: bool) -> Result<String, Failure> {
     let own = client.self_().await;
     let own = own.map_err(Failure::because("Unable to look up agent info"))?;
     let (node, datacenter) = (own.config.node_name, own.config.datacenter);
-    Ok(match wan {
-        true => format!("{node}.{datacenter}"),
-        false => node,
+    Ok(if wan {
+        format!("{node}.{datacenter}")
+    } else {
+        node
     })
 }
 

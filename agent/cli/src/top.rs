@@ -108,9 +108,10 @@ fn print(mut report: TrafficReport, flags: &Flags) -> String {
             rows.extend(list.iter().take(flags.n).map(cells));
         }
     }
-    let place = match flags::on(flags.local) {
-        true => "this agent",
-        false => "the servers",
+    let place = if flags::on(flags.local) {
+        "this agent"
+    } else {
+        "the servers"
     };
     let mut text = format!("Requests to {place} in the last {} s\n", report.seconds);
     // Writing to a string cannot fail.

@@ -250,9 +250,10 @@ fn check_definitions(config: &Config) -> Result<(), local::Error> {
     }
     let settings = &config.check_settings;
     let allowed = settings.enable_script_checks || settings.enable_local_script_checks;
-    match !allowed && checks.iter().any(CheckDefinition::runs_program) {
-        true => Err(local::Error::NoScriptsInFiles),
-        false => Ok(()),
+    if !allowed && checks.iter().any(CheckDefinition::runs_program) {
+        Err(local::Error::NoScriptsInFiles)
+    } else {
+        Ok(())
     }
 }
 
@@ -264,9 +265,10 @@ mod tests {
     fn validate_file(text: &str) -> Result<String, String> {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("a.hcl");
-        let data_dir = match text.contains("data_dir") {
-            true => "",
-            false => "data_dir = \"/d\"",
+        let data_dir = if text.contains("data_dir") {
+            ""
+        } else {
+            "data_dir = \"/d\""
         };
         let text = format!("bind_addr = \"127.0.0.1\"\n{data_dir}\n{text}");
         std::fs::write(&file, text).unwrap();

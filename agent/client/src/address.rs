@@ -97,12 +97,13 @@ impl FromStr for Address {
     /// Parses an address without a path. A [`Client`](crate::Client) also takes one with a path.
     fn from_str(text: &str) -> Result<Self, AddressError> {
         let endpoint: Endpoint = text.parse()?;
-        match endpoint.prefix.is_empty() {
-            true => Ok(endpoint.address),
-            false => Err(AddressError::Invalid {
+        if endpoint.prefix.is_empty() {
+            Ok(endpoint.address)
+        } else {
+            Err(AddressError::Invalid {
                 address: text.to_owned(),
                 reason: "it has a path",
-            }),
+            })
         }
     }
 }
@@ -153,9 +154,10 @@ impl FromStr for Endpoint {
         let (host, is_default_port) = (host.to_owned(), port.is_none());
         let port = port.unwrap_or(default);
         Ok(Self {
-            address: match is_secured {
-                true => Address::Tls { host, port },
-                false => Address::Tcp { host, port },
+            address: if is_secured {
+                Address::Tls { host, port }
+            } else {
+                Address::Tcp { host, port }
             },
             prefix: match path {
                 "" => String::new(),
@@ -196,9 +198,10 @@ pub(super) fn split_port(text: &str) -> Option<(&str, Option<u16>)> {
 impl Address {
     /// `HOST:PORT`, with brackets around an IPv6 address.
     pub fn host_and_port(host: &str, port: u16) -> String {
-        match host.contains(':') {
-            true => format!("[{host}]:{port}"),
-            false => format!("{host}:{port}"),
+        if host.contains(':') {
+            format!("[{host}]:{port}")
+        } else {
+            format!("{host}:{port}")
         }
     }
 

@@ -175,9 +175,10 @@ impl Fetch<'_> {
     fn proxy(&self, uri: &Uri) -> io::Result<Option<Proxy>> {
         let (host, port, is_tls) = endpoint(uri)?;
         let host = host.to_owned();
-        let address = match is_tls {
-            true => Address::Tls { host, port },
-            false => Address::Tcp { host, port },
+        let address = if is_tls {
+            Address::Tls { host, port }
+        } else {
+            Address::Tcp { host, port }
         };
         Ok(self.proxies.and_then(|env| Proxy::of(&address, env)))
     }

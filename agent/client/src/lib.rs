@@ -304,9 +304,10 @@ impl Client {
     /// # Errors
     /// [`Error::Tls`] when a file cannot be used.
     pub fn with_tls(&self, settings: &ClientTls, always: bool) -> Result<Self, Error> {
-        let endpoint = match always {
-            true => self.inner.endpoint.clone().secured(),
-            false => self.inner.endpoint.clone(),
+        let endpoint = if always {
+            self.inner.endpoint.clone().secured()
+        } else {
+            self.inner.endpoint.clone()
         };
         Ok(self.speaking(endpoint, settings.load()?, settings.server_name.clone()))
     }

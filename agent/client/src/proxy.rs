@@ -34,9 +34,10 @@ impl Proxy {
             Address::Unix(_) => return None,
         };
         let proxy = given(variable)?;
-        match is_direct(host, port, &given("NO_PROXY").unwrap_or_default()) {
-            true => None,
-            false => Self::parse(&proxy),
+        if is_direct(host, port, &given("NO_PROXY").unwrap_or_default()) {
+            None
+        } else {
+            Self::parse(&proxy)
         }
     }
 

@@ -264,12 +264,13 @@ pub(crate) fn confidential(name: &str, url: Url) -> Result<Url, Error> {
         Some(Host::Ipv6(ip)) => ip.is_loopback(),
         None => false,
     };
-    match is_local || url.scheme() == "https" {
-        true => Ok(url),
-        false => Err(Error::PlainText {
+    if is_local || url.scheme() == "https" {
+        Ok(url)
+    } else {
+        Err(Error::PlainText {
             name: name.to_owned(),
             server: server(&url),
-        }),
+        })
     }
 }
 

@@ -163,9 +163,10 @@ fn value(text: &str) -> Result<(String, &str), &'static str> {
     let Some(quoted) = text.strip_prefix('"') else {
         let end = text.find(char::is_whitespace).unwrap_or(text.len());
         let (value, rest) = text.split_at(end);
-        return match value.contains(['=', '"']) {
-            true => Err("a value with = needs double quotes around it"),
-            false => Ok((value.to_owned(), rest)),
+        return if value.contains(['=', '"']) {
+            Err("a value with = needs double quotes around it")
+        } else {
+            Ok((value.to_owned(), rest))
         };
     };
     let mut value = String::new();

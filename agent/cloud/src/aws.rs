@@ -246,9 +246,10 @@ async fn region_of_task(context: &Context<'_>, url: &str) -> Result<String, api:
 /// Checks a region, which becomes part of a host name.
 fn region(name: &'static str, text: &str) -> Result<String, Error> {
     let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    match (1..=63).contains(&text.len()) && text.bytes().all(is_valid) {
-        true => Ok(text.to_owned()),
-        false => Err(Error::ParseRegion(name)),
+    if (1..=63).contains(&text.len()) && text.bytes().all(is_valid) {
+        Ok(text.to_owned())
+    } else {
+        Err(Error::ParseRegion(name))
     }
 }
 

@@ -85,9 +85,10 @@ impl Retries {
         let mut attempts = 1;
         loop {
             let result = send().await;
-            let pause = match self.is_temporary(&result) {
-                true => self.pause(attempts, began.elapsed(), &OsRandom),
-                false => None,
+            let pause = if self.is_temporary(&result) {
+                self.pause(attempts, began.elapsed(), &OsRandom)
+            } else {
+                None
             };
             let asked = result.as_ref().ok().and_then(|answer| answer.retry_after);
             let pause = pause.map(|pause| pause.max(asked.unwrap_or_default()));

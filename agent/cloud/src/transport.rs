@@ -249,9 +249,10 @@ async fn exchange(
         .headers()
         .get(RETRY_AFTER)
         .and_then(|value| value.to_str().ok()?.parse::<u32>().ok());
-    let most = match status.is_success() {
-        true => body_bytes_max,
-        false => ERROR_BYTES_MAX,
+    let most = if status.is_success() {
+        body_bytes_max
+    } else {
+        ERROR_BYTES_MAX
     };
     let body = Limited::new(response.into_body(), most)
         .collect()

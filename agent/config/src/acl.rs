@@ -131,10 +131,7 @@ impl Tokens {
 }
 
 fn first_non_empty<'a>(one: &'a Secret, other: &'a Secret) -> &'a str {
-    match one.0.is_empty() {
-        true => &other.0,
-        false => &one.0,
-    }
+    if one.0.is_empty() { &other.0 } else { &one.0 }
 }
 
 impl Default for Acl {

@@ -152,9 +152,10 @@ pub(super) fn at_least(
 
 pub(super) fn parse_value<T: FromStr>(key: &str, text: &str, wanted: &str) -> Result<T, Error> {
     text.trim().parse().or_else(|_| {
-        let hint = match text.contains("{{") {
-            true => ": this setting takes no template",
-            false => "",
+        let hint = if text.contains("{{") {
+            ": this setting takes no template"
+        } else {
+            ""
         };
         invalid(format!("{key} must be {wanted}, not {text:?}{hint}"))
     })
@@ -480,9 +481,10 @@ fn check_addresses(
         "" => Ok(None),
         text => parse_ip(key, text).map(Some),
     };
-    let default = match dev {
-        true => Ipv4Addr::LOCALHOST,
-        false => Ipv4Addr::UNSPECIFIED,
+    let default = if dev {
+        Ipv4Addr::LOCALHOST
+    } else {
+        Ipv4Addr::UNSPECIFIED
     };
     let bind = address("bind_addr", &layer.bind_addr)?.unwrap_or(default.into());
     let serf = address("serf_lan", &layer.serf_lan)?.unwrap_or(bind);
@@ -503,9 +505,10 @@ fn check_addresses(
 /// The public IPv6 address; on a machine without any, that of a private network.
 fn own_ipv6(machine: &Machine) -> Result<Ipv6Addr, Error> {
     let private = machine.unique_local_ipv6();
-    match machine.public_ipv6.is_empty() && !private.is_empty() {
-        true => single_address("private IPv6", &private),
-        false => single_address("public IPv6", &machine.public_ipv6),
+    if machine.public_ipv6.is_empty() && !private.is_empty() {
+        single_address("private IPv6", &private)
+    } else {
+        single_address("public IPv6", &machine.public_ipv6)
     }
 }
 

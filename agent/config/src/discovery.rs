@@ -55,11 +55,12 @@ pub(crate) fn has_secret(entry: &str) -> bool {
 /// # Errors
 /// It has the arguments of a provider. The message does not quote them.
 pub fn check_address(address: &str) -> Result<(), &'static str> {
-    match address.contains('=') {
-        true => Err(
+    if address.contains('=') {
+        Err(
             "the address must be HOST or HOST:PORT: to search with a provider, put the entry into retry_join or retry_join_wan",
-        ),
-        false => Ok(()),
+        )
+    } else {
+        Ok(())
     }
 }
 
@@ -69,11 +70,10 @@ pub fn redacted(entries: &[String]) -> Vec<String> {
 }
 
 fn redact(entry: &str) -> String {
-    match has_secret(entry) {
-        true => {
-            Arguments::parse(entry).map_or_else(|_| "hidden".to_owned(), |found| found.redacted())
-        }
-        false => entry.to_owned(),
+    if has_secret(entry) {
+        Arguments::parse(entry).map_or_else(|_| "hidden".to_owned(), |found| found.redacted())
+    } else {
+        entry.to_owned()
     }
 }
 

@@ -54,9 +54,10 @@ impl GossipTimes {
             .probe_timeout
             .min(interval / 2)
             .max(Duration::from_nanos(1));
-        let default = match interval == self.probe_interval {
-            true => self.probe_timeout,
-            false => timeout,
+        let default = if interval == self.probe_interval {
+            self.probe_timeout
+        } else {
+            timeout
         };
         let mut timeout = block.probe_timeout.map_or(default, |GoDuration(d)| d);
         if timeout >= interval {

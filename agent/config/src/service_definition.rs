@@ -227,9 +227,10 @@ fn depth(value: &Value) -> usize {
 /// Fields with the id of a check. Without one, its name is the id.
 fn id_fields(check: &Value) -> &'static [&'static str] {
     let has = |key: &str| check[key].as_str().is_some_and(|id| !id.is_empty());
-    match has("checkid") || has("id") {
-        true => &["checkid", "id"],
-        false => &["name"],
+    if has("checkid") || has("id") {
+        &["checkid", "id"]
+    } else {
+        &["name"]
     }
 }
 

@@ -106,10 +106,11 @@ fn separate(text: String) -> Vec<String> {
     let addresses = text.split(|c: char| c == ',' || c.is_whitespace());
     let addresses = addresses.filter(|address| !address.is_empty());
     let addresses: Vec<_> = addresses.map(str::to_owned).collect();
-    match addresses.is_empty() {
+    if addresses.is_empty() {
         // Its setting says what is wrong with an empty text.
-        true => vec![text],
-        false => addresses,
+        vec![text]
+    } else {
+        addresses
     }
 }
 

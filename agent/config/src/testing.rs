@@ -15,9 +15,10 @@ pub(super) fn machine() -> Machine {
 pub(super) fn file(name: &str, text: &str) -> SourceFile {
     SourceFile {
         name: name.into(),
-        format: match name.ends_with(".json") {
-            true => Format::Json,
-            false => Format::Hcl,
+        format: if name.ends_with(".json") {
+            Format::Json
+        } else {
+            Format::Hcl
         },
         text: text.into(),
     }

@@ -96,12 +96,11 @@ impl Conversion {
         let unknown = unknown::fields(kind, &value);
         let owner = (!unknown.is_empty()).then(|| name_of(&value));
         let is_default = |field| matches!(text_field(&value, field), "" | DEFAULT);
-        let added = match is_default("Namespace") && is_default("Partition") {
-            true => self.add_value(kind, value),
-            false => {
-                let reason = "it is in a Consul Enterprise namespace or partition";
-                Err(Refused(reason, name_of(&value)))
-            }
+        let added = if is_default("Namespace") && is_default("Partition") {
+            self.add_value(kind, value)
+        } else {
+            let reason = "it is in a Consul Enterprise namespace or partition";
+            Err(Refused(reason, name_of(&value)))
         };
         if let Err(Refused(reason, name)) = added {
             self.left_out.add(&type_name(kind), reason, &name);

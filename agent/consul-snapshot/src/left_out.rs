@@ -86,9 +86,10 @@ impl fmt::Display for LeftOutItem {
         if self.names.is_empty() {
             return Ok(());
         }
-        let more = match self.count > self.names.len() {
-            true => ", ...",
-            false => "",
+        let more = if self.count > self.names.len() {
+            ", ..."
+        } else {
+            ""
         };
         write!(f, " ({}{more})", self.names.join(", "))
     }

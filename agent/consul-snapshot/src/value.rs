@@ -101,9 +101,10 @@ pub(crate) fn into_json(value: Value) -> Json {
 
 /// A number that clients sent as JSON. Go reads whole ones as floating point, too.
 fn number_json(number: f64) -> Json {
-    match number.fract() == 0.0 && number.abs() < 9e15 {
-        true => (number as i64).into(),
-        false => number.into(),
+    if number.fract() == 0.0 && number.abs() < 9e15 {
+        (number as i64).into()
+    } else {
+        number.into()
     }
 }
 
@@ -118,9 +119,10 @@ fn text_json(bytes: Vec<u8>) -> Json {
 }
 
 fn time_json(time: Timestamp) -> Json {
-    match time.as_second() == -ZERO_TIME_SECONDS {
-        true => Json::Null,
-        false => time.to_string().into(),
+    if time.as_second() == -ZERO_TIME_SECONDS {
+        Json::Null
+    } else {
+        time.to_string().into()
     }
 }
 

@@ -44,9 +44,10 @@ pub fn is_used(directory: &Path) -> bool {
 
 /// Position of the last Raft log entry; `None` if there is none.
 pub async fn last_entry(env: &Env, directory: &Path) -> io::Result<Option<Position>> {
-    match has_raft(directory) {
-        true => agent_raft::clone::last_entry(env, &directory.join(RAFT)).await,
-        false => Ok(None),
+    if has_raft(directory) {
+        agent_raft::clone::last_entry(env, &directory.join(RAFT)).await
+    } else {
+        Ok(None)
     }
 }
 

@@ -132,9 +132,10 @@ impl Inner {
 
     /// Fails if no file or directory can be opened.
     fn check_descriptors(&self) -> io::Result<()> {
-        match self.out_of_descriptors {
-            true => Err(io::Error::from_raw_os_error(EMFILE)),
-            false => Ok(()),
+        if self.out_of_descriptors {
+            Err(io::Error::from_raw_os_error(EMFILE))
+        } else {
+            Ok(())
         }
     }
 

@@ -359,20 +359,22 @@ impl Exchange {
             let length = reader.u32()? as usize;
             events.push(Reader(reader.take(length)?).user_event()?);
         }
-        let digest = match reader.0.is_empty() {
-            true => None,
-            false => Some(Digest {
+        let digest = if reader.0.is_empty() {
+            None
+        } else {
+            Some(Digest {
                 states: reader.u64()?,
                 events: reader.u64()?,
-            }),
+            })
         };
-        let summary = match reader.0.is_empty() {
-            true => None,
-            false => Some(Summary {
+        let summary = if reader.0.is_empty() {
+            None
+        } else {
+            Some(Summary {
                 voters: reader.u32()?,
                 last_index: reader.u64()?,
                 age: Duration::from_secs(reader.u64()?),
-            }),
+            })
         };
         let paging = match reader.0.split_first() {
             None => None,

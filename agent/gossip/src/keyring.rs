@@ -105,10 +105,13 @@ impl Keyring {
     /// Decodes the keyring file. Duplicate keys are ignored.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let text = text_file::decode(bytes.to_vec()).map_err(|e| e.to_string())?;
-        let keys: Vec<String> = serde_json::from_str(&text).map_err(|e| match e.is_data() {
-            // The error would repeat a key.
-            true => "it is not a list of keys".to_owned(),
-            false => e.to_string(),
+        let keys: Vec<String> = serde_json::from_str(&text).map_err(|e| {
+            if e.is_data() {
+                // The error would repeat a key.
+                "it is not a list of keys".to_owned()
+            } else {
+                e.to_string()
+            }
         })?;
         let mut ring = Self {
             keys: Vec::with_capacity(keys.len()),

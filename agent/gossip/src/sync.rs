@@ -200,9 +200,10 @@ async fn exchange_frames(
 fn decode_frame(bytes: &[u8]) -> Result<(FrameKind, Vec<u8>), DecodeError> {
     let (head, payload) = bytes.split_first_chunk().ok_or(DecodeError::Truncated)?;
     let (kind, length) = decode_frame_head(head)?;
-    match payload.len() == length {
-        true => Ok((kind, payload.to_vec())),
-        false => Err(DecodeError::Truncated),
+    if payload.len() == length {
+        Ok((kind, payload.to_vec()))
+    } else {
+        Err(DecodeError::Truncated)
     }
 }
 

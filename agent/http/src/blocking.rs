@@ -118,9 +118,10 @@ impl Read {
         query: &'a Query,
     ) -> impl Future<Output = Result<Found, node::Error>> + Send + 'a {
         let found = server.api().find(query, &self.options, self.cache);
-        match self.blocks() {
-            true => Either::Left(until_shutdown(server, found)),
-            false => Either::Right(found),
+        if self.blocks() {
+            Either::Left(until_shutdown(server, found))
+        } else {
+            Either::Right(found)
         }
     }
 
@@ -184,9 +185,10 @@ pub(super) fn read<'s, A: Api>(
     let (blocks, has_effective, consistency) =
         (read.blocks(), read.has_effective, read.consistency());
     let reply = server.api().read(query, read.options);
-    let reply = match blocks {
-        true => Either::Left(until_shutdown(server, reply)),
-        false => Either::Right(reply),
+    let reply = if blocks {
+        Either::Left(until_shutdown(server, reply))
+    } else {
+        Either::Right(reply)
     };
     Either::Left(reply.map(move |reply| {
         let reply = reply?;
@@ -369,9 +371,10 @@ pub(super) fn requested_wait(settings: &Settings, params: &Params) -> Result<Dur
         None => Duration::ZERO,
         Some(text) => duration::parse(text).map_err(|_| Error::bad_request("Invalid wait time"))?,
     };
-    Ok(match requested.is_zero() {
-        true => settings.default_query_time,
-        false => requested.min(settings.max_query_time),
+    Ok(if requested.is_zero() {
+        settings.default_query_time
+    } else {
+        requested.min(settings.max_query_time)
     })
 }
 

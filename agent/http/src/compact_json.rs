@@ -120,9 +120,10 @@ impl Serializer for Writer<'_> {
         self.0.push(b'"');
         let start = self.0.len();
         write!(self.0, "{text}").map_err(|_| Unsupported)?;
-        match needs_escapes(&self.0[start..]) {
-            true => Err(Unsupported),
-            false => self.put(b"\""),
+        if needs_escapes(&self.0[start..]) {
+            Err(Unsupported)
+        } else {
+            self.put(b"\"")
         }
     }
 

@@ -163,9 +163,12 @@ pub(super) fn value(body: &[u8]) -> Result<Value, String> {
         return Err("EOF".to_owned());
     }
     let parsed = serde_json::from_slice(body).or_else(|error| repaired(body).ok_or(error));
-    parsed.map_err(|error| match error.is_eof() {
-        true => "unexpected EOF".to_owned(),
-        false => error.to_string(),
+    parsed.map_err(|error| {
+        if error.is_eof() {
+            "unexpected EOF".to_owned()
+        } else {
+            error.to_string()
+        }
     })
 }
 

@@ -99,13 +99,12 @@ impl File {
 
     /// Identifies the content, whether it is packed or not.
     fn tag(&self) -> String {
-        let checksum = match self.is_packed {
-            true => gzip::checksum(&self.bytes),
-            false => {
-                let mut crc = Crc::new();
-                crc.update(&self.bytes);
-                (u64::from(crc.amount()) << 32) | u64::from(crc.sum())
-            }
+        let checksum = if self.is_packed {
+            gzip::checksum(&self.bytes)
+        } else {
+            let mut crc = Crc::new();
+            crc.update(&self.bytes);
+            (u64::from(crc.amount()) << 32) | u64::from(crc.sum())
         };
         format!("{checksum:x}")
     }
@@ -113,9 +112,10 @@ impl File {
     /// The response to a client that may have the file with the tag `known`.
     fn into_response(self, known: Option<&str>) -> Response {
         let tag = self.tag();
-        let mut response = match known == Some(tag.as_str()) {
-            true => response::empty(StatusCode::NOT_MODIFIED),
-            false => Response::new(StatusCode::OK, Body::Whole(self.bytes)),
+        let mut response = if known == Some(tag.as_str()) {
+            response::empty(StatusCode::NOT_MODIFIED)
+        } else {
+            Response::new(StatusCode::OK, Body::Whole(self.bytes))
         };
         if response.status == StatusCode::OK {
             response.set("Content-Type", Value::Static(self.content_type));
@@ -159,9 +159,10 @@ fn find(dir: Option<&Path>, name: &str, data: &serde_json::Value) -> Result<File
 
 /// Fills in the page's template.
 fn render(index: &File, data: &serde_json::Value) -> Result<File, Error> {
-    let text = match index.is_packed {
-        true => gzip::unpack(&index.bytes),
-        false => index.bytes.clone(),
+    let text = if index.is_packed {
+        gzip::unpack(&index.bytes)
+    } else {
+        index.bytes.clone()
     };
     let text = std::str::from_utf8(&text);
     let text = text.map_err(|error| Error::internal(format!("{INDEX}: {error}")))?;
@@ -208,9 +209,10 @@ pub(super) fn respond<'a, A: Api>(
     request: &Request,
 ) -> BoxFuture<'a, Response> {
     let settings = server.settings();
-    let found = match settings.ui.enabled {
-        true => target(&settings.ui.content_path, &request.path),
-        false => None,
+    let found = if settings.ui.enabled {
+        target(&settings.ui.content_path, &request.path)
+    } else {
+        None
     };
     let Some(target) = found else {
         return now(without_page(&request.path));

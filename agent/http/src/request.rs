@@ -259,9 +259,10 @@ impl Params {
     /// The query string again, with its question mark; empty without parameters.
     pub(super) fn to_query(&self) -> String {
         let query = join_pairs(self.pairs());
-        match query.is_empty() {
-            true => query,
-            false => format!("?{query}"),
+        if query.is_empty() {
+            query
+        } else {
+            format!("?{query}")
         }
     }
 
@@ -359,13 +360,14 @@ pub(super) fn parse_u64(text: &str) -> Result<u64, &'static str> {
 /// Percent-decodes; in a query string `+` stands for a space. None when an escape is broken or the result is not
 /// UTF-8.
 fn decode(text: &str, plus: bool) -> Option<Cow<'_, str>> {
-    match plus && text.contains('+') {
-        true => Some(
+    if plus && text.contains('+') {
+        Some(
             percent::decode(&text.replace('+', " "))?
                 .into_owned()
                 .into(),
-        ),
-        false => percent::decode(text),
+        )
+    } else {
+        percent::decode(text)
     }
 }
 

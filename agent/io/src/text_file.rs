@@ -137,9 +137,10 @@ fn decode_utf16(
             _ => return Err(not_text(&text, offset)),
         }
     }
-    match rest.is_empty() {
-        true => Ok(text),
-        false => Err(not_text(&text, offset)),
+    if rest.is_empty() {
+        Ok(text)
+    } else {
+        Err(not_text(&text, offset))
     }
 }
 

@@ -93,9 +93,10 @@ impl HistoryRecorder {
             return;
         }
         // Usually there is nothing to add, and so nothing to copy.
-        let mut history = match self.pending.is_empty() {
-            true => Cow::Borrowed(written),
-            false => written.iter().chain(&self.pending).cloned().collect(),
+        let mut history = if self.pending.is_empty() {
+            Cow::Borrowed(written)
+        } else {
+            written.iter().chain(&self.pending).cloned().collect()
         };
         while self.pending.len() < PENDING_MAX
             && let Some(entry) = self.next_entry(observed, &history)

@@ -93,9 +93,10 @@ impl LogFile {
 
     /// Rotates the file if it is time. Returns at most one error a minute.
     pub(super) fn rotate_if_due(&mut self, now_ms: i64) -> io::Result<()> {
-        match self.is_due(now_ms) {
-            true => self.rotate(now_ms),
-            false => Ok(()),
+        if self.is_due(now_ms) {
+            self.rotate(now_ms)
+        } else {
+            Ok(())
         }
     }
 

@@ -295,9 +295,10 @@ impl<S: Subscriber> Layer<S> for LineLayer {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
         // Spans are never printed. Refusing them avoids the cost of openraft's many spans. What remains are events, and
         // calls of `enabled!`.
-        match !metadata.is_span() && self.0.wants(metadata) {
-            true => Interest::always(),
-            false => Interest::never(),
+        if !metadata.is_span() && self.0.wants(metadata) {
+            Interest::always()
+        } else {
+            Interest::never()
         }
     }
 

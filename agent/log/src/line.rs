@@ -57,10 +57,7 @@ impl Line<'_> {
 
     /// Formats the line, including its line end.
     pub fn print(&self, json: bool) -> String {
-        match json {
-            true => self.json(),
-            false => self.text(),
-        }
+        if json { self.json() } else { self.text() }
     }
 
     fn text(&self) -> String {
@@ -108,9 +105,10 @@ impl Line<'_> {
 /// cursor.
 fn push_without_controls(text: &mut String, part: &str) {
     for c in part.chars() {
-        match c.is_control() {
-            true => text.extend(c.escape_default()),
-            false => text.push(c),
+        if c.is_control() {
+            text.extend(c.escape_default())
+        } else {
+            text.push(c)
         }
     }
 }
@@ -125,9 +123,10 @@ impl fmt::Display for Quoted<'_> {
         };
         let plain =
             |c: char| !c.is_whitespace() && !c.is_control() && !matches!(c, '"' | '=' | '\\');
-        match !text.is_empty() && text.chars().all(plain) {
-            true => f.write_str(text),
-            false => write!(f, "{text:?}"),
+        if !text.is_empty() && text.chars().all(plain) {
+            f.write_str(text)
+        } else {
+            write!(f, "{text:?}")
         }
     }
 }

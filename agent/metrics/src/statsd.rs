@@ -62,14 +62,18 @@ pub(super) fn encode(
 }
 
 fn tags(global: &[String], labels: &[(String, String)]) -> String {
-    let own = labels.iter().map(|(name, value)| match value.is_empty() {
-        true => sanitize(name),
-        false => format!("{}:{}", sanitize(name), sanitize(value)),
+    let own = labels.iter().map(|(name, value)| {
+        if value.is_empty() {
+            sanitize(name)
+        } else {
+            format!("{}:{}", sanitize(name), sanitize(value))
+        }
     });
     let all: Vec<String> = global.iter().cloned().chain(own).collect();
-    match all.is_empty() {
-        true => String::new(),
-        false => format!("|#{}", all.join(",")),
+    if all.is_empty() {
+        String::new()
+    } else {
+        format!("|#{}", all.join(","))
     }
 }
 

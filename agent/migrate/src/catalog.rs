@@ -209,9 +209,10 @@ pub(crate) fn inventories(
     }
     let mut present = Inventory::default();
     for row in new.iter().filter(|row| !row.is_agent()) {
-        let owner = match row.is_copy() && scope == CatalogScope::All {
-            true => Owner::Migration,
-            false => Owner::External,
+        let owner = if row.is_copy() && scope == CatalogScope::All {
+            Owner::Migration
+        } else {
+            Owner::External
         };
         add(&mut present, row, &row.services, owner);
     }

@@ -201,9 +201,10 @@ impl Keys<'_> {
             .filter(|key| old.binary_search(key).is_err());
         let gone: Vec<String> = gone.cloned().collect();
         last.attempt_deletions(&gone);
-        let mut tally = match is_restored {
-            true => Tally::default(),
-            false => self.delete(&gone, &last.marks).await?,
+        let mut tally = if is_restored {
+            Tally::default()
+        } else {
+            self.delete(&gone, &last.marks).await?
         };
         for key in &gone {
             last.marks.remove(key);
@@ -571,12 +572,11 @@ fn rows<T: DeserializeOwned>(
 async fn read(side: &ReadOnly, keys: &[String], piece: &Piece) -> Result<Entries, Error> {
     let name = piece.name(keys);
     let path = path(name);
-    let response = match piece.is_tree() {
-        true => {
-            side.get_small(&format!("{path}?recurse"), PIECE_BYTES_MAX)
-                .await?
-        }
-        false => Some(side.get(&path).await?),
+    let response = if piece.is_tree() {
+        side.get_small(&format!("{path}?recurse"), PIECE_BYTES_MAX)
+            .await?
+    } else {
+        Some(side.get(&path).await?)
     };
     match response {
         None => Ok(Entries::TooLarge),
@@ -596,9 +596,10 @@ async fn read_among_others(side: &ReadOnly, name: &str, is_tree: bool) -> Result
     let response = response.filter(|response| response.status != StatusCode::BAD_REQUEST);
     let Some(response) = response else {
         // Each key may have a name that can be read.
-        return Ok(match is_tree {
-            true => Entries::TooLarge,
-            false => Entries::Refused(side.side()),
+        return Ok(if is_tree {
+            Entries::TooLarge
+        } else {
+            Entries::Refused(side.side())
         });
     };
     let (mut pairs, _): (Vec<Pair>, u64) = rows(side, &path, response)?;

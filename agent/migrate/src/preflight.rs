@@ -80,12 +80,11 @@ async fn access(side: &ReadOnly) -> Result<Access, Error> {
         .as_ref()
         .and_then(|token| token["Policies"].as_array());
     let mut policies = policies.into_iter().flatten();
-    Ok(
-        match policies.any(|policy| text(policy, "ID") == MANAGEMENT) {
-            true => Access::Management,
-            false => Access::Limited,
-        },
-    )
+    Ok(if policies.any(|policy| text(policy, "ID") == MANAGEMENT) {
+        Access::Management
+    } else {
+        Access::Limited
+    })
 }
 
 /// The servers of a cluster, as its catalog has them.
@@ -113,9 +112,10 @@ pub(crate) fn refuse_hidden_secrets(side: Side, kind: Kind, rows: &[Value]) -> R
             .iter()
             .any(|field| text(row, field) == "<hidden>")
     };
-    match matches!(kind, Kind::Tokens | Kind::Queries) && rows.iter().any(is_hidden) {
-        true => Err(Error::Hidden { side, kind }),
-        false => Ok(()),
+    if matches!(kind, Kind::Tokens | Kind::Queries) && rows.iter().any(is_hidden) {
+        Err(Error::Hidden { side, kind })
+    } else {
+        Ok(())
     }
 }
 

@@ -82,16 +82,17 @@ impl ReadOnly {
         let get = || self.client.get(path);
         let result = until_final(&*self.random, outage_max, UNCLEAR_TIME_MAX, get).await;
         let response = result.map_err(|source| self.failed(path, source))?;
-        match response
+        if response
             .headers
             .contains_key("x-consul-results-filtered-by-acls")
         {
             // Half a copy would look like a whole one.
-            true => Err(Error::Filtered {
+            Err(Error::Filtered {
                 side: self.side,
                 path: path.to_owned(),
-            }),
-            false => Ok(response),
+            })
+        } else {
+            Ok(response)
         }
     }
 
@@ -195,9 +196,10 @@ impl Target {
 
     /// Sends a write, again and again during an outage if that is safe.
     pub(crate) async fn send(&self, request: &Request) -> Result<Response, Refusal> {
-        let outage_max = match request.is_repeatable {
-            true => OUTAGE_TIME_MAX,
-            false => Duration::ZERO,
+        let outage_max = if request.is_repeatable {
+            OUTAGE_TIME_MAX
+        } else {
+            Duration::ZERO
         };
         let send = || {
             let (method, body) = (request.method.clone(), request.body.clone());

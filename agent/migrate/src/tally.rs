@@ -64,9 +64,10 @@ pub struct Tally {
 impl Tally {
     /// Number of objects that the new side has as the old side has them.
     pub fn present(&self) -> usize {
-        match self.is_plan {
-            true => self.same,
-            false => self.copied() + self.same,
+        if self.is_plan {
+            self.same
+        } else {
+            self.copied() + self.same
         }
     }
 

@@ -356,9 +356,10 @@ impl Server {
         let identity = self.consensus.identity();
         let holds = identity.cluster() == Some(promise.cluster)
             || identity.promise() == Some((promise.cluster, promise.initiator));
-        match holds {
-            true => Ok(Answer::Done),
-            false => Err(Error::Refused("not forming that cluster".to_owned())),
+        if holds {
+            Ok(Answer::Done)
+        } else {
+            Err(Error::Refused("not forming that cluster".to_owned()))
         }
     }
 

@@ -137,9 +137,10 @@ fn expiring(
     steps: Vec<Step>,
 ) -> Option<Problem> {
     let (now, date) = (seconds(unix_ms), date(validity.ends));
-    let (severity, verb) = match now > validity.ends {
-        true => (Critical, "expired"),
-        false => (Warning, "expires"),
+    let (severity, verb) = if now > validity.ends {
+        (Critical, "expired")
+    } else {
+        (Warning, "expires")
     };
     let what = format!("{name} {verb} at {date}.");
     is_due(validity, now).then(|| Problem::new(kind, severity, what, steps))
@@ -154,9 +155,10 @@ fn expiring_certificates(observed: &ClusterObservations, unix_ms: u64) -> Vec<Pr
     let files = observed.certificates.iter().filter_map(|file| {
         let path = file.path.display();
         // Clients refuse an expired certificate, and so does `agent reload`.
-        let load = match seconds(unix_ms) > file.validity.ends {
-            true => "Load them. If the API has only HTTPS, send SIGHUP to the agent instead:",
-            false => "Load them:",
+        let load = if seconds(unix_ms) > file.validity.ends {
+            "Load them. If the API has only HTTPS, send SIGHUP to the agent instead:"
+        } else {
+            "Load them:"
         };
         let steps = vec![
             Step::manual(if file.is_ca {
@@ -254,9 +256,10 @@ fn leave(text: String, node: &str) -> Step {
 
 fn force_leave(node: &str) -> Step {
     let text = format!("If {node} is permanently gone, remove it instead:");
-    match node.starts_with('-') {
-        true => Step::agent(text, "force-leave", &["--", node]),
-        false => Step::agent(text, "force-leave", &[node]),
+    if node.starts_with('-') {
+        Step::agent(text, "force-leave", &["--", node])
+    } else {
+        Step::agent(text, "force-leave", &[node])
     }
 }
 

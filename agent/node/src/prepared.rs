@@ -154,17 +154,18 @@ fn failover(settings: &QueryFailover, others: &[String]) -> Vec<String> {
 /// if the query or the request asks for them.
 pub(crate) fn health_query(query: &PreparedQuery, connect: bool) -> Query {
     let (service, tags, passing) = (query.service.service.clone(), Vec::new(), false);
-    match connect || query.service.connect {
-        true => Query::MeshHealth {
+    if connect || query.service.connect {
+        Query::MeshHealth {
             service,
             tags,
             passing,
-        },
-        false => Query::ServiceHealth {
+        }
+    } else {
+        Query::ServiceHealth {
             service,
             tags,
             passing,
-        },
+        }
     }
 }
 

@@ -122,9 +122,10 @@ impl Proxies {
         server: &Server,
         all_servers: bool,
     ) -> Result<Answer, Error> {
-        let list = match all_servers {
-            true => self.gather_proxies(route, server).await,
-            false => self.known_proxies(route, server).await,
+        let list = if all_servers {
+            self.gather_proxies(route, server).await
+        } else {
+            self.known_proxies(route, server).await
         };
         list.map(Answer::Proxies)
     }
@@ -165,11 +166,14 @@ impl Proxies {
         let mut registered = local.services();
         registered.retain(|_, one| !one.row.kind.is_empty());
         let store = self.server.as_ref().map(|server| server.shared.load());
-        let is_registered = |node: &str, id: &str| match node == name {
-            true => registered.contains_key(id),
-            false => store
-                .as_ref()
-                .is_none_or(|store| store.has_instance(node, id)),
+        let is_registered = |node: &str, id: &str| {
+            if node == name {
+                registered.contains_key(id)
+            } else {
+                store
+                    .as_ref()
+                    .is_none_or(|store| store.has_instance(node, id))
+            }
         };
         let mut own = lock(&self.streams).statuses(Instant::now(), is_registered);
         let known = own.iter().filter(|one| one.node == *name);
@@ -240,9 +244,10 @@ impl Proxies {
             );
         let asked: Vec<_> = asked.collect();
         let own = self.known_proxies(route, server).await?;
-        let others = match own.proxies.is_empty() {
-            true => Vec::new(),
-            false => join_all(asked).await,
+        let others = if own.proxies.is_empty() {
+            Vec::new()
+        } else {
+            join_all(asked).await
         };
         let members = self.membership.members();
         let agents = members.iter().map(|member| member.name.as_str());

@@ -64,9 +64,10 @@ impl Log<'_> {
             .filter(|file| file.last > self.snapshot)
             .map(|file| file.bytes)
             .sum();
-        let limit = match self.disk_full {
-            true => 0,
-            false => options.snapshot_log_bytes,
+        let limit = if self.disk_full {
+            0
+        } else {
+            options.snapshot_log_bytes
         };
         (entries >= options.snapshot_threshold && bytes >= self.snapshot_bytes)
             || freed > limit.max(self.snapshot_bytes)
@@ -76,9 +77,10 @@ impl Log<'_> {
     fn purge_upto(&self, options: &Options) -> Option<u64> {
         let snapshot = self.snapshot?;
         let by_number = snapshot.checked_sub(options.trailing_logs);
-        let limit = match self.disk_full {
-            true => 0,
-            false => options.trailing_log_bytes.unwrap_or(u64::MAX),
+        let limit = if self.disk_full {
+            0
+        } else {
+            options.trailing_log_bytes.unwrap_or(u64::MAX)
         };
         let mut bytes = 0;
         let by_size = self

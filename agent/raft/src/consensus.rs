@@ -498,9 +498,10 @@ impl Consensus {
             // Its voters may have gone right after the election.
             Quorum::Missing => self.service.last_append()?.elapsed(),
         };
-        Some(match silence > SILENCE_MAX {
-            true => silence,
-            false => Duration::ZERO,
+        Some(if silence > SILENCE_MAX {
+            silence
+        } else {
+            Duration::ZERO
         })
     }
 
@@ -574,9 +575,10 @@ impl Consensus {
         precondition: Option<Box<Precondition>>,
     ) -> Result<Outcome, Error> {
         self.check_disk_space()?;
-        let batcher = match agent_env::is_timers_thread() {
-            true => &self.timer_proposals,
-            false => &self.proposals,
+        let batcher = if agent_env::is_timers_thread() {
+            &self.timer_proposals
+        } else {
+            &self.proposals
         };
         batcher.propose(command, precondition).await
     }

@@ -378,13 +378,14 @@ impl Greeter {
         let contact = self.contact(id);
         // A server that is neither a peer nor reachable may stay in gossip for days.
         let is_missed = contact.has_failed() && self.configured_address(id).is_some();
-        match is_missed
+        if is_missed
             || contact.lost_quorum
             || contact.lacks_space
             || contact.blocked_since.is_some()
         {
-            true => TROUBLE_INTERVAL,
-            false => INTERVAL,
+            TROUBLE_INTERVAL
+        } else {
+            INTERVAL
         }
     }
 

@@ -419,9 +419,10 @@ impl Service {
             self.identity.raft_id(),
         );
         let space = self.disk_space.borrow().clone();
-        let admission = match own == (Some(route.cluster), route.to) {
-            true => Admission::Admitted(self.greeter.answer(route.from, &hello, &space)),
-            false => Admission::Refused("this is another server".to_owned()),
+        let admission = if own == (Some(route.cluster), route.to) {
+            Admission::Admitted(self.greeter.answer(route.from, &hello, &space))
+        } else {
+            Admission::Refused("this is another server".to_owned())
         };
         let sent = send(&mut stream, &answer(&admission)).await;
         sent.map_err(transport::Error::Lost)

@@ -305,9 +305,10 @@ pub(super) fn decode_append(mut bytes: Bytes) -> Result<AppendEntriesRequest<Typ
     for _ in 0..head.entries {
         let entry = take(&mut bytes)?;
         let is_copied = head.entries > 1 && entry.len() >= Stamped::SHARED_BYTES_MIN;
-        entries.push(match is_copied {
-            true => decode_entry(&entry)?,
-            false => decode_entry_shared(&entry)?,
+        entries.push(if is_copied {
+            decode_entry(&entry)?
+        } else {
+            decode_entry_shared(&entry)?
         });
     }
     if !bytes.is_empty() {

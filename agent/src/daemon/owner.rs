@@ -28,9 +28,10 @@ pub(super) async fn clone_if_ordered(
     }) else {
         return Ok(());
     };
-    let role = match order.node_name == config.node_name {
-        true => Role::Voter(order.cluster_id),
-        false => Role::EmptyServer(order.cluster_id),
+    let role = if order.node_name == config.node_name {
+        Role::Voter(order.cluster_id)
+    } else {
+        Role::EmptyServer(order.cluster_id)
     };
     let cloned = replace_identity(env, directory, role).await;
     cloned.map_err(failed("clone", directory))?;

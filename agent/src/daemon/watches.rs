@@ -133,9 +133,10 @@ async fn follow(inner: Arc<Inner>, watch: Watch, end: CancellationToken) {
         };
         backoff.reset();
         let index = next.index;
-        seen = match watch.watched.has_restarted(&seen, &next) {
-            true => Seen::default(),
-            false => next,
+        seen = if watch.watched.has_restarted(&seen, &next) {
+            Seen::default()
+        } else {
+            next
         };
         if last.as_ref() != Some(&value) {
             handler::run(&inner.env, &watch, &value, index, &inner.shutdown).await;

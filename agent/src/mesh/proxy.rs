@@ -373,9 +373,10 @@ impl Proxy {
             allows_by_default: config.intentions_allow_by_default()
                 && !self.node().inherits_intention_policy(),
             uses_central_config: config.enable_central_service_config || !self.is_local(),
-            exposed_checks: match self.is_local() {
-                true => self.local().exposed_checks(self.id()),
-                false => Vec::new(),
+            exposed_checks: if self.is_local() {
+                self.local().exposed_checks(self.id())
+            } else {
+                Vec::new()
             },
         }
     }

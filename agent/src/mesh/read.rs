@@ -128,9 +128,10 @@ impl Topic {
             Need::Entries(_) => "mesh:read".to_owned(),
             _ => "service:read on them".to_owned(),
         };
-        let there = match is_remote {
-            true => ". In another datacenter, the anonymous token takes the place of a local one",
-            false => "",
+        let there = if is_remote {
+            ". In another datacenter, the anonymous token takes the place of a local one"
+        } else {
+            ""
         };
         Some(format!(
             "ACLs hide {self}: the token needs {permission}{there}"

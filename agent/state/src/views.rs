@@ -402,9 +402,10 @@ fn put_nulls(value: &mut Value) {
             Value::Object(fields) => fields.is_empty(),
             _ => false,
         };
-        match is_empty && NULLABLE.contains(&name.as_str()) {
-            true => *value = Value::Null,
-            false => put_nulls(value),
+        if is_empty && NULLABLE.contains(&name.as_str()) {
+            *value = Value::Null;
+        } else {
+            put_nulls(value)
         }
     }
 }

@@ -130,9 +130,10 @@ impl ExpiryWarnings {
         };
         self.last.insert(file.path.clone(), warning);
         let (path, date) = (file.path.display(), date(validity.ends));
-        let what = match is_expired {
-            true => format!("expired at {date}, and other agents reject it"),
-            false => format!("expires at {date}"),
+        let what = if is_expired {
+            format!("expired at {date}, and other agents reject it")
+        } else {
+            format!("expires at {date}")
         };
         let remedy = if file.is_ca {
             ROTATE_CA

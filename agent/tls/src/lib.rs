@@ -426,9 +426,10 @@ impl ActiveConfig {
             defect: defect::find(settings, server_name),
             verifier: rpc_in.as_ref().and_then(|rpc| rpc.verifier.clone()),
             rpc_in: rpc_in.map(|rpc| rpc.config),
-            rpc_out: match settings.rpc.verify_outgoing {
-                true => Some(to_servers(verify_name, certificate)?),
-                false => None,
+            rpc_out: if settings.rpc.verify_outgoing {
+                Some(to_servers(verify_name, certificate)?)
+            } else {
+                None
             },
             without_certificate: match own {
                 Some(_) => Some(to_servers(true, ClientCertificate::None)?),

@@ -44,9 +44,10 @@ impl Outgoing {
         let lookup = self.tls.datacenter_lookup.get().filter(|_| lan != wan);
         let source = lookup.and_then(|find| find(addr)).map_or(lan, |_| wan);
         let is_routable = !source.is_loopback() || addr.ip().is_loopback();
-        match !source.is_unspecified() && source.is_ipv4() == addr.is_ipv4() && is_routable {
-            true => self.net.connect_from(source, addr),
-            false => self.net.connect(addr),
+        if !source.is_unspecified() && source.is_ipv4() == addr.is_ipv4() && is_routable {
+            self.net.connect_from(source, addr)
+        } else {
+            self.net.connect(addr)
         }
     }
 

@@ -35,9 +35,10 @@ impl FromStr for Cidr {
         let ip: IpAddr = ip.parse().map_err(|_| ())?;
         let prefix_len = prefix_len.parse().map_err(|_| ())?;
         let width = if ip.is_ipv4() { 32 } else { 128 };
-        match prefix_len <= width {
-            true => Ok(Self { ip, prefix_len }),
-            false => Err(()),
+        if prefix_len <= width {
+            Ok(Self { ip, prefix_len })
+        } else {
+            Err(())
         }
     }
 }

@@ -123,9 +123,10 @@ impl Coordinate {
     fn push(&mut self, force: f64, from: &Self, random: &mut dyn FnMut() -> f64) {
         let away = difference(&self.vec, &from.vec);
         let apart = magnitude(&away);
-        let direction = match apart > ZERO {
-            true => away.map(|x| x / apart),
-            false => any_direction(random),
+        let direction = if apart > ZERO {
+            away.map(|x| x / apart)
+        } else {
+            any_direction(random)
         };
         for (x, d) in self.vec.iter_mut().zip(direction) {
             *x += d * force;

@@ -25,9 +25,10 @@ pub fn check_authorities(pem: &str) -> Result<(), String> {
 /// The problem of the first invalid certificate, or that there is none.
 pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let all = all(pem)?;
-    match all.is_empty() {
-        true => Err(NONE.to_owned()),
-        false => Ok(all),
+    if all.is_empty() {
+        Err(NONE.to_owned())
+    } else {
+        Ok(all)
     }
 }
 

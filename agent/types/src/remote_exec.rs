@@ -42,9 +42,10 @@ mod base64 {
     use serde::{Deserialize, Deserializer, Serializer, de::Error as _};
 
     pub(super) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
-        match bytes.is_empty() {
-            true => to.serialize_none(),
-            false => to.serialize_str(&STANDARD.encode(bytes)),
+        if bytes.is_empty() {
+            to.serialize_none()
+        } else {
+            to.serialize_str(&STANDARD.encode(bytes))
         }
     }
 

@@ -159,9 +159,10 @@ fn endpoint(instance: &Instance, network: Network, worst: Option<CheckStatus>) -
         endpoint: Endpoint {
             address: Address { socket_address },
         },
-        health_status: match worst.is_some_and(|worst| instance.is_healthy(worst)) {
-            true => HEALTHY,
-            false => UNHEALTHY,
+        health_status: if worst.is_some_and(|worst| instance.is_healthy(worst)) {
+            HEALTHY
+        } else {
+            UNHEALTHY
         },
         load_balancing_weight: instance.weight(),
     }

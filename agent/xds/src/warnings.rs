@@ -104,11 +104,10 @@ pub(crate) fn unsupported(entry: &Value) -> Vec<String> {
     // `service-defaults` has the same field.
     let extensions = ProxyDefaults::from_json(entry).envoy_extensions;
     for (at, extension) in extensions.iter().enumerate() {
-        let effect = match extension.is_needed() {
-            true => {
-                "makes sidecars, terminating gateways and API gateways deny all incoming traffic"
-            }
-            false => "is skipped",
+        let effect = if extension.is_needed() {
+            "makes sidecars, terminating gateways and API gateways deny all incoming traffic"
+        } else {
+            "is skipped"
         };
         warnings.push(format!(
             "EnvoyExtensions[{at}] {effect}, because Envoy extensions are not supported"

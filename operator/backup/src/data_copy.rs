@@ -98,10 +98,13 @@ pub fn state(
         }
         JobStatus::Absent => CopyState::Due,
         _ if !is_current => CopyState::Due,
-        JobStatus::Failed { why, .. } => match is_past(job_status::failed_at(job), RETRY_SECONDS) {
-            true => CopyState::Due,
-            false => CopyState::Failed(why),
-        },
+        JobStatus::Failed { why, .. } => {
+            if is_past(job_status::failed_at(job), RETRY_SECONDS) {
+                CopyState::Due
+            } else {
+                CopyState::Failed(why)
+            }
+        }
         JobStatus::Suspended { .. } => CopyState::Running(format!(
             "the Job {name} is suspended: set its spec.suspend to false"
         )),

@@ -129,9 +129,10 @@ pub fn qualify(
         found.last_transition_time = condition::transition_time(before, name, value, now);
     };
     set(condition::READY, "False", "True");
-    match stalled {
-        true => set(condition::STALLED, "True", "False"),
-        false => set(condition::RECONCILING, "True", "False"),
+    if stalled {
+        set(condition::STALLED, "True", "False")
+    } else {
+        set(condition::RECONCILING, "True", "False")
     }
 }
 

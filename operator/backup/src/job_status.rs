@@ -148,9 +148,10 @@ pub fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatus {
     let problem = pods.iter().rev().find_map(|pod| {
         problem(pod).or_else(|| {
             let summary = failure(pod)?;
-            Some(match runs_once {
-                true => summary,
-                false => format!("an attempt failed, retrying: {summary}"),
+            Some(if runs_once {
+                summary
+            } else {
+                format!("an attempt failed, retrying: {summary}")
             })
         })
     });

@@ -168,9 +168,10 @@ fn is_usable_name(name: &str) -> bool {
 
 fn default_name(settings: &ToConsul, key: &Key) -> String {
     let prefix = settings.prefix.as_deref().unwrap_or_default();
-    match settings.namespace_suffix {
-        true => format!("{prefix}{}-{}", key.name, key.namespace),
-        false => format!("{prefix}{}", key.name),
+    if settings.namespace_suffix {
+        format!("{prefix}{}-{}", key.name, key.namespace)
+    } else {
+        format!("{prefix}{}", key.name)
     }
 }
 

@@ -166,9 +166,10 @@ impl Planner {
             }
             operations.into_iter().for_each(|one| transaction.push(one));
         }
-        match transaction.operations.is_empty() && registered.node.as_ref() == Some(&node) {
-            true => Step::Done,
-            false => Step::Write(transaction),
+        if transaction.operations.is_empty() && registered.node.as_ref() == Some(&node) {
+            Step::Done
+        } else {
+            Step::Write(transaction)
         }
     }
 
@@ -397,9 +398,10 @@ impl Planner {
             failures.push("some instances are left out, because those of one Service may take 4 MiB in the catalog, and those of one sync 32 MiB: use fewer tags and less meta, or several syncs".to_owned());
         }
         self.bytes += bytes;
-        match failures.is_empty() {
-            true => self.invalid.remove(&key),
-            false => self.invalid.insert(key.clone(), failures),
+        if failures.is_empty() {
+            self.invalid.remove(&key)
+        } else {
+            self.invalid.insert(key.clone(), failures)
         };
         for id in &before {
             if let Some(claims) = self.wanted.get_mut(id) {
@@ -419,12 +421,13 @@ impl Planner {
         }
         for id in before.iter().chain(&ids).collect::<BTreeSet<_>>() {
             let claims = self.wanted.get(id).map_or(&[][..], Vec::as_slice);
-            match claims
+            if claims
                 .iter()
                 .any(|claim| claim.1.ports != claims[0].1.ports)
             {
-                true => self.contested.insert(Arc::clone(id)),
-                false => self.contested.remove(id),
+                self.contested.insert(Arc::clone(id))
+            } else {
+                self.contested.remove(id)
             };
             self.refused.remove(id);
             self.compare(id);
@@ -490,9 +493,10 @@ impl Planner {
         let mut all = Vec::new();
         let differs = !entry.is_some_and(|entry| entry.matches(instance));
         if differs {
-            let form = match self.unknown.contains(&OptionalField::Ports) {
-                true => PortForm::Single,
-                false => PortForm::Named,
+            let form = if self.unknown.contains(&OptionalField::Ports) {
+                PortForm::Single
+            } else {
+                PortForm::Named
             };
             all.push(Operation::Register(Arc::clone(instance), form));
         }

@@ -82,9 +82,10 @@ impl From<HealthRow> for Backend {
         Self {
             is_healthy: checks.all(|check| check.status != "critical"),
             port: row.service.port.try_into().unwrap_or(0),
-            address: match row.service.address.is_empty() {
-                true => row.node.address,
-                false => row.service.address,
+            address: if row.service.address.is_empty() {
+                row.node.address
+            } else {
+                row.service.address
             },
         }
     }
@@ -368,11 +369,10 @@ impl Planner {
             ));
         }
         if let Some(live) = live.filter(|live| !self.may_change(live)) {
-            let remedy = match live.owner.is_none() && live.is_of_consul_k8s {
-                true => "belongs to consul-k8s: stop that, and set adoptExisting to true",
-                false => {
-                    "exists and does not belong to this sync: set toKubernetes.prefix or namespace, or leave the service out with toKubernetes.services or tag"
-                }
+            let remedy = if live.owner.is_none() && live.is_of_consul_k8s {
+                "belongs to consul-k8s: stop that, and set adoptExisting to true"
+            } else {
+                "exists and does not belong to this sync: set toKubernetes.prefix or namespace, or leave the service out with toKubernetes.services or tag"
             };
             return Err(format!("Service {}/{name} {remedy}", self.namespace));
         }

@@ -178,9 +178,10 @@ impl ClusterCache {
         let entry = all.entry(key.clone()).or_default();
         let unchanged = entry.support_changes == entry.applied_changes;
         let trusted = entry.support.as_ref().filter(|applied| {
-            let age_max = match applied.problems.is_empty() {
-                true => SUPPORT_AGE_MAX,
-                false => PROBLEM_AGE_MAX,
+            let age_max = if applied.problems.is_empty() {
+                SUPPORT_AGE_MAX
+            } else {
+                PROBLEM_AGE_MAX
             };
             unchanged && applied.state == *wanted && applied.at.elapsed() < age_max
         });

@@ -93,9 +93,10 @@ pub struct Shared {
 impl Shared {
     /// Fails if another operator may be the leader.
     pub fn check_leadership(&self) -> Result<(), Error> {
-        match (self.leads)() {
-            true => Ok(()),
-            false => Err(Error::Deposed),
+        if (self.leads)() {
+            Ok(())
+        } else {
+            Err(Error::Deposed)
         }
     }
 }

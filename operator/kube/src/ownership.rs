@@ -41,9 +41,10 @@ pub(super) fn ownership(object: &ObjectMeta, cluster: &ConsulCluster) -> Ownersh
     if let Some(owner) = controller(object) {
         let is_cluster =
             owner.kind == "ConsulCluster" && owner.api_version.starts_with("consulcluster.dev/");
-        return match is_cluster && owner.name == name {
-            true => Ownership::Earlier,
-            false => Ownership::Foreign(Some(format!("{} {}", owner.kind, owner.name))),
+        return if is_cluster && owner.name == name {
+            Ownership::Earlier
+        } else {
+            Ownership::Foreign(Some(format!("{} {}", owner.kind, owner.name)))
         };
     }
     // The Secret and the volumes that outlive a resource have these labels and no controller. So do

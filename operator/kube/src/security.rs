@@ -150,9 +150,12 @@ pub fn credentials_by_pod(
             operator: tokens
                 .filter(|_| is_bootstrapped)
                 .and_then(|tokens| Some(tokens.rotation.as_ref()?.current.operator.clone())),
-            recovery: tokens.map(|tokens| match server {
-                true => tokens.recovery.clone(),
-                false => tokens.client_recovery.clone(),
+            recovery: tokens.map(|tokens| {
+                if server {
+                    tokens.recovery.clone()
+                } else {
+                    tokens.client_recovery.clone()
+                }
             }),
         })
     };

@@ -192,9 +192,10 @@ pub(super) async fn pause(
 ) -> anyhow::Result<()> {
     let cluster = context.cluster(name).await?;
     let own = cluster.name_any();
-    let (done, already) = match paused {
-        true => ("paused: the operator observes only", "already paused"),
-        false => ("resumed", "not paused"),
+    let (done, already) = if paused {
+        ("paused: the operator observes only", "already paused")
+    } else {
+        ("resumed", "not paused")
     };
     if cluster.spec.paused == paused {
         return crate::print(&format!("{own}: {already}\n"));
@@ -212,12 +213,13 @@ pub(super) async fn hibernate(
     let cluster = context.cluster(name).await?;
     let own = cluster.name_any();
     check_not_paused(&cluster)?;
-    let (done, already) = match hibernate {
-        true => (
+    let (done, already) = if hibernate {
+        (
             "stopping all agents; their data is kept",
             "already hibernated",
-        ),
-        false => ("waking up", "not hibernated"),
+        )
+    } else {
+        ("waking up", "not hibernated")
     };
     if cluster.spec.hibernate == hibernate {
         return crate::print(&format!("{own}: {already}\n"));

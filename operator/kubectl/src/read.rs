@@ -297,9 +297,10 @@ pub(super) async fn logs(context: &KubeContext, options: &LogArgs) -> anyhow::Re
                 return Err(error).with_context(|| format!("cannot read the log of {name}"));
             }
         };
-        let prefix = match alone {
-            true => String::new(),
-            false => format!("{name}: "),
+        let prefix = if alone {
+            String::new()
+        } else {
+            format!("{name}: ")
         };
         streams.push(
             lines
@@ -308,9 +309,10 @@ pub(super) async fn logs(context: &KubeContext, options: &LogArgs) -> anyhow::Re
         );
     }
     // With `--follow`, lines are printed as they arrive; otherwise one server after the other.
-    let mut lines = match options.follow {
-        true => futures::stream::select_all(streams).boxed(),
-        false => futures::stream::iter(streams).flatten().boxed(),
+    let mut lines = if options.follow {
+        futures::stream::select_all(streams).boxed()
+    } else {
+        futures::stream::iter(streams).flatten().boxed()
     };
     while let Some(line) = lines.try_next().await? {
         crate::print(&line)?;

@@ -78,9 +78,10 @@ pub(super) async fn run(context: &KubeContext, args: &ReportArgs) -> anyhow::Res
     for gap in gaps.with_context(cannot_write)? {
         eprintln!("missing from the report: {gap}");
     }
-    match to_stdout {
-        true => Ok(()),
-        false => crate::print(&format!("{}\n", path.display())),
+    if to_stdout {
+        Ok(())
+    } else {
+        crate::print(&format!("{}\n", path.display()))
     }
 }
 

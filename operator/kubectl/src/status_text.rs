@@ -120,9 +120,10 @@ fn security_status(security: &Security, now: Timestamp) -> String {
     let mut text = format!("security     gossip {gossip:?}, TLS {tls:?}, ACLs {acl:?}");
     if let Some(Time(ends)) = &security.certificates_end {
         let distance = age(now, *ends);
-        text.push_str(&match *ends < now {
-            true => format!("; certificates expired {distance} ago"),
-            false => format!("; certificates expire in {distance}"),
+        text.push_str(&if *ends < now {
+            format!("; certificates expired {distance} ago")
+        } else {
+            format!("; certificates expire in {distance}")
         });
     }
     text.push('\n');

@@ -96,9 +96,10 @@ impl Fetch for AgentClient {
     type Error = Error;
 
     async fn fetch(&self, path: &str) -> Result<Value, Error> {
-        match path.starts_with("/v1/agent/") {
-            true => self.agent.get_json(path).await,
-            false => self.servers.get_json(path).await,
+        if path.starts_with("/v1/agent/") {
+            self.agent.get_json(path).await
+        } else {
+            self.servers.get_json(path).await
         }
     }
 

@@ -80,9 +80,10 @@ impl Tokens {
             has_default_token: false,
             ..before
         };
-        match Tokens::of(known) == Tokens::of(now) {
-            true => Ok(()),
-            false => Err(Error::Change),
+        if Tokens::of(known) == Tokens::of(now) {
+            Ok(())
+        } else {
+            Err(Error::Change)
         }
     }
 

@@ -275,11 +275,10 @@ impl Problem {
 
     /// A volume has not followed the size of its claim.
     pub fn volume_does_not_grow(claim: &str, size: &str, why: &str, needs_restart: bool) -> Self {
-        let remedy = match needs_restart {
-            true => {
-                "restart the servers with kubectl rollout restart, since the storage driver resizes only when a pod starts"
-            }
-            false => "read the Events of the claim and the log of the storage driver",
+        let remedy = if needs_restart {
+            "restart the servers with kubectl rollout restart, since the storage driver resizes only when a pod starts"
+        } else {
+            "read the Events of the claim and the log of the storage driver"
         };
         Problem {
             kind: ProblemKind::VolumeCannotGrow,

@@ -125,9 +125,10 @@ pub fn api_ports(cluster: &ConsulCluster) -> Vec<(&'static str, u16)> {
         ports.push((names::HTTPS, agent_files::HTTPS_PORT));
     }
     if cluster.spec.has_mesh() {
-        let name = match has_https(cluster) {
-            true => names::GRPC_TLS,
-            false => names::GRPC,
+        let name = if has_https(cluster) {
+            names::GRPC_TLS
+        } else {
+            names::GRPC
         };
         ports.push((name, names::GRPC_PORT));
     }

@@ -38,9 +38,10 @@ pub fn completions(env: &dyn Fn(&str) -> Option<String>) -> Option<String> {
         .and_then(|point: usize| line.get(..point))
         .unwrap_or(&line);
     let mut words: Vec<&str> = line.split_whitespace().skip(1).collect();
-    let last = match line.ends_with(char::is_whitespace) {
-        true => "",
-        false => words.pop().unwrap_or_default(),
+    let last = if line.ends_with(char::is_whitespace) {
+        ""
+    } else {
+        words.pop().unwrap_or_default()
     };
     Some(candidates(super::Cli::command(), words.into_iter(), last))
 }

@@ -33,9 +33,10 @@ pub(super) fn run(args: &Args) -> anyhow::Result<()> {
         let [view, edit] = rbac::user_roles();
         return super::print(&format!("{}---\n{}", yaml(&view)?, yaml(&edit)?));
     }
-    let more = match args.catalog_sync {
-        true => rbac::catalog_sync_rules(),
-        false => Vec::new(),
+    let more = if args.catalog_sync {
+        rbac::catalog_sync_rules()
+    } else {
+        Vec::new()
     };
     let main = match &args.namespaced {
         Some(namespace) => {

@@ -199,9 +199,10 @@ fn reach(agents: Agents) -> Reach {
 
 fn namespace_name(text: &str) -> Result<String, &'static str> {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    match (1..=63).contains(&text.len()) && text.chars().all(is_plain) {
-        true => Ok(text.to_owned()),
-        false => Err("give exact names of namespaces; patterns are not supported"),
+    if (1..=63).contains(&text.len()) && text.chars().all(is_plain) {
+        Ok(text.to_owned())
+    } else {
+        Err("give exact names of namespaces; patterns are not supported")
     }
 }
 

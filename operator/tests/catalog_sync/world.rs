@@ -42,9 +42,10 @@ pub(crate) struct Catalog {
 
 impl Catalog {
     pub(crate) fn read(&self) -> Registered {
-        let services = match self.node.is_null() {
-            true => Value::Null,
-            false => json!({"Node": self.node, "Services": self.services}),
+        let services = if self.node.is_null() {
+            Value::Null
+        } else {
+            json!({"Node": self.node, "Services": self.services})
         };
         let checks = json!(self.checks.values().collect::<Vec<_>>());
         let registered = Registered::read(services.to_string().as_bytes()).unwrap();

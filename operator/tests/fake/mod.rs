@@ -270,11 +270,13 @@ impl Fake {
             voters.map(|m| m.name.as_str()).eq([name])
         });
         let own = self.nodes.get(name).and_then(|node| node.run.as_ref());
-        own.filter(|_| !is_only_voter)
-            .is_some_and(|own| match self.connections_last {
-                true => is_majority && own.late && !own.lost,
-                false => own.lost,
-            })
+        own.filter(|_| !is_only_voter).is_some_and(|own| {
+            if self.connections_last {
+                is_majority && own.late && !own.lost
+            } else {
+                own.lost
+            }
+        })
     }
 
     /// Whether the member takes part in Raft: it runs with its original folder.
@@ -555,9 +557,10 @@ impl Fake {
     }
 
     fn start(&mut self, launch: &Launch) {
-        let revision = match launch.server {
-            true => self.desired.revision.clone(),
-            false => self.desired.client_revision.clone(),
+        let revision = if launch.server {
+            self.desired.revision.clone()
+        } else {
+            self.desired.client_revision.clone()
         };
         let node = self.nodes.entry(launch.name.clone()).or_default();
         assert!(node.run.is_none(), "{} started twice", launch.name);

@@ -245,9 +245,10 @@ impl World {
                     .push(body["reason"].as_str().unwrap_or_default().to_owned());
                 return (StatusCode::CREATED, body.to_string());
             }
-            let items = match query.contains("FailedCreate") {
-                true => self.refusals(&query),
-                false => Vec::new(),
+            let items = if query.contains("FailedCreate") {
+                self.refusals(&query)
+            } else {
+                Vec::new()
             };
             return ok(
                 &json!({"kind": "EventList", "apiVersion": "v1", "metadata": {}, "items": items}),

@@ -70,9 +70,10 @@ impl ConsulObjects {
             body: body.as_bytes(),
         };
         let (status, text) = self.answer(&call).expect("a path of these objects");
-        match status.is_success() {
-            true => serde_json::from_str(&text).unwrap(),
-            false => Value::Null,
+        if status.is_success() {
+            serde_json::from_str(&text).unwrap()
+        } else {
+            Value::Null
         }
     }
 

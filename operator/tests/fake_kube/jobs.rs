@@ -51,9 +51,10 @@ impl World {
             self.remove("pods", &pod);
         }
         for job in &jobs {
-            match is_copy(job) {
-                true => self.turn_copy(job),
-                false => self.turn_check(job),
+            if is_copy(job) {
+                self.turn_copy(job)
+            } else {
+                self.turn_check(job)
             }
         }
     }

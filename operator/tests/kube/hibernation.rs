@@ -37,9 +37,12 @@ async fn volumes_outlive_a_hibernation_with_a_fault_in_any_request() {
     with_a_fault_in_any_request(&start, async |platform, what| {
         for (hibernate, pods, policy) in [(true, 0, "Retain"), (false, 4, "Delete")] {
             platform.world().change("hibernate", json!(hibernate));
-            let is_end = |step: &Step| match hibernate {
-                true => matches!(step, Step::Hibernated { .. }),
-                false => *step == Step::Steady,
+            let is_end = |step: &Step| {
+                if hibernate {
+                    matches!(step, Step::Hibernated { .. })
+                } else {
+                    *step == Step::Steady
+                }
             };
             run_until(platform, what, is_end).await;
             let world = platform.world();

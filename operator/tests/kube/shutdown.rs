@@ -49,9 +49,12 @@ async fn a_shutdown_waits_for_a_reconciliation() {
     let time = shutdown_time(|uri| {
         let is_list = uri.path().ends_with('s') && !uri.to_string().contains("watch=true");
         let cluster = json!({"metadata": {"namespace": "prod", "name": "c"}});
-        is_list.then(|| match uri.path().ends_with("/consulclusters") {
-            true => json!([cluster]),
-            false => json!([]),
+        is_list.then(|| {
+            if uri.path().ends_with("/consulclusters") {
+                json!([cluster])
+            } else {
+                json!([])
+            }
         })
     });
     assert_eq!(time.await, SHUTDOWN_TIME_MAX);

@@ -43,9 +43,10 @@ pub(super) fn change(random: &mut Random) -> Request {
 
 /// The value, once in so many times, and else none.
 fn maybe(random: &mut Random, chances: u64, value: Value) -> Value {
-    match once_in(random, chances) {
-        true => value,
-        false => Value::Null,
+    if once_in(random, chances) {
+        value
+    } else {
+        Value::Null
     }
 }
 
@@ -118,9 +119,10 @@ fn router(random: &mut Random, other: &str) -> Value {
 }
 
 fn splitter(random: &mut Random, other: &str) -> Value {
-    match once_in(random, 2) {
-        true => json!({"Splits": [{"Weight": 100, "Service": other}]}),
-        false => json!({"Splits": [{"Weight": 99.5}, {"Weight": 0.5, "Service": other}]}),
+    if once_in(random, 2) {
+        json!({"Splits": [{"Weight": 100, "Service": other}]})
+    } else {
+        json!({"Splits": [{"Weight": 99.5}, {"Weight": 0.5, "Service": other}]})
     }
 }
 

@@ -310,9 +310,10 @@ fn names_are_resolved(here: &Agent, there: &Agent) {
             let message = lookup(here, name);
             let found = message.answers.iter().map(|record| record.data.to_string());
             let found: Vec<_> = found.collect();
-            match found == ["10.2.0.1"] {
-                true => Ok(()),
-                false => Err(format!("{found:?}")),
+            if found == ["10.2.0.1"] {
+                Ok(())
+            } else {
+                Err(format!("{found:?}"))
             }
         });
     };

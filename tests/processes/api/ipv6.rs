@@ -170,9 +170,10 @@ fn servers_with_ipv6_alone_form_a_cluster() {
             let peers = serde_json::from_slice::<Vec<String>>(&reply.body);
             let mut peers = peers.map_err(|_| reply.text())?;
             peers.sort();
-            match peers == voters {
-                true => Ok(()),
-                false => Err(format!("{peers:?}")),
+            if peers == voters {
+                Ok(())
+            } else {
+                Err(format!("{peers:?}"))
             }
         });
     }
@@ -185,9 +186,10 @@ fn servers_with_ipv6_alone_form_a_cluster() {
         eventually(&format!("{ip} finds a server by its name"), || {
             let found = resolve_at(server, "demo-server-1.node.consul.", RecordType::AAAA);
             let found = found.answers.first().map(|record| record.data.to_string());
-            match found == Some(ips[1].to_string()) {
-                true => Ok(()),
-                false => Err(format!("{found:?}")),
+            if found == Some(ips[1].to_string()) {
+                Ok(())
+            } else {
+                Err(format!("{found:?}"))
             }
         });
     }

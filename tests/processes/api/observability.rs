@@ -249,9 +249,10 @@ fn only_the_leader_exports_metrics_of_the_leaders_tasks() {
         ["reconcile", "reconcileMember", "barrier"].map(|name| format!("consul.leader.{name}"));
     eventually("the leader's work is measured", || {
         seen.extend(samples(&cluster["A"]));
-        match wanted.iter().all(|name| seen.contains(name)) {
-            true => Ok(()),
-            false => Err(format!("{seen:?}")),
+        if wanted.iter().all(|name| seen.contains(name)) {
+            Ok(())
+        } else {
+            Err(format!("{seen:?}"))
         }
     });
     cluster.wait_for_voters(&SERVERS[..2]);

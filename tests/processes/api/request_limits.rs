@@ -174,9 +174,10 @@ fn servers_over_their_limit_refuse_requests_and_stay_a_cluster() {
 fn wait_for_status(cluster: &Cluster, name: &str, status: u16) {
     eventually(&format!("{name} answers with {status}"), || {
         let reply = get(&cluster[name], "/v1/kv/before?stale");
-        match reply.status == status {
-            true => Ok(()),
-            false => Err(reply.text()),
+        if reply.status == status {
+            Ok(())
+        } else {
+            Err(reply.text())
         }
     });
 }

@@ -307,9 +307,10 @@ fn a_sidecar_is_in_the_catalog_as_long_as_its_service() {
     wait_for_health(&cluster["A"], "web", None);
     eventually("the sidecar is gone, too", || {
         let found = cluster["A"].json("/v1/catalog/service/web-sidecar-proxy");
-        match found.as_array().is_some_and(Vec::is_empty) {
-            true => Ok(()),
-            false => Err(found.to_string()),
+        if found.as_array().is_some_and(Vec::is_empty) {
+            Ok(())
+        } else {
+            Err(found.to_string())
         }
     });
 }
@@ -330,9 +331,10 @@ fn a_check_follows_the_session_of_a_monitor_without_an_agent() {
     let status = || a.json("/v1/health/node/monitor")[0]["Status"].clone();
     eventually("the leader lets the check follow the session", || {
         let status = status();
-        match status == "passing" {
-            true => Ok(()),
-            false => Err(status.to_string()),
+        if status == "passing" {
+            Ok(())
+        } else {
+            Err(status.to_string())
         }
     });
     let id = created.json()["ID"].as_str().unwrap_or_default().to_owned();

@@ -36,9 +36,10 @@ fn wait_for_node(observer: &Agent, name: &str, id: &str) {
         let mut checks = health.as_array().into_iter().flatten();
         let is_passing =
             checks.any(|check| check["CheckID"] == "serfHealth" && check["Status"] == "passing");
-        match is_passing && node["Node"]["ID"] == id {
-            true => Ok(()),
-            false => Err(format!("{node} {health}")),
+        if is_passing && node["Node"]["ID"] == id {
+            Ok(())
+        } else {
+            Err(format!("{node} {health}"))
         }
     });
 }

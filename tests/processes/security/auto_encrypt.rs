@@ -95,9 +95,10 @@ fn wait_for_reason(agent: &Agent, part: &str) {
             .http()
             .get("/v1/agent/ready")
             .map_err(|e| e.to_string())?;
-        match reply.status == 503 && reply.text().contains(part) {
-            true => Ok(()),
-            false => Err(format!("{} {}", reply.status, reply.text())),
+        if reply.status == 503 && reply.text().contains(part) {
+            Ok(())
+        } else {
+            Err(format!("{} {}", reply.status, reply.text()))
         }
     });
 }
@@ -146,9 +147,10 @@ fn register_web(cluster: &Cluster) {
     assert_eq!(reply.status, 200, "{}", reply.text());
     eventually("the catalog has D's service", || {
         let found = cluster["A"].json("/v1/catalog/service/web");
-        match found[0]["Node"] == "D" {
-            true => Ok(()),
-            false => Err(found.to_string()),
+        if found[0]["Node"] == "D" {
+            Ok(())
+        } else {
+            Err(found.to_string())
         }
     });
 }

@@ -390,9 +390,10 @@ fn wait_until_set_up(agent: &Agent) {
     agent.wait_for_line("consul: cluster leadership acquired");
     eventually("the leader has a CA", || {
         let reply = agent.get("/v1/connect/ca/roots");
-        match reply.text().contains("RootCert") {
-            true => Ok(()),
-            false => Err(reply.text()),
+        if reply.text().contains("RootCert") {
+            Ok(())
+        } else {
+            Err(reply.text())
         }
     });
 }

@@ -182,9 +182,10 @@ fn queries_and_intentions_keep_their_ids_or_the_migration_fails() {
 fn wait_for_value(agent: &Agent, key: &str, wanted: Option<&str>) {
     eventually(&format!("{key} is {wanted:?}"), || {
         let found = agent.value(key, "");
-        match found.as_deref() == wanted {
-            true => Ok(()),
-            false => Err(format!("{found:?}")),
+        if found.as_deref() == wanted {
+            Ok(())
+        } else {
+            Err(format!("{found:?}"))
         }
     });
 }
@@ -224,9 +225,10 @@ fn changes_are_followed_until_the_cut_over() {
     send(old.http(), "PUT", "/v1/config", &entry);
     eventually("the entry is copied", || {
         let entries = new.json("/v1/config/service-defaults");
-        match entries[0]["Name"] == "web" {
-            true => Ok(()),
-            false => Err(entries.to_string()),
+        if entries[0]["Name"] == "web" {
+            Ok(())
+        } else {
+            Err(entries.to_string())
         }
     });
     process.signal(Signal::TERM);
@@ -257,9 +259,10 @@ fn services_of_old_agents_are_found_until_they_have_moved() {
     };
     let wait_for_nodes = |wanted: &[&str]| {
         eventually(&format!("web runs on {wanted:?}"), || {
-            match nodes() == wanted {
-                true => Ok(()),
-                false => Err(format!("{:?}", nodes())),
+            if nodes() == wanted {
+                Ok(())
+            } else {
+                Err(format!("{:?}", nodes()))
             }
         });
     };
@@ -381,9 +384,10 @@ fn tokens_keep_working() {
         cluster[name].wait_for_token(MANAGEMENT_TOKEN);
         eventually(&format!("{name} is in its catalog"), || {
             let servers = cluster[name].json(&path("/v1/catalog/service/consul"));
-            match servers[0].is_object() {
-                true => Ok(()),
-                false => Err(servers.to_string()),
+            if servers[0].is_object() {
+                Ok(())
+            } else {
+                Err(servers.to_string())
             }
         });
     }
@@ -505,9 +509,10 @@ fn cluster_is_not_copied_to_itself() {
     let arguments = ["migrate", "-from", &address, "-to", &address];
     eventually("the server is in the catalog", || {
         let servers = cluster["D"].json("/v1/catalog/service/consul");
-        match servers[0].is_object() {
-            true => Ok(()),
-            false => Err("not yet"),
+        if servers[0].is_object() {
+            Ok(())
+        } else {
+            Err("not yet")
         }
     });
     let refused = run("agent", &arguments).failure();

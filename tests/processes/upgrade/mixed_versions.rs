@@ -137,9 +137,10 @@ fn replace_servers(cluster: &mut Cluster, program: &Path) {
         eventually("all servers are healthy", || {
             let reply = cluster[name].http().get("/v1/operator/autopilot/health");
             let reply = reply.map_err(|error| error.to_string())?;
-            match reply.status == 200 && reply.json()["FailureTolerance"] == 1 {
-                true => Ok(()),
-                false => Err(reply.text()),
+            if reply.status == 200 && reply.json()["FailureTolerance"] == 1 {
+                Ok(())
+            } else {
+                Err(reply.text())
             }
         });
         assert_no_alarms(cluster);

@@ -152,9 +152,10 @@ impl Cluster {
                 .iter()
                 .flat_map(|host| cluster.alarms(*host).into_keys());
             let alarms: Vec<String> = alarms.collect();
-            match alarms.iter().any(|key| is_of_kind(key, kinds)) {
-                true => Ok(()),
-                false => Err(format!("they have {alarms:?}")),
+            if alarms.iter().any(|key| is_of_kind(key, kinds)) {
+                Ok(())
+            } else {
+                Err(format!("they have {alarms:?}"))
             }
         });
     }
@@ -182,12 +183,13 @@ impl Cluster {
         let what = "no blocking query sleeps through a change";
         self.wait_until_within(NOTICE_TIMEOUT, what, |_| {
             let (latest, counter) = (shared.counter.value(), &shared.counter);
-            match counter.behind(next).is_empty() {
-                true => Ok(()),
-                false => Err(format!(
+            if counter.behind(next).is_empty() {
+                Ok(())
+            } else {
+                Err(format!(
                     "hosts {:?} have not seen {latest}",
                     counter.behind(latest)
-                )),
+                ))
             }
         });
         shared.counter.stopped.set(true);
@@ -229,9 +231,10 @@ impl Cluster {
         let answer: Rc<RefCell<Vec<KvEntry>>> = Rc::default();
         self.wait_until("it answers a stale read", |cluster| {
             cluster.send_request(server, Request::Everything(Rc::clone(&answer)));
-            match answer.borrow().is_empty() {
-                true => Err(format!("n{server} shows no key")),
-                false => Ok(()),
+            if answer.borrow().is_empty() {
+                Err(format!("n{server} shows no key"))
+            } else {
+                Ok(())
             }
         });
         self.assert_no_foreign_entry(server, &answer.borrow());

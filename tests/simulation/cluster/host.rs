@@ -153,9 +153,10 @@ impl Host {
 
     pub(super) fn config(&self) -> Config {
         let settings = format!("{{{}}}", self.settings.borrow());
-        let ca = match settings.contains("\"connect\"") {
-            true => serde_json::json!({}),
-            false => serde_json::json!({"PrivateKey": CA_KEY, "RootCert": CA_ROOT}),
+        let ca = if settings.contains("\"connect\"") {
+            serde_json::json!({})
+        } else {
+            serde_json::json!({"PrivateKey": CA_KEY, "RootCert": CA_ROOT})
         };
         // With one datacenter the WAN pool would only duplicate the LAN pool.
         let defaults = format!(

@@ -42,9 +42,10 @@ impl SimNet {
     fn check_descriptors(&self) -> io::Result<()> {
         let mut state = self.network.state();
         let exhausted = state.hosts.entry(self.host).or_default().out_of_descriptors;
-        match exhausted && self.process == Process::Agent {
-            true => Err(Errno::MFILE.into()),
-            false => Ok(()),
+        if exhausted && self.process == Process::Agent {
+            Err(Errno::MFILE.into())
+        } else {
+            Ok(())
         }
     }
 

@@ -148,9 +148,10 @@ impl Swarm {
 
     /// The servers of the datacenter of a host.
     fn servers_beside(&self, host: u8) -> Vec<u8> {
-        match is_remote(host) {
-            true => self.topology.remote(),
-            false => self.topology.servers(),
+        if is_remote(host) {
+            self.topology.remote()
+        } else {
+            self.topology.servers()
         }
     }
 
@@ -214,9 +215,12 @@ impl Swarm {
         }
         self.rebuild();
         self.restore();
-        let _ = self.wait(STOP_TIME_MAX, |swarm| match swarm.is_ready(1) {
-            true => Ok(()),
-            false => Err("no leader".to_owned()),
+        let _ = self.wait(STOP_TIME_MAX, |swarm| {
+            if swarm.is_ready(1) {
+                Ok(())
+            } else {
+                Err("no leader".to_owned())
+            }
         });
         Ok(true)
     }
@@ -252,9 +256,10 @@ impl Swarm {
         left.map_err(|error| error.to_string())?;
         self.expect_exit(host);
         self.wait(STOP_TIME_MAX * 2, |swarm| {
-            match swarm.cluster.has_process(host) {
-                true => Err("it does not exit".to_owned()),
-                false => Ok(()),
+            if swarm.cluster.has_process(host) {
+                Err("it does not exit".to_owned())
+            } else {
+                Ok(())
             }
         })?;
         Ok(true)

@@ -133,12 +133,13 @@ impl HttpsEndpoint {
     pub fn check_secure(&self, allows_insecure: bool) -> Result<(), Error> {
         let ip = self.host.parse::<std::net::IpAddr>();
         let is_loopback = self.host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback());
-        match !self.is_plain() || is_loopback || allows_insecure {
-            true => Ok(()),
-            false => Err(Error::Config(format!(
+        if !self.is_plain() || is_loopback || allows_insecure {
+            Ok(())
+        } else {
+            Err(Error::Config(format!(
                 "{:?} must be an https URL, because an attacker who spoofs it could log in; to allow http, set acl.enable_insecure_jwks = true on the servers",
                 self.url
-            ))),
+            )))
         }
     }
 
@@ -378,9 +379,10 @@ fn kubernetes(given: &mut ConfigReader) -> Result<Kubernetes, String> {
                 .to_owned(),
         );
     }
-    let url = match host.contains("://") {
-        true => host,
-        false => format!("https://{host}"),
+    let url = if host.contains("://") {
+        host
+    } else {
+        format!("https://{host}")
     };
     let api =
         HttpsEndpoint::read(&url, &authorities).map_err(|why| format!("Config.Host: {why}"))?;
@@ -415,9 +417,10 @@ impl ConfigReader {
 
     pub(super) fn needed(&mut self, name: &str) -> Result<String, String> {
         let text = self.text(name)?;
-        match text.is_empty() {
-            true => Err(format!("Config.{name} is required")),
-            false => Ok(text),
+        if text.is_empty() {
+            Err(format!("Config.{name} is required"))
+        } else {
+            Ok(text)
         }
     }
 

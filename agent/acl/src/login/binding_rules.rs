@@ -69,9 +69,12 @@ fn add(
     if name.is_empty() {
         return Ok(());
     }
-    let named = |name: String| match is_name(&name) {
-        true => Ok(name),
-        false => Err(format!("{name:?} is not a valid {} name", rule.bind_type)),
+    let named = |name: String| {
+        if is_name(&name) {
+            Ok(name)
+        } else {
+            Err(format!("{name:?} is not a valid {} name", rule.bind_type))
+        }
     };
     let grants = &mut bound.grants;
     match rule.bind_type.as_str() {

@@ -113,11 +113,12 @@ pub fn parse_jwks(bytes: &[u8]) -> Result<Vec<Key>, Error> {
     };
     let found = list.iter().filter_map(of_jwk).take(KEYS_MAX);
     let found: Vec<_> = found.collect();
-    match found.is_empty() {
-        true => Err(Error::Provider(
+    if found.is_empty() {
+        Err(Error::Provider(
             "the key set contains no RSA, P-256, P-384, P-521 or Ed25519 public key".to_owned(),
-        )),
-        false => Ok(found),
+        ))
+    } else {
+        Ok(found)
     }
 }
 

@@ -178,23 +178,25 @@ fn check_audience(claims: &Claims, settings: &Jwt) -> Result<(), String> {
     let said = audiences(claims);
     if settings.audiences.is_empty() {
         // As in Consul, but for keys from discovery. The issuer may sign the tokens of other applications, too.
-        return match said.is_empty() || settings.uses_discovery() {
-            true => Ok(()),
-            false => Err(format!(
+        return if said.is_empty() || settings.uses_discovery() {
+            Ok(())
+        } else {
+            Err(format!(
                 "it has the audience {said:?}, but the auth method has no BoundAudiences: add the audience there if it is meant for this cluster"
-            )),
+            ))
         };
     }
-    match settings
+    if settings
         .audiences
         .iter()
         .any(|one| said.contains(&one.as_str()))
     {
-        true => Ok(()),
-        false => Err(format!(
+        Ok(())
+    } else {
+        Err(format!(
             "its audience is {said:?}, but the auth method only accepts {:?}",
             settings.audiences
-        )),
+        ))
     }
 }
 

@@ -101,10 +101,7 @@ fn signatures_verify_only_with_their_own_key() {
         };
         assert!(read(token, keys, &jwt).is_ok(), "{alg}");
         let (message, signature) = token.rsplit_once('.').unwrap();
-        let other = match signature.starts_with('A') {
-            true => "B",
-            false => "A",
-        };
+        let other = if signature.starts_with('A') { "B" } else { "A" };
         let changed = format!("{message}.{other}{}", &signature[1..]);
         assert!(matches!(
             read(&changed, keys, &jwt),

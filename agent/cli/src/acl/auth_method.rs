@@ -172,9 +172,10 @@ pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> C
         }
         Command::Read(_) => METHOD.read(name, &call, format, io).await,
         Command::Update(_) => {
-            let mut row = match flags::on(flags.no_merge) {
-                true => Map::new(),
-                false => METHOD.current(name, &call).await?,
+            let mut row = if flags::on(flags.no_merge) {
+                Map::new()
+            } else {
+                METHOD.current(name, &call).await?
             };
             flags.add_to(&mut row, io)?;
             METHOD.update(name, row, &call, format, io).await

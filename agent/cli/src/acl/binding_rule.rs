@@ -141,9 +141,10 @@ pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> C
         }
         Command::Read(_) => RULE.read(&id, &call, format, io).await,
         Command::Update(_) => {
-            let mut row = match flags::on(flags.no_merge) {
-                true => Map::new(),
-                false => RULE.current(&id, &call).await?,
+            let mut row = if flags::on(flags.no_merge) {
+                Map::new()
+            } else {
+                RULE.current(&id, &call).await?
             };
             flags.add_to(&mut row)?;
             RULE.update(&id, row, &call, format, io).await

@@ -126,9 +126,10 @@ pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> C
         }
         Command::Update(_) => {
             let id = flags.id(&call).await?;
-            let mut row = match flags::on(flags.no_merge) {
-                true => Map::new(),
-                false => POLICY.current(&id, &call).await?,
+            let mut row = if flags::on(flags.no_merge) {
+                Map::new()
+            } else {
+                POLICY.current(&id, &call).await?
             };
             flags.add_to(&mut row, io)?;
             POLICY.update(&id, row, &call, format, io).await

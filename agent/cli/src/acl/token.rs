@@ -283,9 +283,10 @@ async fn create(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResul
 }
 
 async fn read(flags: &Flags, call: &Call<'_>, io: &mut Io<'_>) -> CommandResult {
-    let path = match flags::on(flags.own) {
-        true => "/v1/acl/token/self".to_owned(),
-        false => path(&flags.accessor(call).await?),
+    let path = if flags::on(flags.own) {
+        "/v1/acl/token/self".to_owned()
+    } else {
+        path(&flags.accessor(call).await?)
     };
     let mut params = call.params.clone();
     if flags::on(flags.expanded) {

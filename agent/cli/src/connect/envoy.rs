@@ -88,9 +88,10 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         prometheus,
         has_deprecated_tags: !on(flags.omit_deprecated_tags),
     };
-    let config = ProxyConfig(match on(flags.no_central_config) {
-        true => &Value::Null,
-        false => &proxy.proxy["Config"],
+    let config = ProxyConfig(if on(flags.no_central_config) {
+        &Value::Null
+    } else {
+        &proxy.proxy["Config"]
     });
     let bootstrap = bootstrap::generate(&settings, config, io.env).map_err(Failure::Message)?;
     for warning in bootstrap::warnings(&settings, config) {

@@ -63,12 +63,13 @@ impl<'a> ProxyConfig<'a> {
         let text = self.text(key)?.unwrap_or_default();
         let objects: Vec<Value> = serde_json::from_str(&format!("[{text}]"))
             .map_err(|error| invalid(key, &format!("invalid JSON: {error}")))?;
-        match objects.iter().all(Value::is_object) {
-            true => Ok(objects),
-            false => Err(invalid(
+        if objects.iter().all(Value::is_object) {
+            Ok(objects)
+        } else {
+            Err(invalid(
                 key,
                 "expected JSON objects, without brackets around them",
-            )),
+            ))
         }
     }
 

@@ -80,9 +80,10 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
             redirection.excluded_inbound_ports.extend(ports);
         }
     }
-    let families = match flags::on(flags.ipv6) {
-        true => &[Family::V4, Family::V6][..],
-        false => &[Family::V4],
+    let families = if flags::on(flags.ipv6) {
+        &[Family::V4, Family::V6][..]
+    } else {
+        &[Family::V4]
     };
     let namespace = Some(Path::new(&flags.netns)).filter(|_| !flags.netns.is_empty());
     iptables::apply(&redirection, families, namespace).map_err(Failure::because(

@@ -37,11 +37,12 @@ impl Registration {
                 client.get_json(&path).await.map_err(failed)?
             }
         };
-        match found.kind.is_empty() {
-            false => Ok(found),
-            true => Err(Failure::Message(format!(
+        if found.kind.is_empty() {
+            Err(Failure::Message(format!(
                 "Service {id:?} is not a Connect proxy or gateway: pass the ID of its sidecar as -proxy-id"
-            ))),
+            )))
+        } else {
+            Ok(found)
         }
     }
 

@@ -61,16 +61,18 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     }
     let path = format!("/v1/kv/{}{}", escape_path(key), query(params));
     let deleted = client.delete_json(&path).await;
-    let prefix = match recurse {
-        true => format!("Error! Did not delete prefix {key}"),
-        false => format!("Error! Did not delete key {key}"),
+    let prefix = if recurse {
+        format!("Error! Did not delete prefix {key}")
+    } else {
+        format!("Error! Did not delete key {key}")
     };
     if !deleted.map_err(Failure::because(&prefix))? {
         return Err(Failure::Message(format!("{prefix}: CAS failed")));
     }
-    match recurse {
-        true => writeln!(io.out, "Success! Deleted keys with prefix: {key}")?,
-        false => writeln!(io.out, "Success! Deleted key: {key}")?,
+    if recurse {
+        writeln!(io.out, "Success! Deleted keys with prefix: {key}")?
+    } else {
+        writeln!(io.out, "Success! Deleted key: {key}")?
     }
     Ok(0)
 }

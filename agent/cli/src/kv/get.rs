@@ -83,17 +83,14 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         let pairs = pairs.map_err(Failure::because(failed))?;
         omissions.warn(io);
         for (i, pair) in pairs.iter().enumerate() {
-            match on(flags.detailed) {
-                true => {
-                    if i > 0 {
-                        writeln!(io.out)?;
-                    }
-                    print_detailed(pair, &flags, io)?;
+            if on(flags.detailed) {
+                if i > 0 {
+                    writeln!(io.out)?;
                 }
-                false => {
-                    write!(io.out, "{}:", escape::line(&pair.key))?;
-                    print_value(pair, on(flags.base64), io)?;
-                }
+                print_detailed(pair, &flags, io)?;
+            } else {
+                write!(io.out, "{}:", escape::line(&pair.key))?;
+                print_value(pair, on(flags.base64), io)?;
             }
         }
         return Ok(0);
@@ -105,18 +102,20 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     else {
         return Err(Failure::Message(format!("Error! No key exists at: {key}")));
     };
-    match on(flags.detailed) {
-        true => print_detailed(&pair, &flags, io)?,
-        false => print_value(&pair, on(flags.base64), io)?,
+    if on(flags.detailed) {
+        print_detailed(&pair, &flags, io)?
+    } else {
+        print_value(&pair, on(flags.base64), io)?
     }
     Ok(0)
 }
 
 /// Prints the value and a newline.
 fn print_value(pair: &KvPair, base64: bool, io: &mut Io<'_>) -> std::io::Result<()> {
-    match base64 {
-        true => io.out.write_all(STANDARD.encode(&pair.value).as_bytes())?,
-        false => io.out.write_all(&pair.value)?,
+    if base64 {
+        io.out.write_all(STANDARD.encode(&pair.value).as_bytes())?
+    } else {
+        io.out.write_all(&pair.value)?
     }
     io.out.write_all(b"\n")
 }

@@ -57,9 +57,10 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     // An export is no larger than a snapshot, which has all keys.
     let max_bytes = agent_client::archive::ARCHIVE_BYTES_MAX as u64;
     let entries = parse(io.read_data(data, max_bytes)?).map_err(|error| {
-        let hint = match std::path::Path::new(data).is_file() {
-            true => format!("; to read the file, write @{data}"),
-            false => String::new(),
+        let hint = if std::path::Path::new(data).is_file() {
+            format!("; to read the file, write @{data}")
+        } else {
+            String::new()
         };
         Failure::Message(format!("Cannot unmarshal data: {error}{hint}"))
     })?;

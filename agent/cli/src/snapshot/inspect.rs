@@ -89,9 +89,10 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         .map_err(Failure::because(opening))?;
     let bytes = unwrap_own(&bytes, agent_env::bounded_file::snapshot_bytes_max())
         .map_err(Failure::because("Error reading snapshot"))?;
-    let contents = match consul_snapshot::is_archive(&bytes) {
-        true => of_consul(&bytes, &flags),
-        false => own(&bytes, &flags),
+    let contents = if consul_snapshot::is_archive(&bytes) {
+        of_consul(&bytes, &flags)
+    } else {
+        own(&bytes, &flags)
     };
     let contents = contents.map_err(Failure::because("Error reading snapshot"))?;
     let text = match flags.format.as_str() {

@@ -89,9 +89,10 @@ impl Location {
         match parse(text)? {
             Address::File(path) => Ok(Location::File(path)),
             Address::Object { bucket, key } => {
-                let retries = match is_job {
-                    true => Retries::JOB,
-                    false => Retries::COMMAND,
+                let retries = if is_job {
+                    Retries::JOB
+                } else {
+                    Retries::COMMAND
                 };
                 let s3 = Box::new(S3::new(&bucket, flags, io.env, retries)?);
                 s3.check_key(&key)?;
@@ -202,9 +203,10 @@ fn verify(found: &Bytes, wanted: &str) -> Result<About, String> {
 }
 
 fn check_sum(found: &Bytes, wanted: &str) -> Result<(), String> {
-    match sha256(found) == wanted {
-        true => Ok(()),
-        false => Err("the checksum after reading it back differs from what was written".into()),
+    if sha256(found) == wanted {
+        Ok(())
+    } else {
+        Err("the checksum after reading it back differs from what was written".into())
     }
 }
 

@@ -50,9 +50,10 @@ impl Report {
 
     /// Adds something that could not be deleted.
     pub(super) fn add_not_deleted(&mut self, location: &str, error: &str) {
-        let location = match self.has_room_for(location) {
-            true => location.to_owned(),
-            false => shorten(location, TEXT_BYTES_MIN),
+        let location = if self.has_room_for(location) {
+            location.to_owned()
+        } else {
+            shorten(location, TEXT_BYTES_MIN)
         };
         self.not_deleted.push((location, error.to_owned()));
     }
@@ -204,20 +205,20 @@ mod tests {
                         if !report.has_room_for(&name) {
                             break;
                         }
-                        match is_deleted {
-                            true => report.deleted.push(name.clone()),
-                            false => report.add_not_deleted(&name, &"error ".repeat(500)),
+                        if is_deleted {
+                            report.deleted.push(name.clone())
+                        } else {
+                            report.add_not_deleted(&name, &"error ".repeat(500))
                         }
                         names.push(name);
                     }
                     assert!(!names.is_empty(), "no room for {length} {character:?}");
                     let value = read(&report);
-                    let named: Vec<_> = match is_deleted {
-                        true => value["Deleted"].as_array().expect("a list").clone(),
-                        false => {
-                            let entries = value["NotDeleted"].as_array().expect("a list");
-                            entries.iter().map(|e| e["Location"].clone()).collect()
-                        }
+                    let named: Vec<_> = if is_deleted {
+                        value["Deleted"].as_array().expect("a list").clone()
+                    } else {
+                        let entries = value["NotDeleted"].as_array().expect("a list");
+                        entries.iter().map(|e| e["Location"].clone()).collect()
                     };
                     assert_eq!(named, names);
                 }

@@ -79,9 +79,10 @@ impl S3 {
             .or_else(|| env("AWS_ENDPOINT_URL"));
         // Amazon's certificates do not cover host names with a dot in the bucket's part.
         let in_path = given.is_some() || bucket.contains('.');
-        let style = match flags.aws_s3_path_style.unwrap_or(in_path) {
-            true => UrlStyle::Path,
-            false => UrlStyle::VirtualHost,
+        let style = if flags.aws_s3_path_style.unwrap_or(in_path) {
+            UrlStyle::Path
+        } else {
+            UrlStyle::VirtualHost
         };
         let endpoint = given.unwrap_or_else(|| amazon("s3", &region));
         let wrong = |why: String| format!("the S3 endpoint {endpoint:?} cannot be used: {why}");
@@ -177,9 +178,10 @@ impl S3 {
     pub(super) async fn exists(&self, key: &str) -> Result<bool, String> {
         let sign = |keys: &Credentials| signed(self.bucket.head_object(Some(keys), key), &[]);
         let answer = self.send(Method::HEAD, sign, &[], Bytes::new()).await?;
-        match answer.status.is_server_error() {
-            true => Err(self.refused("read", key, &answer)),
-            false => Ok(answer.status.is_success()),
+        if answer.status.is_server_error() {
+            Err(self.refused("read", key, &answer))
+        } else {
+            Ok(answer.status.is_success())
         }
     }
 
@@ -237,9 +239,10 @@ impl S3 {
         let answer = self.send(Method::DELETE, sign, &[], Bytes::new()).await?;
         let gone =
             answer.status == StatusCode::NOT_FOUND && answer.code().as_deref() == Some("NoSuchKey");
-        match answer.status.is_success() || gone {
-            true => Ok(()),
-            false => Err(self.refused("delete", key, &answer)),
+        if answer.status.is_success() || gone {
+            Ok(())
+        } else {
+            Err(self.refused("delete", key, &answer))
         }
     }
 

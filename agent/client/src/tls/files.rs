@@ -142,11 +142,12 @@ pub fn files_of(folder: &Path) -> Result<Vec<PathBuf>, Error> {
         }
     }
     files.sort();
-    match files.is_empty() {
-        true => Err(failed(io::Error::other(
+    if files.is_empty() {
+        Err(failed(io::Error::other(
             "there is no .pem, .crt or .cer file in it",
-        ))),
-        false => Ok(files),
+        )))
+    } else {
+        Ok(files)
     }
 }
 

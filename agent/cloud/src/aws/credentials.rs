@@ -170,9 +170,10 @@ impl Source {
             Some(disabled) => disabled.eq_ignore_ascii_case("false"),
             None => purpose == Purpose::Discovery,
         };
-        match is_allowed {
-            true => Ok(Self::Instance(InstanceMetadata::new(env, transport)?)),
-            false => Err(Error::NoSource(purpose)),
+        if is_allowed {
+            Ok(Self::Instance(InstanceMetadata::new(env, transport)?))
+        } else {
+            Err(Error::NoSource(purpose))
         }
     }
 }

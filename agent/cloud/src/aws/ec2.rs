@@ -95,9 +95,10 @@ fn parse(xml: &str, address_type: AddressType) -> Option<Page> {
                 }
                 let raw = reader.read_text(start.name()).ok()?.decode().ok()?;
                 let text = unescape(raw.trim()).ok()?;
-                match is_address {
-                    true => page.addresses.extend(text.parse::<IpAddr>()),
-                    false => page.next = (!text.is_empty()).then(|| text.into_owned()),
+                if is_address {
+                    page.addresses.extend(text.parse::<IpAddr>())
+                } else {
+                    page.next = (!text.is_empty()).then(|| text.into_owned());
                 }
             }
             Event::End(_) if path == "/DescribeInstancesResponse" => return Some(page),

@@ -42,9 +42,10 @@ impl InstanceMetadata {
             return Err(Error::Disabled);
         }
         let mode = env("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE");
-        let default = match mode.is_some_and(|mode| mode.eq_ignore_ascii_case("ipv6")) {
-            true => "http://[fd00:ec2::254]",
-            false => "http://169.254.169.254",
+        let default = if mode.is_some_and(|mode| mode.eq_ignore_ascii_case("ipv6")) {
+            "http://[fd00:ec2::254]"
+        } else {
+            "http://169.254.169.254"
         };
         Ok(Self {
             transport: api::for_metadata(transport),

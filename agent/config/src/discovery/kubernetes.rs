@@ -54,9 +54,10 @@ impl ApiServer {
         };
         let host = variable("KUBERNETES_SERVICE_HOST")?;
         let port = variable("KUBERNETES_SERVICE_PORT")?;
-        let shown = match host.contains(':') {
-            true => format!("[{host}]"),
-            false => host.clone(),
+        let shown = if host.contains(':') {
+            format!("[{host}]")
+        } else {
+            host.clone()
         };
         Ok(Self {
             url: format!("https://{shown}:{port}"),
@@ -185,10 +186,7 @@ impl Pod {
             pod_ip,
             host_ip,
         } = &self.status;
-        let ip = match host_network {
-            true => host_ip,
-            false => pod_ip,
-        };
+        let ip = if host_network { host_ip } else { pod_ip };
         let ip: IpAddr = ip.parse().ok()?;
         if phase != "Running" {
             return None;

@@ -185,9 +185,12 @@ impl CheckDefinition {
 
     /// The check as it is written to the catalog, without a result.
     pub fn row(&self, node: &str) -> Check {
-        let print = |time: Duration| match time.is_zero() {
-            true => String::new(),
-            false => duration::print(time),
+        let print = |time: Duration| {
+            if time.is_zero() {
+                String::new()
+            } else {
+                duration::print(time)
+            }
         };
         Check {
             node: node.to_owned(),
@@ -317,9 +320,10 @@ pub(super) fn read(value: &Value) -> Result<CheckDefinition, Error> {
         return Err(Error::Check("MaxOutputMaxSize must be positive".to_owned()));
     }
     Ok(CheckDefinition {
-        id: match fields.checkid.is_empty() {
-            true => fields.id,
-            false => fields.checkid,
+        id: if fields.checkid.is_empty() {
+            fields.id
+        } else {
+            fields.checkid
         },
         name: fields.name,
         notes: fields.notes,
@@ -343,9 +347,10 @@ pub(super) fn read(value: &Value) -> Result<CheckDefinition, Error> {
 }
 
 fn kind(fields: &Fields) -> Result<Kind, Error> {
-    let args = match fields.args.is_empty() {
-        true => &fields.scriptargs,
-        false => &fields.args,
+    let args = if fields.args.is_empty() {
+        &fields.scriptargs
+    } else {
+        &fields.args
     };
     let alias = !fields.aliasnode.is_empty() || !fields.aliasservice.is_empty();
     let probes = [

@@ -100,9 +100,10 @@ pub(super) fn read(value: &Value) -> Result<ServiceDefinition, Error> {
     });
     let service = Service {
         kind: fields.kind,
-        id: match fields.id.is_empty() {
-            true => fields.name.clone(),
-            false => fields.id,
+        id: if fields.id.is_empty() {
+            fields.name.clone()
+        } else {
+            fields.id
         },
         service: fields.name,
         tags: fields.tags.into(),

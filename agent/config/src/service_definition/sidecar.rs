@@ -174,9 +174,10 @@ impl Sidecar {
     /// Checks that the proxy listens, and that its service is healthy.
     fn default_checks(&self) -> Value {
         let address = text(self.fields.get("address"));
-        let host = match address.is_empty() {
-            false => address,
-            true => text(self.fields["proxy"].get("LocalServiceAddress")),
+        let host = if address.is_empty() {
+            text(self.fields["proxy"].get("LocalServiceAddress"))
+        } else {
+            address
         };
         let host = match host.contains(':') {
             true => format!("[{host}]"),

@@ -225,12 +225,11 @@ fn usable(network: &Network, private: bool) -> Result<Addresses, String> {
 /// The addresses of an interface. If none has exactly this name, it is a regular expression.
 fn on_interface(network: &Network, name: &str) -> Result<Addresses, String> {
     let mut found = all(network)?;
-    match found.iter().any(|of| of.interface == name) {
-        true => found.retain(|of| of.interface == name),
-        false => {
-            let pattern = regex(name)?;
-            found.retain(|of| pattern.is_match(&of.interface));
-        }
+    if found.iter().any(|of| of.interface == name) {
+        found.retain(|of| of.interface == name)
+    } else {
+        let pattern = regex(name)?;
+        found.retain(|of| pattern.is_match(&of.interface));
     }
     Ok(found)
 }

@@ -83,18 +83,20 @@ impl FromStr for Prefix {
             Some(length) => length.parse().map_err(|_| ())?,
             None => host,
         };
-        match length <= host {
-            true => Ok(Self { ip, length }),
-            false => Err(()),
+        if length <= host {
+            Ok(Self { ip, length })
+        } else {
+            Err(())
         }
     }
 }
 
 impl fmt::Display for Prefix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.length == self.width() {
-            true => self.ip.fmt(f),
-            false => write!(f, "{}/{}", self.ip, self.length),
+        if self.length == self.width() {
+            self.ip.fmt(f)
+        } else {
+            write!(f, "{}/{}", self.ip, self.length)
         }
     }
 }

@@ -202,9 +202,10 @@ impl<'a> Lexer<'a> {
                 self.at += 1;
                 Operand::Reference {
                     variable: Some(self.word().to_owned()),
-                    fields: match self.rest().starts_with('.') {
-                        true => self.fields()?,
-                        false => Vec::new(),
+                    fields: if self.rest().starts_with('.') {
+                        self.fields()?
+                    } else {
+                        Vec::new()
                     },
                 }
             }

@@ -85,9 +85,12 @@ fn service(mut fields: Json) -> Result<Service, serde_json::Error> {
 
 /// The settings for the service mesh, as if the service had been registered here.
 fn mesh(proxy: &Json, connect: &Json) -> Option<Box<Mesh>> {
-    let stored = |value: &Json| match is_unset(value) {
-        true => String::new(),
-        false => value.to_string(),
+    let stored = |value: &Json| {
+        if is_unset(value) {
+            String::new()
+        } else {
+            value.to_string()
+        }
     };
     let mesh = Mesh {
         destination: text(proxy, "DestinationServiceName").to_owned(),
@@ -112,9 +115,10 @@ fn check(mut fields: Json) -> Result<Check, serde_json::Error> {
         }
     }
     Ok(Check {
-        definition: match is_unset(&definition) {
-            true => String::new(),
-            false => definition.to_string(),
+        definition: if is_unset(&definition) {
+            String::new()
+        } else {
+            definition.to_string()
         },
         ..row(&Check::default(), fields)?
     })

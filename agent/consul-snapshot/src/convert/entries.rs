@@ -103,12 +103,13 @@ impl Intentions {
             let is_same = |entry: &ConfigEntry| {
                 entry.kind == intentions::KIND && entry.name.eq_ignore_ascii_case(&destination)
             };
-            let added = match entries.iter().any(is_same) {
-                true => Err(Refused(
+            let added = if entries.iter().any(is_same) {
+                Err(Refused(
                     "there is a config entry for its destination",
                     destination,
-                )),
-                false => read(combined(&destination, old), left_out),
+                ))
+            } else {
+                read(combined(&destination, old), left_out)
             };
             match added {
                 Ok(entry) => entries.push(entry),

@@ -69,9 +69,10 @@ pub(super) fn without_unset(value: Value) -> Value {
     match value {
         Value::Object(fields) => {
             let fields = fields.into_iter().map(|(name, value)| {
-                let value = match FREE.contains(&name.as_str()) {
-                    true => value,
-                    false => without_unset(value),
+                let value = if FREE.contains(&name.as_str()) {
+                    value
+                } else {
+                    without_unset(value)
                 };
                 (name, value)
             });

@@ -138,9 +138,10 @@ impl Driver {
     /// Message with all members, all user events, or both.
     pub(super) fn known_state(&self, to: Option<Uuid>, states: bool, events: bool) -> Exchange {
         let entries = if states { self.entries() } else { Vec::new() };
-        let events = match events {
-            true => self.metadata.lock().user.known().cloned().collect(),
-            false => Vec::new(),
+        let events = if events {
+            self.metadata.lock().user.known().cloned().collect()
+        } else {
+            Vec::new()
         };
         Exchange {
             events,

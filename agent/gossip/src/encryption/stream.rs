@@ -42,12 +42,13 @@ impl Sealer {
         stream.flush().await?;
         let mut theirs = [0; ID_BYTES];
         let read = stream.read_exact(&mut theirs).await;
-        read.map_err(|error| match was_closed(&error) {
-            true => io::Error::other(
+        read.map_err(|error| if was_closed(&error) {
+io::Error::other(
                 "it closed the connection: it may have gossip encryption disabled, while this node has it enabled, or be an agent of Consul",
-            ),
-            false => error,
-        })?;
+            )
+} else {
+error
+})?;
         let response = self.exchange(stream, &own, &theirs, frame).await;
         // Consul's error message, encrypted or compressed. Random bytes may look the same, so it only explains a failure.
         if response.is_err() && matches!(theirs, [10, 0, 0, ..] | [9, 0x82, 0xA4, ..]) {
@@ -68,14 +69,15 @@ impl Sealer {
             return Err(io::Error::other("the keyring is empty"));
         };
         write_sealed(stream, key, Direction::Request, frame).await?;
-        let answer = read_sealed(stream)
-            .await
-            .map_err(|error| match was_closed(&error) {
-                true => io::Error::other(
+        let answer = read_sealed(stream).await.map_err(|error| {
+            if was_closed(&error) {
+                io::Error::other(
                     "it closed the connection: it may have none of this node's gossip keys",
-                ),
-                false => error,
-            })?;
+                )
+            } else {
+                error
+            }
+        })?;
         decrypt(key, Direction::Answer, answer).ok_or_else(|| io::Error::other(OpenError::NoKey))
     }
 
@@ -151,9 +153,10 @@ async fn read_sealed(stream: &mut BoxStream) -> io::Result<Vec<u8>> {
     }
     let mut sealed = Vec::new();
     let read = stream.take(length as u64).read_to_end(&mut sealed).await?;
-    match read < length {
-        true => Err(io::ErrorKind::UnexpectedEof.into()),
-        false => Ok(sealed),
+    if read < length {
+        Err(io::ErrorKind::UnexpectedEof.into())
+    } else {
+        Ok(sealed)
     }
 }
 

@@ -57,9 +57,10 @@ pub(crate) async fn handle<A: Api>(
         return Err(unsupported::acl_disabled());
     }
     check_scope(server.settings(), &request.params)?;
-    let primary = match replication::is_of_primary(route, request.method.as_str()) {
-        true => replication::primary(server).await?,
-        false => None,
+    let primary = if replication::is_of_primary(route, request.method.as_str()) {
+        replication::primary(server).await?
+    } else {
+        None
     };
     let server = primary.as_ref().unwrap_or(server);
     match route {

@@ -149,9 +149,10 @@ pub(crate) async fn join<A: Api>(
     if accepts_primary && !is_wan(&request.params) {
         return Err(Error::bad_request("?accept-primary requires ?wan"));
     }
-    let joined = match is_wan(&request.params) {
-        true => server.api().join_wan(&address).await,
-        false => server.api().join(&address).await,
+    let joined = if is_wan(&request.params) {
+        server.api().join_wan(&address).await
+    } else {
+        server.api().join(&address).await
     };
     joined.map_err(|error| {
         let at = match &error {
@@ -194,9 +195,10 @@ pub(crate) async fn force_leave<A: Api>(
 ) -> Result<Response, Error> {
     let name = named(name, "Missing node name")?;
     let prune = request.params.has("prune");
-    match is_wan(&request.params) {
-        true => server.api().force_leave_wan(&name, prune).await?,
-        false => server.api().force_leave(&name, prune).await?,
+    if is_wan(&request.params) {
+        server.api().force_leave_wan(&name, prune).await?
+    } else {
+        server.api().force_leave(&name, prune).await?
     }
     Ok(empty(StatusCode::OK))
 }

@@ -347,9 +347,10 @@ pub(crate) fn node_meta(params: &Params) -> BTreeMap<String, String> {
 
 /// `?merge-central-config`: merges config entries into proxies and gateways.
 pub(crate) fn with_central_config(params: &Params, query: Query) -> Query {
-    match params.has("merge-central-config") {
-        true => query.merged(),
-        false => query,
+    if params.has("merge-central-config") {
+        query.merged()
+    } else {
+        query
     }
 }
 

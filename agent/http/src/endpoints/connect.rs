@@ -19,9 +19,10 @@ use agent_types::go_bool;
 
 /// Refuses requests if the service mesh is disabled.
 fn check_enabled<A: Api>(server: &Server<A>) -> Result<(), Error> {
-    match server.settings().connect {
-        true => Ok(()),
-        false => Err(Error::internal(ca::Error::Disabled.to_string())),
+    if server.settings().connect {
+        Ok(())
+    } else {
+        Err(Error::internal(ca::Error::Disabled.to_string()))
     }
 }
 
@@ -132,9 +133,10 @@ fn roots_format<A: Api>(
         let Answer::CaRoots(found) = answer else {
             return Err(unexpected());
         };
-        Ok(headers.add_to(match pem {
-            true => chain(&found),
-            false => shown(server, params, &found),
+        Ok(headers.add_to(if pem {
+            chain(&found)
+        } else {
+            shown(server, params, &found)
         }))
     })
 }
@@ -230,15 +232,16 @@ pub(crate) async fn configuration<A: Api>(
         without_cross_signing: sent.forcewithoutcrosssigning || sent.force_without_cross_signing,
         cas,
     };
-    match server.api().set_ca_config(update).await? {
-        true => Ok(server.with_warning(
+    if server.api().set_ca_config(update).await? {
+        Ok(server.with_warning(
             "/v1/connect/ca/configuration",
             unknown,
             empty(StatusCode::OK),
-        )),
-        false => Err(Error::internal(
+        ))
+    } else {
+        Err(Error::internal(
             "the CA configuration was modified concurrently: its index does not match cas",
-        )),
+        ))
     }
 }
 
@@ -368,9 +371,10 @@ pub(crate) async fn authorize<A: Api>(
     let (authorized, reason) = match decision {
         None => (
             server.intentions_allow_by_default(),
-            match server.settings().has_intention_policy {
-                true => "Default intention policy".to_owned(),
-                false => "Default behavior configured by ACLs".to_owned(),
+            if server.settings().has_intention_policy {
+                "Default intention policy".to_owned()
+            } else {
+                "Default behavior configured by ACLs".to_owned()
             },
         ),
         Some(decision) if decision.has_permissions => (

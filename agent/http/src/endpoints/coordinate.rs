@@ -83,9 +83,10 @@ pub(crate) async fn node<A: Api>(
         return Err(unexpected());
     };
     let views = views(&request.params, &rows);
-    Ok(headers.add_to(match views.is_empty() {
-        true => empty(StatusCode::NOT_FOUND),
-        false => server.json(&request.params, &views),
+    Ok(headers.add_to(if views.is_empty() {
+        empty(StatusCode::NOT_FOUND)
+    } else {
+        server.json(&request.params, &views)
     }))
 }
 

@@ -32,13 +32,16 @@ pub(crate) fn service_checks<A: Api>(
     name: String,
 ) -> ResponseFuture<'_> {
     let meta = node_meta(&request.params);
-    let query = named(name, "Missing service name").map(|service| match meta.is_empty() {
-        true => Query::ServiceChecks { service },
-        false => Query::ChecksWithMeta {
-            service: Some(service),
-            state: "any".to_owned(),
-            meta,
-        },
+    let query = named(name, "Missing service name").map(|service| {
+        if meta.is_empty() {
+            Query::ServiceChecks { service }
+        } else {
+            Query::ChecksWithMeta {
+                service: Some(service),
+                state: "any".to_owned(),
+                meta,
+            }
+        }
     });
     list(server, request.params, query)
 }
@@ -50,13 +53,16 @@ pub(crate) fn state<A: Api>(
     name: String,
 ) -> ResponseFuture<'_> {
     let meta = node_meta(&request.params);
-    let query = named(name, "Missing check state").map(|state| match meta.is_empty() {
-        true => Query::StateChecks { state },
-        false => Query::ChecksWithMeta {
-            service: None,
-            state,
-            meta,
-        },
+    let query = named(name, "Missing check state").map(|state| {
+        if meta.is_empty() {
+            Query::StateChecks { state }
+        } else {
+            Query::ChecksWithMeta {
+                service: None,
+                state,
+                meta,
+            }
+        }
     });
     list(server, request.params, query)
 }

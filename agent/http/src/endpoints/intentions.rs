@@ -362,9 +362,10 @@ async fn read_intentions<A: Api>(
 ///
 /// Servers check it too, but entries that the token cannot read would appear as missing.
 fn may_change<A: Api>(server: &Server<A>, destination: &str) -> Result<(), Error> {
-    match server.is_remote_datacenter() {
-        true => Ok(()),
-        false => server.authorize(Resource::Intention, destination, Access::Write),
+    if server.is_remote_datacenter() {
+        Ok(())
+    } else {
+        server.authorize(Resource::Intention, destination, Access::Write)
     }
 }
 

@@ -84,9 +84,10 @@ pub(crate) async fn handle<A: Api>(
 fn refuse_errors(pools: &[PoolKeys]) -> Result<(), Error> {
     let mut errors = Vec::new();
     for pool in pools.iter().filter(|pool| !pool.errors.is_empty()) {
-        let name = match pool.wan {
-            true => "WAN".to_owned(),
-            false => format!("{} (LAN)", pool.datacenter),
+        let name = if pool.wan {
+            "WAN".to_owned()
+        } else {
+            format!("{} (LAN)", pool.datacenter)
         };
         let (failed, all) = (pool.errors.len(), pool.nodes);
         errors.push(format!(

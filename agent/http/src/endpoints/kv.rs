@@ -80,12 +80,13 @@ async fn read_with_extra_slashes<A: Api>(
 
 /// The smallest query that finds something if a read with these parameters does.
 fn first_level(params: &Params, key: String) -> Query {
-    match params.has("keys") || params.has("recurse") {
-        true => Query::KvKeys {
+    if params.has("keys") || params.has("recurse") {
+        Query::KvKeys {
             prefix: key,
             separator: "/".to_owned(),
-        },
-        false => Query::KvGet { key },
+        }
+    } else {
+        Query::KvGet { key }
     }
 }
 

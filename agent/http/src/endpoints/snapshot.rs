@@ -76,9 +76,10 @@ async fn save<A: Api>(server: &Server<A>, request: &Request) -> Result<Response,
     let index = saved.about.index.max(1);
     let pieces = run_blocking(server.wants_threads(), move || {
         let pieces = archive::write(&saved.about, saved.pieces);
-        match is_wrapped {
-            true => wrap(&saved.about, &pieces).map(|whole| vec![whole.into()]),
-            false => Ok(pieces),
+        if is_wrapped {
+            wrap(&saved.about, &pieces).map(|whole| vec![whole.into()])
+        } else {
+            Ok(pieces)
         }
     });
     let pieces = pieces.await.flatten();

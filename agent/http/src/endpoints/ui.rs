@@ -45,19 +45,18 @@ fn show_nodes<A: Api>(
 ) -> ResponseFuture<'_> {
     let shown = infos(answer).map(|infos| {
         let versions = Versions::of(server, &params);
-        let response = match params.has("summary") {
-            false => server.catalog_list(&params, filter, infos, move |info, out| {
-                out.push(&view(info, &versions))
-            }),
+        let response = if params.has("summary") {
             // The filter applies to the whole node.
-            true => {
-                server.catalog_list(&params, ResultFilter::default(), infos, move |info, out| {
-                    let whole = view(info, &versions);
-                    if filter.matches(&whole) {
-                        out.push(&whole.summary());
-                    }
-                })
-            }
+            server.catalog_list(&params, ResultFilter::default(), infos, move |info, out| {
+                let whole = view(info, &versions);
+                if filter.matches(&whole) {
+                    out.push(&whole.summary());
+                }
+            })
+        } else {
+            server.catalog_list(&params, filter, infos, move |info, out| {
+                out.push(&view(info, &versions))
+            })
         };
         headers.add_to(response)
     });

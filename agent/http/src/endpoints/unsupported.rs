@@ -51,9 +51,10 @@ pub(crate) fn peering_disabled() -> Error {
 
 /// The error of `/v1/internal/ui/metrics-proxy/`, through which Consul's web interface queries Prometheus.
 pub(crate) fn no_metrics_proxy<A: Api>(server: &Server<A>) -> Error {
-    Error::not_found(match server.settings().ui.enabled {
-        true => "Metrics proxy is not enabled",
-        false => "UI is not enabled",
+    Error::not_found(if server.settings().ui.enabled {
+        "Metrics proxy is not enabled"
+    } else {
+        "UI is not enabled"
     })
 }
 

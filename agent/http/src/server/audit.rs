@@ -138,9 +138,10 @@ impl<A: Api> Server<A> {
 
 impl Unredacted {
     fn describe(&self, identity: Identity) -> Description {
-        let secret = match identity.is_secret(&self.token) {
-            true => self.token.as_str(),
-            false => "",
+        let secret = if identity.is_secret(&self.token) {
+            self.token.as_str()
+        } else {
+            ""
         };
         let endpoint = redact::endpoint(&self.path, secret);
         let mut request = json!({

@@ -14,11 +14,12 @@ use crate::error::Error;
 /// # Errors
 /// 403.
 pub(crate) fn check_origin(head: &RequestHead) -> Result<(), Error> {
-    match head.is_forgeable {
-        true => Err(forbidden(
+    if head.is_forgeable {
+        Err(forbidden(
             "Cross-origin write request rejected: a web page that is allowed to use this API must set the header X-Requested-With",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -104,9 +104,10 @@ impl Maker {
     fn params(&self) -> String {
         let count = self.below(3);
         let params: Vec<_> = (0..count).map(|_| self.one(&PARAMS)).collect();
-        match params.is_empty() {
-            true => String::new(),
-            false => format!("?{}", params.join("&")),
+        if params.is_empty() {
+            String::new()
+        } else {
+            format!("?{}", params.join("&"))
         }
     }
 
@@ -262,9 +263,10 @@ async fn malformed_requests_are_refused_and_change_nothing() {
             bench.start_ca();
             let maker = Maker(SeededRandom::new(number as u64));
             for _ in 0..EACH {
-                let rest = match endpoint.pattern.ends_with('/') {
-                    true => maker.one(&PATHS),
-                    false => "",
+                let rest = if endpoint.pattern.ends_with('/') {
+                    maker.one(&PATHS)
+                } else {
+                    ""
                 };
                 let target = format!("{}{rest}{}", endpoint.pattern, maker.params());
                 let body = maker.body();
@@ -295,9 +297,10 @@ async fn every_route_refuses_other_methods_and_lists_the_allowed_ones() {
     let bench = TestServer::new();
     for endpoint in ENDPOINTS {
         let target = format!("{}x", endpoint.pattern.trim_end_matches(|c| c != '/'));
-        let target = match endpoint.pattern.ends_with('/') {
-            true => target,
-            false => endpoint.pattern.to_owned(),
+        let target = if endpoint.pattern.ends_with('/') {
+            target
+        } else {
+            endpoint.pattern.to_owned()
         };
         for method in METHODS {
             if endpoint.methods.contains(&method) {

@@ -14,9 +14,10 @@ async fn acl_routes_report_that_acls_are_disabled() {
             continue;
         }
         for method in endpoint.methods {
-            let path = match endpoint.pattern.ends_with('/') {
-                true => format!("{}x", endpoint.pattern),
-                false => endpoint.pattern.to_owned(),
+            let path = if endpoint.pattern.ends_with('/') {
+                format!("{}x", endpoint.pattern)
+            } else {
+                endpoint.pattern.to_owned()
             };
             let got = bench.send(method, &path, "{}").await;
             got.is(401, "ACL support disabled");

@@ -109,9 +109,10 @@ pub(super) async fn udp(env: &Env, address: &str, timeout: Duration) -> Outcome 
         let found = env.net.resolve(host, port).await?;
         let to = *found.first().ok_or_else(|| other("no address"))?;
         // A connected socket, because the kernel reports rejections only there.
-        let local: std::net::SocketAddr = match to.is_ipv4() {
-            true => ([0, 0, 0, 0], 0).into(),
-            false => ([0_u16; 8], 0).into(),
+        let local: std::net::SocketAddr = if to.is_ipv4() {
+            ([0, 0, 0, 0], 0).into()
+        } else {
+            ([0_u16; 8], 0).into()
         };
         let socket = tokio::net::UdpSocket::bind(local).await?;
         socket.connect(to).await?;

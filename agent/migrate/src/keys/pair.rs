@@ -96,9 +96,10 @@ fn transaction(operations: &str) -> Request {
 pub(crate) fn path(key: &str) -> String {
     let escaped = escape_path(key);
     let has_dots = key.split('/').any(|part| matches!(part, "." | ".."));
-    let escaped = match key.starts_with('/') || key.contains("//") || has_dots {
-        true => escaped.replace('/', "%2F").replace('.', "%2E"),
-        false => escaped,
+    let escaped = if key.starts_with('/') || key.contains("//") || has_dots {
+        escaped.replace('/', "%2F").replace('.', "%2E")
+    } else {
+        escaped
     };
     format!("/v1/kv/{escaped}")
 }

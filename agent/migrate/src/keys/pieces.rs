@@ -98,9 +98,12 @@ mod tests {
         for piece in pieces {
             assert!(piece.range.len() <= keys_max, "{piece:?}");
             let name = piece.name(keys);
-            let is_read = |key: &String| match piece.is_tree() {
-                true => key.starts_with(name),
-                false => key == name,
+            let is_read = |key: &String| {
+                if piece.is_tree() {
+                    key.starts_with(name)
+                } else {
+                    key == name
+                }
             };
             let read: Vec<_> = (0..keys.len()).filter(|at| is_read(&keys[*at])).collect();
             assert_eq!(read, piece.range.clone().collect::<Vec<_>>(), "{name:?}");
@@ -126,9 +129,10 @@ mod tests {
         assert_eq!(open.len(), 1);
         let mut singles = 0;
         while let Some(piece) = open.pop() {
-            match piece.is_tree() {
-                true => open.extend(piece.split(&keys)),
-                false => singles += 1,
+            if piece.is_tree() {
+                open.extend(piece.split(&keys))
+            } else {
+                singles += 1;
             }
         }
         assert_eq!(singles, 64);

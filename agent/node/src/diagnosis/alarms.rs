@@ -16,9 +16,10 @@ pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = P
             AlarmKind::DuplicateIdentity => Kind::DuplicateIdentity,
             AlarmKind::ForeignCluster => Kind::ForeignCluster,
         };
-        let severity = match alarm.kind.is_critical() {
-            true => Severity::Critical,
-            false => Severity::Warning,
+        let severity = if alarm.kind.is_critical() {
+            Severity::Critical
+        } else {
+            Severity::Warning
         };
         let steps = match cause {
             // Without a leader on either side, this server may have the only good history.
@@ -85,12 +86,13 @@ fn refused_join(
                 "{node} has probably formed a cluster of its own by mistake. Remove `bootstrap` from its flags and configuration."
             )),
             // Its cluster has other tokens, or none.
-            match *has_acls || observed.has_acls {
-                true => Step::manual(format!(
+            if *has_acls || observed.has_acls {
+Step::manual(format!(
                     "Writes that only it has are given up. On {node}, stop the agent, and run `agent operator raft set-aside -data-dir=DIR` with its data directory."
-                )),
-                false => set_aside("Writes that only it has are given up.", node),
-            },
+                ))
+} else {
+set_aside("Writes that only it has are given up.", node)
+},
             Step::manual(format!("Start the agent on {node} again.")),
         ]),
         Some(Outsider::Stray { node, .. }) => steps.push(give_up(&format!(
@@ -99,12 +101,13 @@ fn refused_join(
         None => steps.push(give_up("Decide which cluster to give up.")),
     }
     // An agent that has given up its cluster has no server that knows a token.
-    let join = match observed.has_acls {
-        true => format!(
+    let join = if observed.has_acls {
+        format!(
             "Join the two. If {} has given up its cluster, it accepts no token: restart it with `retry_join = [\"{address}\"]`. Otherwise:",
             observed.node
-        ),
-        false => "Join the two:".to_owned(),
+        )
+    } else {
+        "Join the two:".to_owned()
     };
     steps.push(Step::agent(join, "join", &[&address.to_string()]));
     steps

@@ -7,10 +7,11 @@ use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 pub(super) fn problems(observed: &ClusterObservations) -> impl Iterator<Item = Problem> {
     let node = &observed.node;
     let stall = observed.disk_stall.as_ref().map(|call| {
-        let (severity, effect) = match is_server(observed) {
-            true => (Severity::Critical, "it cannot store writes or votes"),
-            false => (Severity::Warning, "changes of its services and checks wait"),
-        };
+        let (severity, effect) = if is_server(observed) {
+(Severity::Critical, "it cannot store writes or votes")
+} else {
+(Severity::Warning, "changes of its services and checks wait")
+};
         let what = format!("The disk of {node} is stalled, so {effect}: {call}.");
         let remedy = format!(
             "On {node}, check the disk or the storage system behind it, and the kernel's log. The agent continues by itself when the disk responds; a restart does not help."

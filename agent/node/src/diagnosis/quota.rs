@@ -39,10 +39,11 @@ pub(super) fn problem(usage: &StateUsage, has_owner: bool) -> Option<Problem> {
             "The history keeps deleted keys, in at most a quarter of the quota. `agent kv history -purge -recurse PREFIX` deletes the earlier values of every key that begins with PREFIX, so that none of them can be undone.",
         ));
     }
-    steps.push(Step::manual(match has_owner {
-        true => "If the data is needed, raise the memory limit in `spec.resources`, and set `spec.stateQuota` to `auto` or to a size.",
-        false => "If the data is needed, give the servers more memory. Set `limits.state_quota` to `auto` or to a size on each, and reload them.",
-    }));
+    steps.push(Step::manual(if has_owner {
+"If the data is needed, raise the memory limit in `spec.resources`, and set `spec.stateQuota` to `auto` or to a size."
+} else {
+"If the data is needed, give the servers more memory. Set `limits.state_quota` to `auto` or to a size on each, and reload them."
+}));
     Some(Problem::new(
         kind,
         severity,

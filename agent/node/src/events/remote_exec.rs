@@ -77,9 +77,10 @@ async fn run_job(route: Route<'_>, event: &UserEvent) -> Result<(), JobError> {
         folder: format!("{folder}/{}", route.router.config.node_name),
     };
     job.write(ACK, Bytes::new()).await?;
-    let script = match spec.script.is_empty() {
-        true => None,
-        false => Some(write_script(&spec.script).map_err(JobError::Script)?),
+    let script = if spec.script.is_empty() {
+        None
+    } else {
+        Some(write_script(&spec.script).map_err(JobError::Script)?)
     };
     let code = job.run(&spec, script.as_ref()).await?;
     tracing::debug!(target: "agent", "remote exec finished: id={} exit_code={code}", event.id);

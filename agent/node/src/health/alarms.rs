@@ -105,9 +105,10 @@ impl Health {
         } else {
             Cause::DataOf(self.config.node_name.clone())
         };
-        let leader = match has_leader {
-            true => "has a leader",
-            false => "has no leader",
+        let leader = if has_leader {
+            "has a leader"
+        } else {
+            "has no leader"
         };
         let alarm = Alarm {
             kind: AlarmKind::DivergedHistory,
@@ -116,9 +117,12 @@ impl Health {
                 "{who} has a Raft history that diverges from that of {}, which {leader}: {fork}. They exchange no entries, and each may have writes that the other lacks.",
                 self.config.node_name
             ),
-            remedy: match is_former && has_leader {
-                true => format!("If {name} was stopped, or its data was set aside, this alarm ends within two minutes. Otherwise stop it, and run `agent operator raft set-aside -data-dir=DIR` there before it starts again."),
-                false => "A data directory was copied, put back from an earlier time, or left out of a recovery. Decide which history to keep, and stop the servers of the other. To add one of them again, run `agent operator raft set-aside -data-dir=DIR` on it and start it; `agent clone` on a copy of its data directory lets you read what it had.".to_owned(),
+            remedy: if is_former && has_leader {
+                format!(
+                    "If {name} was stopped, or its data was set aside, this alarm ends within two minutes. Otherwise stop it, and run `agent operator raft set-aside -data-dir=DIR` there before it starts again."
+                )
+            } else {
+                "A data directory was copied, put back from an earlier time, or left out of a recovery. Decide which history to keep, and stop the servers of the other. To add one of them again, run `agent operator raft set-aside -data-dir=DIR` on it and start it; `agent clone` on a copy of its data directory lets you read what it had.".to_owned()
             },
         };
         (alarm, cause)

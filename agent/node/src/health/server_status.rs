@@ -83,9 +83,10 @@ impl Node {
                     has_leader,
                     last_term: raft.log_term,
                     last_index: raft.last_index,
-                    catalog: match catalog {
-                        true => Some(server.catalog_health(&self.scope.caller).await?),
-                        false => None,
+                    catalog: if catalog {
+                        Some(server.catalog_health(&self.scope.caller).await?)
+                    } else {
+                        None
                     },
                 })))
             }

@@ -51,9 +51,10 @@ impl SourceRates {
         let mut buckets = buckets.unwrap_or_else(PoisonError::into_inner);
         let mut exceeded = None;
         for (place, limit) in self.limits.iter().enumerate() {
-            let rate = match is_read {
-                true => limit.read_rate,
-                false => limit.write_rate,
+            let rate = if is_read {
+                limit.read_rate
+            } else {
+                limit.write_rate
             };
             let Some(rate) = rate else {
                 continue;

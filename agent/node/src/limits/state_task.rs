@@ -74,9 +74,10 @@ pub(crate) async fn watch_state_size(server: Arc<Server>, router: Arc<Router>) {
 async fn measure(server: &Arc<Server>, others: &Others) -> Duration {
     let status = server.consensus.status();
     let memory = status.peers.iter().filter_map(|(id, peer)| {
-        let limits = match *id == status.id {
-            true => server.server_limits(),
-            false => *others.get(id)?,
+        let limits = if *id == status.id {
+            server.server_limits()
+        } else {
+            *others.get(id)?
         };
         Some((peer.name.clone(), limits.memory_bytes?))
     });

@@ -53,9 +53,10 @@ fn incompatible(
 impl Incompatible<'_> {
     fn sentence(&self, own: VersionRange) -> String {
         let (name, theirs) = (&self.member.name, self.versions);
-        let outdated = match theirs.is_older_than(own) {
-            true => name.as_str(),
-            false => "this agent",
+        let outdated = if theirs.is_older_than(own) {
+            name.as_str()
+        } else {
+            "this agent"
         };
         format!(
             "{name} speaks version {theirs} of the server protocol, and this agent version {own}: they cannot work together until {outdated} is upgraded"

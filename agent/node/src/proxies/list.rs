@@ -15,9 +15,10 @@ const HIDDEN: &str =
 
 /// The status of a proxy of which no stream is known. One that runs has got its configuration from an earlier process.
 pub(super) fn without_stream(is_running: bool) -> ProxyStatus {
-    let (state, reason) = match is_running {
-        true => (ProxyState::Disconnected, NO_STREAM),
-        false => (ProxyState::NeverConnected, ""),
+    let (state, reason) = if is_running {
+        (ProxyState::Disconnected, NO_STREAM)
+    } else {
+        (ProxyState::NeverConnected, "")
     };
     ProxyStatus {
         state,

@@ -84,9 +84,10 @@ async fn replicate_acl(
             .await
     };
     // Tokens are read first: the roles and policies that they refer to were written before them.
-    let (tokens, tokens_index) = match copies_tokens {
-        true => tokens(ask(AclQuery::Tokens(TokenFilter::default())).await?)?,
-        false => (Vec::new(), 0),
+    let (tokens, tokens_index) = if copies_tokens {
+        tokens(ask(AclQuery::Tokens(TokenFilter::default())).await?)?
+    } else {
+        (Vec::new(), 0)
     };
     let (roles, roles_index) = roles(ask(AclQuery::Roles(None)).await?)?;
     let (policies, policies_index) = policies(ask(AclQuery::Policies).await?)?;
@@ -162,9 +163,10 @@ impl Server {
     /// Answers [`Request::ReplicationStatus`].
     pub(crate) fn acl_replication_status(&self) -> ReplicationStatus {
         let config = &self.config;
-        let source = match config.is_secondary() {
-            true => config.primary_datacenter.clone(),
-            false => String::new(),
+        let source = if config.is_secondary() {
+            config.primary_datacenter.clone()
+        } else {
+            String::new()
         };
         let status = self
             .acl_replication
@@ -174,9 +176,10 @@ impl Server {
         ReplicationStatus {
             enabled: config.copies_tokens() || is_without_tokens,
             source,
-            tokens: match is_without_tokens {
-                true => ReplicationStatus::NO_TOKENS,
-                false => status.tokens,
+            tokens: if is_without_tokens {
+                ReplicationStatus::NO_TOKENS
+            } else {
+                status.tokens
             },
             ..status.clone()
         }

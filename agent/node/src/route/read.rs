@@ -161,9 +161,10 @@ impl<'a> Route<'a> {
 
 /// Wraps the reply to a read.
 pub(crate) fn read_answer(reply: Reply) -> Answer {
-    match reply.filtered {
-        true => Answer::Filtered(Box::new(reply)),
-        false => Answer::Read(Box::new(reply)),
+    if reply.filtered {
+        Answer::Filtered(Box::new(reply))
+    } else {
+        Answer::Read(Box::new(reply))
     }
 }
 

@@ -54,9 +54,10 @@ impl Batcher for ReadIndexBatcher {
     type Request = Caller;
 
     fn queue(&self) -> &BatchQueue<Caller> {
-        match self.quorum {
-            true => &self.queues.confirmed,
-            false => &self.queues.leased,
+        if self.quorum {
+            &self.queues.confirmed
+        } else {
+            &self.queues.leased
         }
     }
 

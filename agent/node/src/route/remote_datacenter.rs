@@ -210,9 +210,10 @@ impl Route<'_> {
         };
         let token = server.shared.load().acl().token_of(secret);
         let now_ms = self.router.env.clock.unix_ms();
-        match token.is_some_and(|token| token.local && !token.is_expired(now_ms)) {
-            true => self.scope.with_secret(""),
-            false => self.scope.clone(),
+        if token.is_some_and(|token| token.local && !token.is_expired(now_ms)) {
+            self.scope.with_secret("")
+        } else {
+            self.scope.clone()
         }
     }
 

@@ -426,9 +426,10 @@ impl Server {
                 self.renew_session(&route.scope.caller, *id, deadline).await
             }
             Request::UpdateCoordinate(name, coordinate) => {
-                match self.coordinates.update(name, **coordinate) {
-                    true => Ok(Answer::Done),
-                    false => Err(Error::Busy),
+                if self.coordinates.update(name, **coordinate) {
+                    Ok(Answer::Done)
+                } else {
+                    Err(Error::Busy)
                 }
             }
             Request::Health => Ok(Answer::Health(self.health(&status))),
@@ -446,9 +447,10 @@ impl Server {
             }
             Request::StateUsage { is_detailed } => {
                 let usage = self.quota.usage(&self.shared.load());
-                match *is_detailed || usage.is_near_quota() {
-                    true => Box::pin(self.detailed_usage(&route.scope.caller)).await,
-                    false => Ok(usage),
+                if *is_detailed || usage.is_near_quota() {
+                    Box::pin(self.detailed_usage(&route.scope.caller)).await
+                } else {
+                    Ok(usage)
                 }
                 .map(|usage| Answer::StateUsage(Box::new(usage)))
             }

@@ -71,9 +71,10 @@ impl Node {
             }
             refused |= !pool.errors.is_empty();
         }
-        match refused {
-            true => Ok(found),
-            false => Ok(self.ask_all(&op, own_only).await),
+        if refused {
+            Ok(found)
+        } else {
+            Ok(self.ask_all(&op, own_only).await)
         }
     }
 

@@ -83,10 +83,13 @@ fn read_persisted(disk: &dyn Disk, file: &std::path::Path) -> Tokens {
     let read = disk.read(file).map_err(|error| error.to_string());
     let persisted = read.and_then(|bytes| {
         let text = text_file::decode(bytes).map_err(|error| error.to_string())?;
-        serde_json::from_str::<Tokens>(&text).map_err(|error| match error.is_data() {
-            // The error would repeat a secret.
-            true => "a token is not a string".to_owned(),
-            false => error.to_string(),
+        serde_json::from_str::<Tokens>(&text).map_err(|error| {
+            if error.is_data() {
+                // The error would repeat a secret.
+                "a token is not a string".to_owned()
+            } else {
+                error.to_string()
+            }
         })
     });
     persisted.unwrap_or_else(|error| {

@@ -59,9 +59,10 @@ pub(crate) fn info(node: &Node) -> BTreeMap<String, Block> {
         // Not in Consul. The operator reads it to see which certificates are in use.
         blocks.insert("tls".to_owned(), block([("files_sha256", digest)]));
     }
-    let acl = match config.acl.enabled {
-        true => "enabled",
-        false => "disabled",
+    let acl = if config.acl.enabled {
+        "enabled"
+    } else {
+        "disabled"
     };
     let mut consul = match &node.inner.server {
         Some(server) => {

@@ -49,9 +49,10 @@ pub(super) enum Allocation {
 impl Allocation {
     /// The best one for a log that was last written in `batches` batches with `bytes` bytes together.
     pub(super) fn after(batches: u64, bytes: u64) -> Self {
-        match bytes > batches * LARGE_BATCH_BYTES {
-            true => Self::Reserved,
-            false => Self::Filled,
+        if bytes > batches * LARGE_BATCH_BYTES {
+            Self::Reserved
+        } else {
+            Self::Filled
         }
     }
 }

@@ -135,12 +135,13 @@ impl SnapshotWriter {
     fn flush(&mut self) -> Result<(), Error> {
         let write = || self.file.write_all_at(&self.buffer, self.written);
         write()
-            .or_else(
-                |error| match is_disk_full(&error) && self.store.make_room()? {
-                    true => write(),
-                    false => Err(error),
-                },
-            )
+            .or_else(|error| {
+                if is_disk_full(&error) && self.store.make_room()? {
+                    write()
+                } else {
+                    Err(error)
+                }
+            })
             .map_err(|source| Error::Write {
                 path: self.path.clone(),
                 offset: self.written,

@@ -68,9 +68,10 @@ async fn execute(
     let ended = run_command(command, input, shutdown).await;
     let (status, output) = ended.map_err(|error| error.to_string())?;
     let output = output.unwrap_or_default();
-    match status.success() {
-        true => Ok(output),
-        false => Err(format!("{status}: {output}")),
+    if status.success() {
+        Ok(output)
+    } else {
+        Err(format!("{status}: {output}"))
     }
 }
 

@@ -57,9 +57,10 @@ async fn exchange(
     let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
     let body = body.map(|body| body.to_bytes()).unwrap_or_default();
     let body = String::from_utf8_lossy(&body).into_owned();
-    match head.status.is_success() {
-        true => Ok(body),
-        false => Err(io::Error::other(format!("{}: {body}", head.status))),
+    if head.status.is_success() {
+        Ok(body)
+    } else {
+        Err(io::Error::other(format!("{}: {body}", head.status)))
     }
 }
 

@@ -82,9 +82,10 @@ pub(crate) async fn sign(node: &Node, request: SignRequest) -> Result<SignRespon
 }
 
 fn require_connect(node: &Node) -> Result<(), Status> {
-    match node.config().connect.enabled {
-        true => Ok(()),
-        false => Err(Status::failed_precondition(ca::Error::Disabled.to_string())),
+    if node.config().connect.enabled {
+        Ok(())
+    } else {
+        Err(Status::failed_precondition(ca::Error::Disabled.to_string()))
     }
 }
 

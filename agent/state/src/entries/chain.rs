@@ -293,9 +293,10 @@ impl Compiler<'_> {
                 .map(TargetRef::of)
                 .unwrap_or_default();
             let target = self.target(or(&to.service, &service), &to.subset);
-            let next = match to.subset.is_empty() {
-                true => self.splitter_or_resolver(&target)?,
-                false => resolver_key(&self.resolve(target, false)?),
+            let next = if to.subset.is_empty() {
+                self.splitter_or_resolver(&target)?
+            } else {
+                resolver_key(&self.resolve(target, false)?)
             };
             routes.push((route.clone(), next));
         }
@@ -345,9 +346,10 @@ impl Compiler<'_> {
         let trust_domain = self.trust_domain;
         self.targets.entry(id.clone()).or_insert_with(|| {
             // Only the peer knows the SNI of its services.
-            let sni = match to.peer.is_empty() {
-                true => sni(&to.service, &to.subset, &to.datacenter, trust_domain),
-                false => String::new(),
+            let sni = if to.peer.is_empty() {
+                sni(&to.service, &to.subset, &to.datacenter, trust_domain)
+            } else {
+                String::new()
             };
             Target {
                 to,
@@ -412,9 +414,10 @@ impl Compiler<'_> {
         for split in list(&entry, "Splits") {
             let to = TargetRef::of(split);
             let other = or(&to.service, service).to_owned();
-            let next = match to.subset.is_empty() && other != service {
-                true => self.splitter(&other, depth + 1)?,
-                false => None,
+            let next = if to.subset.is_empty() && other != service {
+                self.splitter(&other, depth + 1)?
+            } else {
+                None
             };
             let next = match next {
                 Some(next) => next,
@@ -500,9 +503,10 @@ impl Compiler<'_> {
         let request = self.request;
         let of = |has: bool, value: &str| go_hash::text(if has { value } else { "" });
         let gateway = [("Mode", of(mesh_gateway, &request.mesh_gateway))];
-        let timeout = match connect_timeout {
-            true => u64::try_from(request.connect_timeout.as_nanos()).unwrap_or(u64::MAX),
-            false => 0,
+        let timeout = if connect_timeout {
+            u64::try_from(request.connect_timeout.as_nanos()).unwrap_or(u64::MAX)
+        } else {
+            0
         };
         let hash = go_hash::structure(
             "",

@@ -235,13 +235,14 @@ impl AffectedEntries {
                 // A TCP listener can pass any protocol on, if there is no routing.
                 let passed_on = !self.strictly && wanted == "tcp" && starts_with_resolver;
                 if protocol != wanted && !passed_on {
-                    let remedy = match self.strictly {
-                        true => String::new(),
-                        false => format!(
+                    let remedy = if self.strictly {
+                        String::new()
+                    } else {
+                        format!(
                             ": remove it from port {} of the ingress-gateway {:?} first",
                             listener["Port"],
                             text(gateway, "Name")
-                        ),
+                        )
                     };
                     return Err(format!(
                         "service {name:?} has protocol {protocol:?}, which does not match defined listener protocol {wanted:?}{remedy}"
@@ -335,9 +336,10 @@ fn providers(entry: &Value, found: &dyn EntryLookup) -> Checked {
     let wrong: Vec<String> = unknown
         .map(|name| format!("Referenced JWT Provider does not exist. Provider Name: {name}"))
         .collect();
-    match wrong.is_empty() {
-        true => Ok(()),
-        false => Err(together(&wrong)),
+    if wrong.is_empty() {
+        Ok(())
+    } else {
+        Err(together(&wrong))
     }
 }
 

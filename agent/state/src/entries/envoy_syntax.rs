@@ -27,11 +27,12 @@ pub fn check_header_change(name: &str, value: &str) -> Result<(), String> {
     if name.is_empty() || !fits(name) {
         return Err(format!("{name:?} is not the name of a header"));
     }
-    match fits(value) && variables(value).is_some() {
-        true => Ok(()),
-        false => Err(format!(
+    if fits(value) && variables(value).is_some() {
+        Ok(())
+    } else {
+        Err(format!(
             "the value of the header {name:?} must be one line of at most 16 KiB, with `%%` for `%`"
-        )),
+        ))
     }
 }
 
@@ -47,9 +48,10 @@ pub fn variables(format: &str) -> Option<Vec<&str>> {
         rest = Some(after).filter(|after| after.starts_with(|c: char| c.is_ascii_uppercase()))?;
         rest = rest.trim_start_matches(is_in_name);
         // The arguments may have `%`, as those of `START_TIME` do.
-        rest = match rest.starts_with('(') {
-            true => (rest.match_indices(')')).find_map(|(at, _)| after_end(&rest[at + 1..]))?,
-            false => after_end(rest)?,
+        rest = if rest.starts_with('(') {
+            (rest.match_indices(')')).find_map(|(at, _)| after_end(&rest[at + 1..]))?
+        } else {
+            after_end(rest)?
         };
         found.push(&after[..after.len() - rest.len() - 1]);
     }

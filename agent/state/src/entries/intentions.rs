@@ -413,9 +413,10 @@ fn check_request(wanted: &IntentionRequest) -> Result<(), Error> {
         (_, true) => wrong.push("Action must be omitted if Permissions are specified".to_owned()),
         (_, false) => wrong.push("Action must be set to 'allow' or 'deny'".to_owned()),
     }
-    match wrong.is_empty() {
-        true => Ok(()),
-        false => Err(Error::Invalid(super::together(&wrong))),
+    if wrong.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::Invalid(super::together(&wrong)))
     }
 }
 

@@ -85,9 +85,10 @@ impl Parser<'_> {
 
     fn deeper(&mut self) -> Result<(), Error> {
         self.depth += 1;
-        match self.depth > DEPTH_MAX {
-            true => Err(error(self.text, self.at(0).at, "nested too deeply")),
-            false => Ok(()),
+        if self.depth > DEPTH_MAX {
+            Err(error(self.text, self.at(0).at, "nested too deeply"))
+        } else {
+            Ok(())
         }
     }
 
@@ -132,9 +133,10 @@ impl Parser<'_> {
             self.deeper()?;
             let inner = self.or()?;
             self.depth -= 1;
-            return match self.eat(&Token::Close) {
-                true => Ok(inner),
-                false => Err(self.expected("\"and\", \"or\" or \")\"")),
+            return if self.eat(&Token::Close) {
+                Ok(inner)
+            } else {
+                Err(self.expected("\"and\", \"or\" or \")\""))
             };
         }
         let collection = self.is_word(0, "any") || self.is_word(0, "all");
@@ -159,9 +161,10 @@ impl Parser<'_> {
         let selector = self.selector(term)?;
         let parenthesised = self.eat(&Token::Open);
         let first = self.name()?;
-        let second = match self.eat(&Token::Comma) {
-            true => Some(self.name()?),
-            false => None,
+        let second = if self.eat(&Token::Comma) {
+            Some(self.name()?)
+        } else {
+            None
         };
         if parenthesised && !self.eat(&Token::Close) {
             return Err(self.expected("\")\""));

@@ -102,9 +102,10 @@ impl AclCommand {
     /// The command that writes a token: [`AclCommand::SetNamedToken`] if it has a name.
     pub fn set_token(mut token: Box<AclToken>, cas: u64) -> Self {
         let name = std::mem::take(&mut token.name);
-        match name.is_empty() {
-            true => Self::SetToken { token, cas },
-            false => Self::SetNamedToken { token, name, cas },
+        if name.is_empty() {
+            Self::SetToken { token, cas }
+        } else {
+            Self::SetNamedToken { token, name, cas }
         }
     }
 }

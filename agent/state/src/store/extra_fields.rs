@@ -85,9 +85,10 @@ impl Service {
             None if stored.shift_remove(key).is_none() => return,
             None => {}
         }
-        self.mesh.get_or_insert_default().connect = match stored.is_empty() {
-            true => String::new(),
-            false => Value::Object(stored).to_string(),
+        self.mesh.get_or_insert_default().connect = if stored.is_empty() {
+            String::new()
+        } else {
+            Value::Object(stored).to_string()
         };
     }
 

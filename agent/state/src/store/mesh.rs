@@ -195,12 +195,13 @@ impl Tables {
     pub(super) fn instance_indexes(&self, service: &str) -> Indexes {
         let indexes = self.catalog.service_indexes(service);
         let gateways = self.entries.gateways;
-        match gateways > 0 && self.catalog.is_of_kind(service, TERMINATING) {
-            true => Indexes {
+        if gateways > 0 && self.catalog.is_of_kind(service, TERMINATING) {
+            Indexes {
                 shown: indexes.shown.max(gateways),
                 changed: indexes.changed.max(gateways),
-            },
-            false => indexes,
+            }
+        } else {
+            indexes
         }
     }
 

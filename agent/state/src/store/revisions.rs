@@ -205,9 +205,12 @@ impl Store {
     /// The index for [`RevisionCommand::Expire`], if revisions are older than this time.
     pub fn expired_revisions(&self, before_unix_ms: u64) -> Option<u64> {
         let list = &self.tables.revisions.list;
-        let young = list.binary_search_by(|one| match one.unix_ms < before_unix_ms {
-            true => std::cmp::Ordering::Less,
-            false => std::cmp::Ordering::Greater,
+        let young = list.binary_search_by(|one| {
+            if one.unix_ms < before_unix_ms {
+                std::cmp::Ordering::Less
+            } else {
+                std::cmp::Ordering::Greater
+            }
         });
         let last = young.unwrap_or_else(|at| at).checked_sub(1)?;
         list.get(last).map(|revision| revision.index)

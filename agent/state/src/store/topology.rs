@@ -230,9 +230,10 @@ fn protocol_of_ingress(gateway: &str, found: &dyn EntryLookup) -> String {
     };
     let listeners = list(&entry, "Listeners");
     let http = |listener: &Value| is_http(text(listener, "Protocol"));
-    match !listeners.is_empty() && listeners.iter().all(http) {
-        true => "http",
-        false => "tcp",
+    if !listeners.is_empty() && listeners.iter().all(http) {
+        "http"
+    } else {
+        "tcp"
     }
     .to_owned()
 }

@@ -111,9 +111,10 @@ impl<'a> Cursor<'a> {
             }
             if let Some(n) = text.parse().ok().filter(|n: &f64| n.is_finite()) {
                 // Templates print whole numbers as `8500.0` or `1e6`, too.
-                return Ok(match n.fract() == 0.0 && n.abs() < 1e15 {
-                    true => Value::Integer(n as i64),
-                    false => Value::Float(n),
+                return Ok(if n.fract() == 0.0 && n.abs() < 1e15 {
+                    Value::Integer(n as i64)
+                } else {
+                    Value::Float(n)
                 });
             }
         }

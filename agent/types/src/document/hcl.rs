@@ -222,13 +222,14 @@ fn heredoc(cursor: &mut Cursor<'_>) -> Result<String, TreeError> {
         }
     }
     let indent = |line: &str| line.len() - line.trim_start_matches([' ', '\t']).len();
-    let common = match indented {
-        true => lines
+    let common = if indented {
+        lines
             .iter()
             .filter(|l| !l.trim().is_empty())
             .map(|l| indent(l))
-            .min(),
-        false => None,
+            .min()
+    } else {
+        None
     };
     let common = common.unwrap_or(0);
     Ok(lines

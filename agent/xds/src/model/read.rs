@@ -194,11 +194,12 @@ impl Read for Duration {
 
 impl Read for Timeout {
     fn read(json: &Value) -> Option<Self> {
-        match json.as_str().is_some_and(|text| text.starts_with('-'))
+        if json.as_str().is_some_and(|text| text.starts_with('-'))
             || json.as_i64().is_some_and(|nanos| nanos < 0)
         {
-            true => Some(Self::Never),
-            false => Duration::read(json).map(Self::After),
+            Some(Self::Never)
+        } else {
+            Duration::read(json).map(Self::After)
         }
     }
 }

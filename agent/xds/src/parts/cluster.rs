@@ -108,9 +108,10 @@ pub(crate) fn set_limits(cluster: &mut Value, limits: &Limits, check: Option<&Pa
 pub(crate) fn of_subset(all: Selection, subset: &Subset, network: Network) -> Assignment {
     let filter = subset.filter.clone();
     Assignment {
-        worst: match subset.only_passing {
-            true => CheckStatus::Passing,
-            false => CheckStatus::Warning,
+        worst: if subset.only_passing {
+            CheckStatus::Passing
+        } else {
+            CheckStatus::Warning
         },
         ..Assignment::of(Selection { filter, ..all }, network)
     }
@@ -169,9 +170,10 @@ impl Builder<'_> {
 
     /// Which addresses reach the instances in a datacenter.
     pub(crate) fn network(&self, datacenter: &str) -> Network {
-        match datacenter == self.datacenter() {
-            true => Network::Lan,
-            false => Network::Wan,
+        if datacenter == self.datacenter() {
+            Network::Lan
+        } else {
+            Network::Wan
         }
     }
 

@@ -97,9 +97,10 @@ impl<'a> Builder<'a> {
             extend(&mut listener, json!({"access_log": log}));
         }
         // Envoy rejects a listener without filter chains. A chain without filters closes each connection.
-        listener["filter_chains"] = match chains.is_empty() {
-            true => json!([{"filters": []}]),
-            false => chains.into(),
+        listener["filter_chains"] = if chains.is_empty() {
+            json!([{"filters": []}])
+        } else {
+            chains.into()
         };
         listener
     }

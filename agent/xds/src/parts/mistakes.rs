@@ -46,14 +46,15 @@ pub(crate) fn in_match(http: &HttpMatch) -> Option<String> {
 
 /// Why a route of a router is left out, if so.
 pub(crate) fn in_route(route: &Route) -> Option<String> {
-    match route
+    if route
         .destination
         .prefix_rewrite
         .as_deref()
         .is_none_or(is_one_line)
     {
-        true => in_match(&route.r#match.http),
-        false => Some("its PrefixRewrite has a line break".to_owned()),
+        in_match(&route.r#match.http)
+    } else {
+        Some("its PrefixRewrite has a line break".to_owned())
     }
 }
 

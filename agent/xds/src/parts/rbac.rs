@@ -87,9 +87,10 @@ impl<'a> Builder<'a> {
         let mut can_skip = true;
         for extension in extensions {
             let (name, is_needed) = (&extension.name, extension.is_needed());
-            let effect = match is_needed {
-                true => format!("all connections to {service:?} are denied"),
-                false => "it is skipped".to_owned(),
+            let effect = if is_needed {
+                format!("all connections to {service:?} are denied")
+            } else {
+                "it is skipped".to_owned()
             };
             self.view.warn(format!(
                 "the Envoy extension {name:?} is not supported, so {effect}: remove it from EnvoyExtensions"
@@ -144,12 +145,11 @@ impl Intentions<'_> {
             .iter()
             .filter(|(_, access)| !matches!(access, Access::Allow));
         let restricted: Vec<_> = restricted.map(|(principal, _)| principal).collect();
-        let others = match restricted.is_empty() {
-            true => self.principal(None),
-            false => {
-                let not_restricted = json!({"not_id": {"or_ids": {"ids": restricted}}});
-                json!({"and_ids": {"ids": [self.principal(None), not_restricted]}})
-            }
+        let others = if restricted.is_empty() {
+            self.principal(None)
+        } else {
+            let not_restricted = json!({"not_id": {"or_ids": {"ids": restricted}}});
+            json!({"and_ids": {"ids": [self.principal(None), not_restricted]}})
         };
         sources.push((others, self.others));
 
@@ -207,9 +207,10 @@ impl Intentions<'_> {
         for permission in permissions {
             let allows = permission.action == Action::Allow && !permission.jwt.is_required();
             let rule = request_rule(&permission.http, allows);
-            match allows {
-                true => allow(rule, &denied),
-                false => denied.push(rule),
+            if allows {
+                allow(rule, &denied)
+            } else {
+                denied.push(rule)
             }
         }
         if self.allows_by_default {

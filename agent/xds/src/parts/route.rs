@@ -78,9 +78,10 @@ pub(crate) fn valid_routes(chain: &Chain) -> impl Iterator<Item = &RouteStep> {
 
 /// The action of a route that leads to a splitter or resolver node.
 fn action(chain: &Chain, node: &Node) -> Value {
-    let mut action = match node.splits.is_empty() {
-        true => json!({"cluster": chain.cluster_of(node)}),
-        false => json!({"weighted_clusters": {"clusters": weighted_clusters(chain, node)}}),
+    let mut action = if node.splits.is_empty() {
+        json!({"cluster": chain.cluster_of(node)})
+    } else {
+        json!({"weighted_clusters": {"clusters": weighted_clusters(chain, node)}})
     };
     set_resolver_options(&mut action, chain, node);
     action
@@ -141,9 +142,10 @@ pub(crate) fn set_retries(action: &mut Value, retries: &Retries) {
 pub(crate) fn hash_policies(balancer: &LoadBalancer) -> Option<Vec<Value>> {
     let policy = |policy: &HashPolicy| {
         let (name, cookie) = (&policy.field_value, &policy.cookie_config);
-        let ttl = match cookie.session {
-            true => Some("0s".to_owned()),
-            false => cookie.ttl.map(seconds),
+        let ttl = if cookie.session {
+            Some("0s".to_owned())
+        } else {
+            cookie.ttl.map(seconds)
         };
         let mut hash = match policy.field.as_str() {
             "header" => json!({"header": {"header_name": name}}),
@@ -235,9 +237,12 @@ fn value_matcher(value: &ValueMatch) -> Value {
     let literal = literals.into_iter().find_map(|(how, text)| {
         Some(json!({how: text.as_ref()?, "ignore_case": value.ignore_case}))
     });
-    let pattern = value.regex.as_ref().map(|pattern| match value.ignore_case {
-        true => json!({"safe_regex": regex(&format!("(?i){pattern}"))}),
-        false => json!({"safe_regex": regex(pattern)}),
+    let pattern = value.regex.as_ref().map(|pattern| {
+        if value.ignore_case {
+            json!({"safe_regex": regex(&format!("(?i){pattern}"))})
+        } else {
+            json!({"safe_regex": regex(pattern)})
+        }
     });
     match literal.or(pattern) {
         Some(matcher) => json!({"name": value.name, "string_match": matcher}),

@@ -238,9 +238,10 @@ impl Served<'_> {
         let (mut chains, mut others) = (Vec::new(), Vec::new());
         let mut default_tls = self.tls.socket(Protocol::Http2);
         for (name, entries) in by_host {
-            let routes = match self.denies {
-                true => vec![rules::deny_all()],
-                false => rules::routes(builder.view, &entries, self.chains),
+            let routes = if self.denies {
+                vec![rules::deny_all()]
+            } else {
+                rules::routes(builder.view, &entries, self.chains)
             };
             let host = route::virtual_host(name, &[name], routes);
             let sds = entries.iter().find_map(|entry| entry.certificate());

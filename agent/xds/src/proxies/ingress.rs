@@ -33,13 +33,14 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
         .view
         .entry::<IngressGateway>(builder.identity())
         .unwrap_or_default();
-    let leaf = match builder.view.is_complete() {
-        true => builder.add_leaf(
+    let leaf = if builder.view.is_complete() {
+        builder.add_leaf(
             OWN_CERTIFICATE,
             builder.identity(),
             certified_hosts(builder, entry),
-        ),
-        false => None,
+        )
+    } else {
+        None
     };
     for listener in &entry.listeners {
         let (port, settings) = (listener.port, listener.tls.or(&entry.tls));

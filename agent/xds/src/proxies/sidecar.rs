@@ -235,9 +235,10 @@ fn add_exposed_cluster(builder: &mut Builder<'_>, path: &ExposedPath) -> Value {
     let is_of_service = local_port == 0 || local_port == builder.proxy.local_service_port;
     let is_http2 = |protocol: &str| Protocol::parse(protocol).is_http2();
     let (protocol, suffix) =
-        match is_http2(&path.protocol) || is_of_service && is_http2(&builder.settings().protocol) {
-            true => (Protocol::Http2, "_http2"),
-            false => (Protocol::Http, ""),
+        if is_http2(&path.protocol) || is_of_service && is_http2(&builder.settings().protocol) {
+            (Protocol::Http2, "_http2")
+        } else {
+            (Protocol::Http, "")
         };
     let cluster = format!("exposed_cluster_{local_port}{suffix}");
     let other_port = (!is_of_service).then_some(local_port);

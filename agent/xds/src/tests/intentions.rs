@@ -42,12 +42,10 @@ fn of_route(route: &Value) -> &Value {
 }
 
 fn rules(served: &Served) -> &Value {
-    match served.names(Kind::Route).is_empty() {
-        true => {
-            &served.get(Kind::Listener, "public")["filter_chains"][0]["filters"][0]["typed_config"]
-                ["rules"]
-        }
-        false => of_route(served.get(Kind::Route, "public")),
+    if served.names(Kind::Route).is_empty() {
+        &served.get(Kind::Listener, "public")["filter_chains"][0]["filters"][0]["typed_config"]["rules"]
+    } else {
+        of_route(served.get(Kind::Route, "public"))
     }
 }
 

@@ -163,11 +163,14 @@ struct Key(String);
 
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let check = |key: String| match OPERATOR_KEYS.contains(&key.as_str()) {
-            true => Err(format!(
-                "key \"{key}\" is not allowed in config: the operator sets it"
-            )),
-            false => Ok(key),
+        let check = |key: String| {
+            if OPERATOR_KEYS.contains(&key.as_str()) {
+                Err(format!(
+                    "key \"{key}\" is not allowed in config: the operator sets it"
+                ))
+            } else {
+                Ok(key)
+            }
         };
         deserializer
             .deserialize_str(Scalar("a key of the agent's configuration", check))

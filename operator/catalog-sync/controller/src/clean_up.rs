@@ -92,9 +92,10 @@ impl Task {
         if let Some(node) = node {
             self.remove_instances(&consul, node, &owner).await?;
         }
-        match has_acls {
-            true => self.delete_token(&consul, &owner).await,
-            false => Ok(()),
+        if has_acls {
+            self.delete_token(&consul, &owner).await
+        } else {
+            Ok(())
         }
     }
 

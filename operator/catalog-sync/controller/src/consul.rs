@@ -71,17 +71,18 @@ pub(super) fn refusal(text: &str) -> Blocker {
             ..Blocker::blocked("ConsulUnavailable", message)
         };
     }
-    match text.contains("Permission denied") || text.contains("ACL not found") {
-        true => Blocker::blocked(
+    if text.contains("Permission denied") || text.contains("ACL not found") {
+        Blocker::blocked(
             "TokenRefused",
             format!(
                 "Consul refused the token: {text}. With external, put a token with the rules of docs/kubernetes/catalog-sync.md into tokenSecret"
             ),
-        ),
-        false => Blocker::blocked(
+        )
+    } else {
+        Blocker::blocked(
             "ConsulUnavailable",
             format!("a request to Consul failed: {text}"),
-        ),
+        )
     }
 }
 

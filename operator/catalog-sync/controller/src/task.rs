@@ -168,11 +168,12 @@ impl Task {
     /// The resource, unless this task is about to be replaced.
     async fn current(&self) -> Result<ConsulCatalogSync, Blocker> {
         let object = self.api().get(&self.key.name).await.map_err(blocker)?;
-        match (&object.metadata.uid, object.metadata.generation)
+        if (&object.metadata.uid, object.metadata.generation)
             == (&self.reference.uid, self.generation)
         {
-            true => Ok(object),
-            false => Err(Blocker::waiting("Syncing", "the spec has changed")),
+            Ok(object)
+        } else {
+            Err(Blocker::waiting("Syncing", "the spec has changed"))
         }
     }
 

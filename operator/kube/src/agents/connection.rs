@@ -60,9 +60,10 @@ impl Connection {
         let call = async {
             let response = self.way.send(&self.target, method, path, body).await;
             let (status, body) = response.map_err(|e| self.target.error(e))?;
-            match is_unavailable(status, &body) {
-                true => Err(self.target.error(body)),
-                false => Ok((status, body)),
+            if is_unavailable(status, &body) {
+                Err(self.target.error(body))
+            } else {
+                Ok((status, body))
             }
         };
         bounded(&self.target, EXCHANGE_TIME_MAX, call).await

@@ -123,22 +123,21 @@ fn endless(text: String) -> TestBody {
 async fn a_watch_has_no_limit_and_a_dead_one_is_opened_again() {
     let watches = Arc::new(AtomicUsize::new(0));
     let service = tower::service_fn(move |request: Request<Body>| {
-        let body = match is_stream(request.uri()) {
-            true => {
-                let name = format!("seen-by-{}", watches.fetch_add(1, Ordering::Relaxed));
-                let object = json!({
-                    "apiVersion": "v1", "kind": "ConfigMap",
-                    "metadata": {"name": name, "resourceVersion": "2"},
-                });
-                endless(format!("{}\n", json!({"type": "ADDED", "object": object})))
-            }
-            false => whole(
+        let body = if is_stream(request.uri()) {
+            let name = format!("seen-by-{}", watches.fetch_add(1, Ordering::Relaxed));
+            let object = json!({
+                "apiVersion": "v1", "kind": "ConfigMap",
+                "metadata": {"name": name, "resourceVersion": "2"},
+            });
+            endless(format!("{}\n", json!({"type": "ADDED", "object": object})))
+        } else {
+            whole(
                 json!({
                     "apiVersion": "v1", "kind": "ConfigMapList",
                     "metadata": {"resourceVersion": "1"}, "items": [],
                 })
                 .to_string(),
-            ),
+            )
         };
         std::future::ready(Ok::<_, Infallible>(Response::new(body)))
     });

@@ -40,9 +40,10 @@ impl Pools {
     pub(crate) const ALL: [Pools; 2] = [Pools::LanAndWan, Pools::Wan];
 
     pub(crate) fn of(access: &ExternalAccess) -> Self {
-        match access.agents {
-            true => Pools::LanAndWan,
-            false => Pools::Wan,
+        if access.agents {
+            Pools::LanAndWan
+        } else {
+            Pools::Wan
         }
     }
 

@@ -233,9 +233,10 @@ fn container(cluster: &ConsulCluster, image: &str, what: PodRole) -> Container {
 
 fn probes(container: &mut Container, cluster: &ConsulCluster, what: PodRole) {
     // The kubelet has no token and does not verify certificates, which is fine for these paths.
-    let (port, scheme) = match security::has_https(cluster) {
-        true => (names::HTTPS, "HTTPS"),
-        false => (names::HTTP, "HTTP"),
+    let (port, scheme) = if security::has_https(cluster) {
+        (names::HTTPS, "HTTPS")
+    } else {
+        (names::HTTP, "HTTP")
     };
     let probe = |path: &str, period_seconds: i32, timeout_seconds: i32, failure_threshold: i32| {
         typed! { Probe {

@@ -133,9 +133,10 @@ impl Balancers {
     ) {
         let mut entries = service.into_iter().flat_map(ingress);
         let host = entries.find_map(|entry| entry.hostname.as_deref());
-        let blocks = match has_former || is_new {
-            true => Blocks::Nothing,
-            false => Blocks::Servers,
+        let blocks = if has_former || is_new {
+            Blocks::Nothing
+        } else {
+            Blocks::Servers
         };
         let problem = Problem::no_address(name, host, blocks);
         if is_new {
@@ -176,9 +177,10 @@ impl Balancers {
         let Some(options) = access.and_then(ExternalAccess::service) else {
             return Vec::new();
         };
-        let pools = match self.has_lan {
-            true => Pools::LanAndWan,
-            false => Pools::Wan,
+        let pools = if self.has_lan {
+            Pools::LanAndWan
+        } else {
+            Pools::Wan
         };
         let service = |ordinal: &usize| objects::server_service(cluster, &options, *ordinal, pools);
         self.needed.iter().map(service).collect()

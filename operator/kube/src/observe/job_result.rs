@@ -155,9 +155,10 @@ fn result_of_job(job: Option<&Job>, now: Timestamp) -> CheckResult {
         return CheckResult::Absent;
     };
     let created = job.metadata.creation_timestamp.as_ref();
-    match created.is_some_and(|at| pod_status::age_seconds(at, now) > POD_SECONDS_MAX) {
-        true => CheckResult::Impossible("Kubernetes has not created a pod for the Job".to_owned()),
-        false => CheckResult::Open,
+    if created.is_some_and(|at| pod_status::age_seconds(at, now) > POD_SECONDS_MAX) {
+        CheckResult::Impossible("Kubernetes has not created a pod for the Job".to_owned())
+    } else {
+        CheckResult::Open
     }
 }
 

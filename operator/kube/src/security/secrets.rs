@@ -92,11 +92,10 @@ impl Kube {
     pub fn rebuild_event(&self) -> Option<ClusterEvent> {
         let note = self.rebuild_message()?;
         let name = names::cluster_secrets(&self.name);
-        let authority = match security::issues_certificates(&self.cluster) {
-            true => {
-                "; the CA is being replaced because its private key was lost: distribute the new ca.crt to applications and external agents"
-            }
-            false => "",
+        let authority = if security::issues_certificates(&self.cluster) {
+            "; the CA is being replaced because its private key was lost: distribute the new ca.crt to applications and external agents"
+        } else {
+            ""
         };
         let note = format!(
             "{note}{authority}; find out who deleted it, and keep a backup of Secret {name}"

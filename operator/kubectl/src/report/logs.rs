@@ -82,9 +82,10 @@ pub(super) async fn read_lines(
         let used = line_end.map_or(part, |at| at + 1);
         log.consume_unpin(used);
         if line_end.is_some() || (is_end && !line.is_empty()) {
-            match line.len() > LINE_BYTES_MAX {
-                true => tail.push("[a line of more than 1 MiB was left out]"),
-                false => tail.push(&redactor.line(&String::from_utf8_lossy(&line))),
+            if line.len() > LINE_BYTES_MAX {
+                tail.push("[a line of more than 1 MiB was left out]")
+            } else {
+                tail.push(&redactor.line(&String::from_utf8_lossy(&line)))
             }
             line.clear();
         }
@@ -190,9 +191,10 @@ impl Collector<'_> {
                 return Ok(());
             }
         }
-        let note = match tail.is_cut {
-            true => "[earlier lines were left out]\n",
-            false => "",
+        let note = if tail.is_cut {
+            "[earlier lines were left out]\n"
+        } else {
+            ""
         };
         let length = note.len() + tail.bytes.len();
         let data = io::Read::chain(note.as_bytes(), tail.bytes);

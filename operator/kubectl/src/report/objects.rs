@@ -157,9 +157,10 @@ impl Collector<'_> {
             text.push_str("---\n");
             text.push_str(&serde_yaml::to_string(&object).map_err(io::Error::other)?);
         }
-        match text.is_empty() {
-            true => Ok(()),
-            false => self.archive.add(file, &text),
+        if text.is_empty() {
+            Ok(())
+        } else {
+            self.archive.add(file, &text)
         }
     }
 }

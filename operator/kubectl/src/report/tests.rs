@@ -93,9 +93,10 @@ fn answer(uri: &http::Uri, may_read_secrets: bool) -> (u16, String) {
         (403, status.to_string())
     };
     // What the Secrets contain is removed without a name, too.
-    let bare = match may_read_secrets {
-        true => format!("{PASSWORD} {TOKEN} {APP_TOKEN} {KEY_LINE} {GOSSIP_KEY}\n"),
-        false => String::new(),
+    let bare = if may_read_secrets {
+        format!("{PASSWORD} {TOKEN} {APP_TOKEN} {KEY_LINE} {GOSSIP_KEY}\n")
+    } else {
+        String::new()
     };
     let (folder, name) = path.rsplit_once('/').unwrap_or_default();
     let secret = |data: Value| {
@@ -163,9 +164,10 @@ fn client(may_read_secrets: bool) -> Client {
         let is_endless = ["/v1/agent/monitor", "/v1/agent/metrics/stream"]
             .iter()
             .any(|path| uri.path().ends_with(path));
-        let frames: BoxStream<'static, Result<Frame<Bytes>, Infallible>> = match is_endless {
-            true => first.chain(stream::pending()).boxed(),
-            false => first.boxed(),
+        let frames: BoxStream<'static, Result<Frame<Bytes>, Infallible>> = if is_endless {
+            first.chain(stream::pending()).boxed()
+        } else {
+            first.boxed()
         };
         let response = Response::builder().status(status);
         Ok::<_, Infallible>(response.body(StreamBody::new(frames)).unwrap())

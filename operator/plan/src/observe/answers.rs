@@ -46,9 +46,10 @@ struct Member {
 impl Member {
     fn cluster(&self) -> Option<Uuid> {
         // A new server has `member_of`, too, but counts only once it has data of the cluster.
-        let tag = match self.server() {
-            true => "cluster",
-            false => "member_of",
+        let tag = if self.server() {
+            "cluster"
+        } else {
+            "member_of"
         };
         self.tags.get(tag)?.parse().ok()
     }

@@ -26,14 +26,15 @@ pub(super) fn start_first_server(state: &ClusterState<'_>) -> Option<Step> {
         }
         if let Some(start_problem) = state.stuck(slot) {
             // The server has no data to lose, and may start with the current configuration.
-            return Some(match outdated(state, slot) {
-                true => Step::StopUnformed {
+            return Some(if outdated(state, slot) {
+                Step::StopUnformed {
                     server: slot.name.clone(),
-                },
-                false => Step::Stalled(Stall::Stuck {
+                }
+            } else {
+                Step::Stalled(Stall::Stuck {
                     agent: slot.name.clone(),
                     error: start_problem.to_owned(),
-                }),
+                })
             });
         }
         if agent.is_silent() {

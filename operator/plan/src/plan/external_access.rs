@@ -37,16 +37,15 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
         let leads = state.leader.is_some_and(|leader| leader.slot == *slot);
         let is_spared = may_stop(state, slot, StopMode::Stop).is_ok();
         let is_behind = !state.caught_up(slot);
-        let is_due = match is_lost(state, slot) {
+        let is_due = if is_lost(state, slot) {
             // Before any other server stops, because this one may only seem to be caught up.
-            true => is_behind || is_spared,
-            false => {
-                addresses.outdated.contains(&slot.name)
-                    && state.flagged().is_none()
-                    && outdated(state, slot)
-                    && is_behind
-                    && is_spared
-            }
+            is_behind || is_spared
+        } else {
+            addresses.outdated.contains(&slot.name)
+                && state.flagged().is_none()
+                && outdated(state, slot)
+                && is_behind
+                && is_spared
         };
         is_due && !leads && !awaits_turn(state, slot)
     };

@@ -106,9 +106,10 @@ pub fn federation_arguments(cluster: &ConsulCluster, server: bool) -> Vec<String
 /// The argument that opens the gRPC port of `spec.mesh`. The port carries tokens and private keys, so it
 /// has TLS as soon as agents have certificates, whatever `tls.httpsOnly` says.
 pub fn mesh_argument(cluster: &ConsulCluster) -> Option<String> {
-    let key = match has_https(cluster) {
-        true => "grpc_tls",
-        false => "grpc",
+    let key = if has_https(cluster) {
+        "grpc_tls"
+    } else {
+        "grpc"
     };
     let argument = format!("-hcl=ports {{ {key} = {GRPC_PORT} }}");
     cluster.spec.has_mesh().then_some(argument)

@@ -307,12 +307,13 @@ fn wait_for_others(
             .get(*name)
             .is_some_and(|record| is_done(name, record))
     })?;
-    let remedy = match cluster.spec.secondary_of() == Some(name) {
-        true => String::new(),
-        false => format!(
+    let remedy = if cluster.spec.secondary_of() == Some(name) {
+        String::new()
+    } else {
+        format!(
             "; if it is gone for good, delete the ACL policy {}",
             policy_name(name)
-        ),
+        )
     };
     Some(Action::Wait(format!(
         "the operator of datacenter {name} {what}{remedy}"

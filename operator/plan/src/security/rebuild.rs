@@ -36,13 +36,13 @@ pub fn rebuild(
     let clients = Rendered::new(&client_name, clients)?;
     let management = servers.text(TOKEN)?.trim().to_owned();
     let (server_acl, client_acl) = (servers.tokens()?, clients.tokens()?);
-    let client = match clients.has("cert.pem")
-        || clients.has("key.pem")
-        || issue::issues_certificates(cluster)
-    {
-        true => Some(clients.pair()?),
-        false => None,
-    };
+    let client =
+        if clients.has("cert.pem") || clients.has("key.pem") || issue::issues_certificates(cluster)
+        {
+            Some(clients.pair()?)
+        } else {
+            None
+        };
     let secrets = ClusterSecrets {
         stages,
         gossip_key: servers.gossip_key()?,
@@ -73,9 +73,10 @@ pub fn rebuild(
         // Unknown, so rotation requests may be applied again.
         done: BTreeMap::new(),
         rebuild: RebuildState::InProgress,
-        federation: match servers.has(federation::FILE) {
-            true => federation::State::from_server_config(&servers.json(federation::FILE)?),
-            false => federation::State::default(),
+        federation: if servers.has(federation::FILE) {
+            federation::State::from_server_config(&servers.json(federation::FILE)?)
+        } else {
+            federation::State::default()
         },
     };
     let check = secrets.check();

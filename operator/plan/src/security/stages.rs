@@ -20,9 +20,12 @@ pub struct Stages {
 impl Stages {
     /// Stages of a new cluster: everything that the spec enables is enforced from the start.
     pub fn initial(spec: &ConsulClusterSpec) -> Self {
-        let full = |on: Option<bool>| match on.unwrap_or(true) {
-            true => Stage::Full,
-            false => Stage::Disabled,
+        let full = |on: Option<bool>| {
+            if on.unwrap_or(true) {
+                Stage::Full
+            } else {
+                Stage::Disabled
+            }
         };
         let [gossip, tls, acl] = asked(spec).map(full);
         Stages { gossip, tls, acl }

@@ -116,9 +116,10 @@ impl World {
 
     fn load(&mut self, name: &str) {
         let (_, server) = AGENTS.into_iter().find(|(n, _)| *n == name).unwrap();
-        let pair = match server {
-            true => self.secrets.server.clone(),
-            false => self.secrets.client.clone().unwrap(),
+        let pair = if server {
+            self.secrets.server.clone()
+        } else {
+            self.secrets.client.clone().unwrap()
         };
         let trusted = self.secrets.authorities.clone();
         self.files.insert(name.to_owned(), (server, trusted, pair));

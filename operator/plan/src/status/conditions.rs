@@ -198,9 +198,10 @@ fn objects_applied(problems: &[Problem]) -> ConditionValue {
     match problems {
         [] => yes("AllApplied", "all objects were applied"),
         [first, others @ ..] => {
-            let reason = match others.iter().all(|other| other.kind == first.kind) {
-                true => first.kind.reason(),
-                false => "SeveralProblems",
+            let reason = if others.iter().all(|other| other.kind == first.kind) {
+                first.kind.reason()
+            } else {
+                "SeveralProblems"
             };
             let lines: Vec<_> = problems.iter().map(Problem::to_string).collect();
             no(reason, lines.join("\n"))

@@ -100,9 +100,10 @@ fn exposed_check_connects_to_the_proxy() {
     serve(cluster.block.socket(9, 21500));
     eventually("the check passes through the proxy", || {
         let check = &cluster["A"].json("/v1/health/checks/web")[0];
-        match check["Status"] == "passing" && check["ExposedPort"] == 21500 {
-            true => Ok(()),
-            false => Err(check.to_string()),
+        if check["Status"] == "passing" && check["ExposedPort"] == 21500 {
+            Ok(())
+        } else {
+            Err(check.to_string())
         }
     });
 }

@@ -54,12 +54,11 @@ fn wait_for_root_of(agent: &Agent, other: &Agent) -> Value {
     eventually("the roots are the primary's", || {
         let (found, wanted) = (roots(agent), roots(other));
         let same = found["ActiveRootID"] == wanted["ActiveRootID"];
-        match same
-            && found["TrustDomain"] == wanted["TrustDomain"]
-            && certs(&found) == certs(&wanted)
+        if same && found["TrustDomain"] == wanted["TrustDomain"] && certs(&found) == certs(&wanted)
         {
-            true => Ok(found),
-            false => Err(format!("{found} and not {wanted}")),
+            Ok(found)
+        } else {
+            Err(format!("{found} and not {wanted}"))
         }
     })
 }
@@ -158,9 +157,10 @@ fn the_intermediate_certificate_is_renewed_before_it_expires() {
         ));
         known = eventually("another intermediate certificate", || {
             let now = intermediates(agent);
-            match now.len() == 1 && now != known {
-                true => Ok(now),
-                false => Err(format!("{now:?}")),
+            if now.len() == 1 && now != known {
+                Ok(now)
+            } else {
+                Err(format!("{now:?}"))
             }
         });
         // Certificates of services verify with the new intermediate certificate.

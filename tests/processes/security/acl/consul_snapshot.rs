@@ -64,9 +64,10 @@ fn a_snapshot_of_consul_is_restored_and_read_with_its_tokens() {
         let nodes = nodes.as_array().expect("a list");
         let mut names: Vec<_> = nodes.iter().map(|node| &node["Node"]).collect();
         names.sort_by_key(ToString::to_string);
-        match names == ["A", "external-db"] {
-            true => Ok(()),
-            false => Err(format!("{names:?}")),
+        if names == ["A", "external-db"] {
+            Ok(())
+        } else {
+            Err(format!("{names:?}"))
         }
     });
     // Its session has ended, and that of the external node goes on.

@@ -508,9 +508,10 @@ fn replication_with_a_read_only_token_copies_nothing_and_reports_the_error() {
         eventually("the error is reported", || {
             let status = json_of(&get(&both.client(), "/v1/acl/replication", ""));
             let message = text(&status, "LastErrorMessage");
-            match message.contains(wanted) && status["Enabled"] == true {
-                true => Ok(()),
-                false => Err(status.to_string()),
+            if message.contains(wanted) && status["Enabled"] == true {
+                Ok(())
+            } else {
+                Err(status.to_string())
             }
         });
     };
@@ -550,9 +551,10 @@ fn without_token_replication_tokens_are_resolved_in_the_primary_and_bootstrap_is
     eventually("the primary datacenter refuses the bootstrap", || {
         let reply = put(&both.secondary(), "/v1/acl/bootstrap", "", &json!({}));
         assert_ne!(reply.status, 200, "anybody can become a manager");
-        match reply.text().contains("ACL bootstrap no longer allowed") {
-            true => Ok(()),
-            false => Err(reply.text()),
+        if reply.text().contains("ACL bootstrap no longer allowed") {
+            Ok(())
+        } else {
+            Err(reply.text())
         }
     });
 

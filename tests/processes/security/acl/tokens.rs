@@ -191,9 +191,10 @@ fn services_are_registered_in_the_catalog_with_their_own_token() {
     tests::eventually("the catalog has it", || {
         let path = format!("/v1/catalog/service/web?token={MANAGEMENT_TOKEN}");
         let reply = http.get(&path).map_err(|error| error.to_string())?;
-        match reply.text().contains("\"ServiceName\":\"web\"") {
-            true => Ok(()),
-            false => Err(reply.text()),
+        if reply.text().contains("\"ServiceName\":\"web\"") {
+            Ok(())
+        } else {
+            Err(reply.text())
         }
     });
     // The agent does not show the token of the service.

@@ -83,9 +83,10 @@ impl FromStr for GatewayAddress {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let text = match sockaddr::is_template(text) {
-            true => sockaddr::expand(text, &Network::detect()).map_err(|e| e.to_string())?,
-            false => text.to_owned(),
+        let text = if sockaddr::is_template(text) {
+            sockaddr::expand(text, &Network::detect()).map_err(|e| e.to_string())?
+        } else {
+            text.to_owned()
         };
         let (host, port) = match text.parse::<IpAddr>() {
             Ok(_) => (text.as_str(), DEFAULT_PORT),

@@ -96,9 +96,10 @@ impl FromStr for User {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
-        match !text.is_empty() && !text.starts_with('-') && text.chars().all(is_plain) {
-            true => Ok(Self(text.to_owned())),
-            false => Err("expected the ID or the name of a user"),
+        if !text.is_empty() && !text.starts_with('-') && text.chars().all(is_plain) {
+            Ok(Self(text.to_owned()))
+        } else {
+            Err("expected the ID or the name of a user")
         }
     }
 }

@@ -51,17 +51,18 @@ impl Scene {
         let file = file.to_str().expect("text");
         let url = format!("http://{}", server.address);
         let endpoint = format!("{url}/v1/credentials");
-        let provider = match is_role {
-            true => provider(&[
+        let provider = if is_role {
+            provider(&[
                 ("AWS_ENDPOINT_URL_STS", url.as_str()),
                 ("AWS_ROLE_ARN", ARN),
                 ("AWS_WEB_IDENTITY_TOKEN_FILE", file),
-            ]),
-            false => provider(&[
+            ])
+        } else {
+            provider(&[
                 ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "not this one"),
                 ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", file),
                 ("AWS_CONTAINER_CREDENTIALS_FULL_URI", endpoint.as_str()),
-            ]),
+            ])
         };
         let scene = Self {
             server,
@@ -150,23 +151,20 @@ async fn credentials_are_replaced_before_they_expire_with_the_token_of_that_time
             (&requests[3], "first-token"),
             (&requests[4], "second-token"),
         ] {
-            match is_role {
-                true => {
-                    let arn = "arn%3Aaws%3Aiam%3A%3A123456789012%3Arole%2Fbackup";
-                    let form = format!(
-                        "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn={arn}\
+            if is_role {
+                let arn = "arn%3Aaws%3Aiam%3A%3A123456789012%3Arole%2Fbackup";
+                let form = format!(
+                    "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn={arn}\
                          &RoleSessionName=consul-snapshot&WebIdentityToken={token}"
-                    );
-                    assert_eq!(request.line, "POST /");
-                    assert_eq!(String::from_utf8_lossy(&request.body), form);
-                    let kind = "content-type: application/x-www-form-urlencoded\r\n";
-                    assert!(request.headers.contains(kind), "{request:?}");
-                }
-                false => {
-                    assert_eq!(request.line, "GET /v1/credentials");
-                    let header = format!("authorization: {token}\r\n");
-                    assert!(request.headers.contains(&header), "{request:?}");
-                }
+                );
+                assert_eq!(request.line, "POST /");
+                assert_eq!(String::from_utf8_lossy(&request.body), form);
+                let kind = "content-type: application/x-www-form-urlencoded\r\n";
+                assert!(request.headers.contains(kind), "{request:?}");
+            } else {
+                assert_eq!(request.line, "GET /v1/credentials");
+                let header = format!("authorization: {token}\r\n");
+                assert!(request.headers.contains(&header), "{request:?}");
             }
         }
     }
@@ -218,9 +216,10 @@ async fn refusals_are_final_and_never_show_the_token() {
         let scene = Scene::new(is_role, &[(status, body), (200, ROLE_NEW)]).await;
         let said = scene.current().await.expect_err(wanted);
         assert!(said.ends_with(wanted), "{said}");
-        let named: &[&str] = match is_role {
-            true => &[ARN, "AWS_ROLE_ARN", "AWS_WEB_IDENTITY_TOKEN_FILE", "/token"],
-            false => &["AWS_CONTAINER_CREDENTIALS_FULL_URI"],
+        let named: &[&str] = if is_role {
+            &[ARN, "AWS_ROLE_ARN", "AWS_WEB_IDENTITY_TOKEN_FILE", "/token"]
+        } else {
+            &["AWS_CONTAINER_CREDENTIALS_FULL_URI"]
         };
         for name in named {
             assert!(said.contains(name), "{name}: {said}");

@@ -167,9 +167,10 @@ fn url(env: Variables<'_>, service_region: &str) -> Result<Url, Error> {
     let region = env("AWS_REGION").or_else(|| env("AWS_DEFAULT_REGION"));
     let region = region.as_deref().unwrap_or(service_region);
     let is_legacy = env("AWS_STS_REGIONAL_ENDPOINTS").as_deref() == Some("legacy");
-    let url = match is_legacy && GLOBAL_REGIONS.contains(&region) {
-        true => "https://sts.amazonaws.com".to_owned(),
-        false => amazon("sts", region),
+    let url = if is_legacy && GLOBAL_REGIONS.contains(&region) {
+        "https://sts.amazonaws.com".to_owned()
+    } else {
+        amazon("sts", region)
     };
     Url::parse(&url).map_err(|source| Error::ParseUrl { url, source })
 }

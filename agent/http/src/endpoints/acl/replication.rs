@@ -30,9 +30,10 @@ struct View<'a> {
 pub(super) async fn show<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
     const NEVER: &str = "0001-01-01T00:00:00Z";
     let at = |time_ms: Option<u64>| time_ms.map_or_else(|| NEVER.to_owned(), time);
-    let copying = match server.is_of_primary() {
-        true => ReplicationStatus::default(),
-        false => server.api().acl_replication_status().await?,
+    let copying = if server.is_of_primary() {
+        ReplicationStatus::default()
+    } else {
+        server.api().acl_replication_status().await?
     };
     let view = View {
         enabled: copying.enabled,
@@ -45,9 +46,10 @@ pub(super) async fn show<A: Api>(server: &Server<A>, request: &Request) -> Resul
         },
         replicated_index: copying.policies,
         replicated_role_index: copying.roles,
-        replicated_token_index: match copying.is_without_tokens() {
-            true => 0,
-            false => copying.tokens,
+        replicated_token_index: if copying.is_without_tokens() {
+            0
+        } else {
+            copying.tokens
         },
         last_success: at(copying.success_ms),
         last_error: at(copying.error_ms),

@@ -74,9 +74,10 @@ pub(super) async fn preview<A: Api>(
         name: String,
     }
     let template = find(name)?;
-    let variables = match template.is_named() {
-        true => decode_body(server, &mut request).await?,
-        false => Variables::default(),
+    let variables = if template.is_named() {
+        decode_body(server, &mut request).await?
+    } else {
+        Variables::default()
     };
     let policy = synthetic_policy(template, &variables.name)?;
     Ok(server.json(&request.params, &PolicyView::of(&policy)))

@@ -223,9 +223,10 @@ pub(super) async fn bootstrap<A: Api>(
         bootstrapsecret: String,
     }
     let body = request.json_body(server.settings()).await?;
-    let Sent { bootstrapsecret } = match body.trim_ascii().is_empty() {
-        true => Sent::default(),
-        false => json::decode_strict(&body, IGNORED_FIELDS)?,
+    let Sent { bootstrapsecret } = if body.trim_ascii().is_empty() {
+        Sent::default()
+    } else {
+        json::decode_strict(&body, IGNORED_FIELDS)?
     };
     let secret = match bootstrapsecret.as_str() {
         "" => server.random().uuid().to_string(),
@@ -296,9 +297,10 @@ pub(super) async fn create<A: Api>(
     mut request: Request,
 ) -> Result<Response, Error> {
     let sent: Body = decode_body(server, &mut request).await?;
-    let primary = match sent.local {
-        true => None,
-        false => replication::primary(server).await?,
+    let primary = if sent.local {
+        None
+    } else {
+        replication::primary(server).await?
     };
     let server = primary.as_ref().unwrap_or(server);
     let now_ms = server.unix_ms();
@@ -504,9 +506,10 @@ async fn clone<A: Api>(
     accessor: Uuid,
 ) -> Result<Response, Error> {
     let body = request.json_body(server.settings()).await?;
-    let sent: Body = match body.trim_ascii().is_empty() {
-        true => Body::default(),
-        false => json::decode_strict(&body, IGNORED_FIELDS)?,
+    let sent: Body = if body.trim_ascii().is_empty() {
+        Body::default()
+    } else {
+        json::decode_strict(&body, IGNORED_FIELDS)?
     };
     let (known, names) = objects::find::<AclToken, A>(server, accessor).await?;
     if !known.auth_method.is_empty() {

@@ -105,9 +105,10 @@ impl WeightsBody {
     /// As Consul does, replaces weights that DNS cannot show by the default.
     fn into_weights(self) -> Weights {
         let Self { passing, warning } = self;
-        match passing > 0 && passing.max(warning) <= u32::from(u16::MAX) {
-            true => Weights { passing, warning },
-            false => Weights::default(),
+        if passing > 0 && passing.max(warning) <= u32::from(u16::MAX) {
+            Weights { passing, warning }
+        } else {
+            Weights::default()
         }
     }
 }
@@ -290,9 +291,10 @@ impl CheckBody {
             interval: self.interval,
             timeout: self.timeout,
             exposed_port: self.exposedport,
-            definition: match definition.is_empty() {
-                true => String::new(),
-                false => Value::Object(definition).to_string(),
+            definition: if definition.is_empty() {
+                String::new()
+            } else {
+                Value::Object(definition).to_string()
             },
             ..Check::default()
         })

@@ -22,9 +22,10 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> Response
     let params = request.params;
     let parsed = ResultFilter::from_params(&params, &schema::SERVICE_NODE).map(|filter| {
         let meta = node_meta(&params);
-        let query = match filter.matches_all() {
-            true => Query::Services { meta },
-            false => Query::Instances { meta },
+        let query = if filter.matches_all() {
+            Query::Services { meta }
+        } else {
+            Query::Instances { meta }
         };
         (query, Selection(filter))
     });
@@ -42,9 +43,10 @@ impl Kept for Selection {
         store: WholeCatalog<'_>,
     ) -> Option<Response> {
         let meta = node_meta(params);
-        Some(match self.0.matches_all() && meta.is_empty() {
-            true => server.compact_json(params, &AllNames(store)),
-            false => server.compact_json(params, &self.names(store.instances(&meta))),
+        Some(if self.0.matches_all() && meta.is_empty() {
+            server.compact_json(params, &AllNames(store))
+        } else {
+            server.compact_json(params, &self.names(store.instances(&meta)))
         })
     }
 }

@@ -267,12 +267,13 @@ fn certificates(observed: &ClusterObservations) -> Vec<Certificate> {
         expires_at: at(validity.ends),
     });
     let roots = observed.roots.iter().map(|root| Certificate {
-        name: match root.active {
-            true => format!("Root certificate of the service mesh ({})", root.name),
-            false => format!(
+        name: if root.active {
+            format!("Root certificate of the service mesh ({})", root.name)
+        } else {
+            format!(
                 "Former root certificate of the service mesh ({})",
                 root.name
-            ),
+            )
         },
         expires_at: time(root.not_after_ms),
     });

@@ -120,9 +120,10 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> Response
                 let reply = found.reply(&query).await;
                 headers = headers.filtered(server, reply.filtered);
                 let nodes = infos(reply.answer)?;
-                match params.has("health") {
-                    true => whole_summaries(&nodes, &filter),
-                    false => summaries_of_nodes(&nodes, &filter),
+                if params.has("health") {
+                    whole_summaries(&nodes, &filter)
+                } else {
+                    summaries_of_nodes(&nodes, &filter)
                 }
             }
         };

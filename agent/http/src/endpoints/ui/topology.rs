@@ -211,9 +211,10 @@ fn addresses(said: &GatewayService, datacenter: &str, domains: &[String]) -> Vec
         return Vec::new();
     }
     let name = |domain: &String| format!("{service}.ingress.{datacenter}.{domain}");
-    let hosts: Vec<String> = match hosts.is_empty() {
-        true => domains.iter().map(name).collect(),
-        false => hosts.clone(),
+    let hosts: Vec<String> = if hosts.is_empty() {
+        domains.iter().map(name).collect()
+    } else {
+        hosts.clone()
     };
     let address = |host: &String| format!("{}:{port}", host.trim_end_matches('.'));
     hosts.iter().map(address).collect()

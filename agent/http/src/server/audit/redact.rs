@@ -121,12 +121,13 @@ pub(super) fn endpoint(raw_path: &str, token: &str) -> Option<Endpoint> {
         PathMatch::NotFound => {
             let family = path.strip_prefix("/v1/")?.split('/').next()?;
             let start = format!("/v1/{family}/");
-            match ENDPOINTS
+            if ENDPOINTS
                 .iter()
                 .any(|known| known.pattern.starts_with(&start))
             {
-                true => format!("{start}{HIDDEN}"),
-                false => format!("/v1/{HIDDEN}"),
+                format!("{start}{HIDDEN}")
+            } else {
+                format!("/v1/{HIDDEN}")
             }
         }
     };
@@ -185,9 +186,10 @@ pub(super) fn text(text: &str, token: &str) -> String {
 
 fn without(text: &str, token: &str) -> String {
     let text = without_misplaced_tokens(text);
-    match token.len() >= TOKEN_BYTES_MIN {
-        true => text.replace(token, HIDDEN),
-        false => text,
+    if token.len() >= TOKEN_BYTES_MIN {
+        text.replace(token, HIDDEN)
+    } else {
+        text
     }
 }
 

@@ -253,16 +253,19 @@ impl Authorizer {
         let acl = store.acl();
         let is_anonymous = matches!(secret, "" | ANONYMOUS_SECRET);
         let anonymous = || TokenRules::of(acl, &AclToken::anonymous(), "");
-        let unresolved = |why: &str| match is_anonymous {
-            // No error: servers use it among themselves, also to form their cluster.
-            true => Ok(TokenRules {
-                rules: vec![DENY_ALL.to_owned()],
-                ..anonymous()
-            }),
-            false => Err(Error::Refused(format!(
-                "cannot resolve the token in the primary datacenter {:?}: {why}",
-                self.primary_datacenter
-            ))),
+        let unresolved = |why: &str| {
+            if is_anonymous {
+                // No error: servers use it among themselves, also to form their cluster.
+                Ok(TokenRules {
+                    rules: vec![DENY_ALL.to_owned()],
+                    ..anonymous()
+                })
+            } else {
+                Err(Error::Refused(format!(
+                    "cannot resolve the token in the primary datacenter {:?}: {why}",
+                    self.primary_datacenter
+                )))
+            }
         };
         match fetched {
             Some(Fetched::Found(token, _)) if token.is_expired(self.env.clock.unix_ms()) => {

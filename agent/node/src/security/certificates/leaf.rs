@@ -282,9 +282,12 @@ impl Server {
             let before = store.ca_roots().first().map(|root| root.id.clone());
             let env = self.env.clone();
             let is_secondary = self.config.is_secondary();
-            let change = run_blocking(env.disk.wants_threads(), move || match is_secondary {
-                true => ca::change_secondary(&store, &update),
-                false => ca::change(&store, &update, env.clock.unix_ms(), &*env.random),
+            let change = run_blocking(env.disk.wants_threads(), move || {
+                if is_secondary {
+                    ca::change_secondary(&store, &update)
+                } else {
+                    ca::change(&store, &update, env.clock.unix_ms(), &*env.random)
+                }
             });
             let Some((step, unknown)) = change.await.map_err(|_| Error::ShuttingDown)?? else {
                 return Ok(Answer::Applied(Outcome::Bool(false)));
@@ -298,11 +301,10 @@ impl Server {
             for name in unknown {
                 tracing::warn!(target: "connect", "{name} of the CA configuration has no effect here: this version does not support it");
             }
-            match before == after {
-                true => tracing::info!(target: "connect", "CA provider config updated"),
-                false => {
-                    tracing::info!(target: "connect", "CA rotated to new root under provider: provider=consul");
-                }
+            if before == after {
+                tracing::info!(target: "connect", "CA provider config updated")
+            } else {
+                tracing::info!(target: "connect", "CA rotated to new root under provider: provider=consul");
             }
             return Ok(Answer::Applied(Outcome::Bool(true)));
         }

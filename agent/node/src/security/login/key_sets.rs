@@ -189,12 +189,13 @@ mod tests {
             let fetch = move || async move {
                 fetched.fetch_add(1, Ordering::Relaxed);
                 tokio::task::yield_now().await;
-                match works {
-                    true => Ok(KeySet {
+                if works {
+                    Ok(KeySet {
                         keys: Vec::new(),
                         provider: None,
-                    }),
-                    false => Err("unreachable".to_owned()),
+                    })
+                } else {
+                    Err("unreachable".to_owned())
                 }
             };
             self.sets.find(&at("x"), wanted, fetch).await

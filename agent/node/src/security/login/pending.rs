@@ -48,9 +48,10 @@ impl PendingLogins {
             "Expired or missing OAuth state: the login took too long, was already completed, or the leader changed; log in again",
         )?;
         let begun = (&login.start.method, &login.start.client_nonce);
-        match begun == (&callback.method, &callback.client_nonce) {
-            true => Ok(login),
-            false => Err("the login was started with a different AuthMethod or ClientNonce"),
+        if begun == (&callback.method, &callback.client_nonce) {
+            Ok(login)
+        } else {
+            Err("the login was started with a different AuthMethod or ClientNonce")
         }
     }
 

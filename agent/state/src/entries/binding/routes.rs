@@ -122,8 +122,9 @@ fn check_filters(of: &Value) -> Result<(), String> {
 
 fn check_header_name(name: &str) -> Result<(), String> {
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
-    match !name.is_empty() && name.bytes().all(is_token) {
-        true => Ok(()),
-        false => Err(format!("{name:?} is not the name of a header")),
+    if !name.is_empty() && name.bytes().all(is_token) {
+        Ok(())
+    } else {
+        Err(format!("{name:?} is not the name of a header"))
     }
 }

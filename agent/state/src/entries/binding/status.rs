@@ -110,12 +110,13 @@ fn accepted(route: &Value, references: &dyn References) -> Value {
 
 fn of_gateway(name: &str, binding: &Binding<'_>) -> Vec<Value> {
     let is_valid = binding.listeners.iter().all(|one| one.certificates.is_ok());
-    let (reason, message) = match is_valid {
-        true => (ACCEPTED, "gateway is valid"),
-        false => (
+    let (reason, message) = if is_valid {
+        (ACCEPTED, "gateway is valid")
+    } else {
+        (
             "InvalidCertificates",
             "gateway references invalid certificates",
-        ),
+        )
     };
     let mut conditions = vec![condition(ACCEPTED, is_valid, reason, message, &Value::Null)];
     for listener in &binding.listeners {

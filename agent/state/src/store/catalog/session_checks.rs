@@ -75,9 +75,10 @@ impl Catalog {
         session: &Session,
         exists: bool,
     ) -> Vec<(Arc<str>, Arc<str>)> {
-        let (status, state) = match exists {
-            true => (CheckStatus::Passing, "in force"),
-            false => (CheckStatus::Critical, "is invalid"),
+        let (status, state) = if exists {
+            (CheckStatus::Passing, "in force")
+        } else {
+            (CheckStatus::Critical, "is invalid")
         };
         let node = lower(&session.node);
         let mut critical = Vec::new();

@@ -147,9 +147,12 @@ impl Tables {
                 None => names.insert((key, false)),
             };
         }
-        let is_gone = |(name, is_folder): &(&str, bool)| match is_folder {
-            true => self.kv.entries.with_prefix(name).next().is_none(),
-            false => self.current((scope.table, name)).is_none(),
+        let is_gone = |(name, is_folder): &(&str, bool)| {
+            if is_folder {
+                self.kv.entries.with_prefix(name).next().is_none()
+            } else {
+                self.current((scope.table, name)).is_none()
+            }
         };
         let gone = names.into_iter().filter(is_gone).take(DELETED_MAX);
         gone.map(|(name, _)| name.to_owned()).collect()

@@ -32,18 +32,16 @@ pub(super) fn apply(target: &mut Value, of_rule: Value, route: &Route) {
         action["regex_rewrite"] = route::regex_rewrite(&format!("^{}", pattern(&of_router)), text);
     }
     // A route matches one path. The other is matched as a header, which has the query, too: better not by an expression.
-    let (mut own, other) = match is_regex(&of_router) && !is_regex(&of_rule) {
-        false => (of_rule, of_router),
-        true => {
-            let fields = action.as_object_mut();
-            if let Some(Value::String(text)) =
-                fields.and_then(|all| all.shift_remove("prefix_rewrite"))
-            {
-                action["regex_rewrite"] =
-                    route::regex_rewrite(&format!("^{}", pattern(&of_rule)), &text);
-            }
-            (of_router, of_rule)
+    let (mut own, other) = if is_regex(&of_router) && !is_regex(&of_rule) {
+        let fields = action.as_object_mut();
+        if let Some(Value::String(text)) = fields.and_then(|all| all.shift_remove("prefix_rewrite"))
+        {
+            action["regex_rewrite"] =
+                route::regex_rewrite(&format!("^{}", pattern(&of_rule)), &text);
         }
+        (of_router, of_rule)
+    } else {
+        (of_rule, of_router)
     };
     let path = match other.get("prefix") {
         Some(prefix) => json!({"prefix": prefix, "ignore_case": other["case_sensitive"] == false}),

@@ -46,9 +46,10 @@ pub(super) fn routes(
                         routes.push((rank, route));
                     }
                 }
-                let mut route = match denies {
-                    true => respond(403),
-                    false => forward(rule, condition, chains, None).unwrap_or_else(|| respond(500)),
+                let mut route = if denies {
+                    respond(403)
+                } else {
+                    forward(rule, condition, chains, None).unwrap_or_else(|| respond(500))
                 };
                 route["match"] = matcher(condition);
                 routes.push((rank, route));

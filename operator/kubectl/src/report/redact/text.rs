@@ -105,9 +105,10 @@ fn without_named_values(text: &str) -> String {
         begins_line |= before.contains('\n');
         kept.push_str(head);
         rest = after;
-        let secret = match names_secret(name) {
-            true => value_of(name, after, begins_line),
-            false => credentials(name, after),
+        let secret = if names_secret(name) {
+            value_of(name, after, begins_line)
+        } else {
+            credentials(name, after)
         };
         if let Some(Range { start, end }) = secret {
             kept.push_str(&after[..start]);

@@ -165,9 +165,10 @@ impl Display for Waiting {
             }
             Waiting::Copy { from, problem } => {
                 write!(f, "the data of the cluster at {from} is being copied")?;
-                match problem.is_empty() {
-                    true => Ok(()),
-                    false => write!(f, ": {problem}"),
+                if problem.is_empty() {
+                    Ok(())
+                } else {
+                    write!(f, ": {problem}")
                 }
             }
             Waiting::Federation(check) => write!(f, "{check}"),

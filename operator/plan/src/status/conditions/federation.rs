@@ -43,15 +43,16 @@ pub(super) fn federated(state: &ClusterState<'_>, step: &Step) -> ConditionValue
         return no("DatacenterUnreachable", problems.join("; "));
     }
     let names: Vec<&str> = others().map(|(name, _)| name.as_str()).collect();
-    match names.is_empty() {
-        true => no(
+    if names.is_empty() {
+        no(
             "NoSecondary",
             "export a Secret for a secondary datacenter with kubectl consulcluster federation-secret",
-        ),
-        false => yes(
+        )
+    } else {
+        yes(
             "Connected",
             format!("gossip and requests reach {}", names.join(", ")),
-        ),
+        )
     }
 }
 

@@ -204,9 +204,10 @@ fn keys_are_found_by_oidc_discovery() {
     key_server.set(discover(plain.to_string()));
     tests::eventually("the document is fetched again", || {
         let why = refused(&http, "slash", &bearer);
-        match why.contains("must be an https URL") {
-            true => Ok(()),
-            false => Err(why),
+        if why.contains("must be an https URL") {
+            Ok(())
+        } else {
+            Err(why)
         }
     });
 }
