@@ -62,7 +62,8 @@ impl Server {
         tls: Vec<Box<dyn Listener>>,
     ) {
         let secured = tls.into_iter().map(|listener| {
-            let (tls, threads) = (Arc::clone(self.node.tls()), self.node.env().threads.clone());
+            let tls = Arc::clone(self.node.tls());
+            let threads = self.node.env().threads.clone();
             self.serve(
                 Box::new(Https::for_grpc(listener, tls, threads)),
                 Transport::Tls,

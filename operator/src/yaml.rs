@@ -34,7 +34,9 @@ fn check(text: &str) -> Result<(), String> {
             "line {line} is nested more than {DEPTH_MAX} deep: look for a bracket that is not closed"
         )
     };
-    let (mut size, mut open, mut anchors) = (0, Vec::new(), HashMap::new());
+    let mut size = 0;
+    let mut open = Vec::new();
+    let mut anchors = HashMap::new();
     for parsed in Parser::new_from_str(text) {
         let (event, line) = match parsed {
             Ok((event, span)) => (event, span.start.line()),

@@ -86,7 +86,8 @@ pub(crate) fn with_all<T>(work: impl FnOnce() -> T) -> T {
 pub(crate) fn generate<T>(threads: usize, work: impl FnOnce() -> T) -> (T, f64) {
     let cores = &cores().generator;
     on(cores, || {
-        let (before, begun) = (used(), Instant::now());
+        let before = used();
+        let begun = Instant::now();
         let result = work();
         let had = begun.elapsed().as_secs_f64() * threads.clamp(1, cores.len()) as f64;
         let share = used().saturating_sub(before).as_secs_f64() / had;

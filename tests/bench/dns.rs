@@ -71,7 +71,8 @@ pub(crate) fn query(kind: RecordType) -> Vec<u8> {
 /// Answers a second.
 fn load(server: SocketAddr, kind: RecordType, time: Duration) -> f64 {
     let question = query(kind);
-    let (over, answers) = (AtomicBool::new(false), AtomicU64::new(0));
+    let over = AtomicBool::new(false);
+    let answers = AtomicU64::new(0);
     let started = Instant::now();
     std::thread::scope(|scope| {
         for _ in 0..CLIENTS {
@@ -90,7 +91,8 @@ fn client(server: SocketAddr, question: &[u8], over: &AtomicBool) -> u64 {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     socket.connect(server).expect("a route");
     socket.set_read_timeout(Some(LOST_AFTER)).expect("a time");
-    let (mut answers, mut buffer) = (0, [0; 4096]);
+    let mut answers = 0;
+    let mut buffer = [0; 4096];
     let fill = || {
         for _ in 0..UNDER_WAY {
             // What is lost is asked again.

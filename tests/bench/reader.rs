@@ -28,7 +28,8 @@ impl Reader {
         if !status.starts_with("http/1.1 200") {
             return Err(io::Error::other(format!("{path}: {status}")));
         }
-        let (mut index, mut length) = (0, None);
+        let mut index = 0;
+        let mut length = None;
         while let Some((name, value)) = self.line()?.split_once(": ") {
             match name {
                 "x-consul-index" => index = value.parse().map_err(io::Error::other)?,

@@ -170,10 +170,8 @@ impl TestCluster {
     /// Asks the leader to hand over, if there is one.
     pub(crate) fn transfer_leadership(&self) {
         if let Some(server) = (1..=SERVERS).find(|server| self.is_running(*server)) {
-            let (http, path) = (
-                self.agents[server - 1].http(),
-                "/v1/operator/raft/transfer-leader",
-            );
+            let http = self.agents[server - 1].http();
+            let path = "/v1/operator/raft/transfer-leader";
             let _ = http.request_within(TRANSFER_TIMEOUT, "POST", path, b"");
         }
     }

@@ -70,7 +70,8 @@ impl Round {
 impl Fault {
     fn draw(random: &mut Random) -> Self {
         let one = any_server(random);
-        let (next, last) = (1 + one % SERVERS, 1 + (one + 1) % SERVERS);
+        let next = 1 + one % SERVERS;
+        let last = 1 + (one + 1) % SERVERS;
         let some = match random.below(4) {
             0 => vec![one, next, last],
             1 => vec![one, next],

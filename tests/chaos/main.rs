@@ -75,7 +75,8 @@ fn main() {
             scope.spawn(|| probes.check_readiness(|| clients.is_running()));
         }
         for number in 0..CLIENTS {
-            let (clients, seed) = (&clients, random.below(1 << 40) + number);
+            let clients = &clients;
+            let seed = random.below(1 << 40) + number;
             scope.spawn(move || clients.run(seed));
         }
         let filler = random.below(1 << 40);
@@ -141,7 +142,8 @@ fn heal(cluster: &mut TestCluster, round: &Round) {
                 writes.reduce(Result::or).expect("no group is empty")
             });
         }
-        let (time, effects) = (healed.elapsed(), &cluster.effects);
+        let time = healed.elapsed();
+        let effects = &cluster.effects;
         println!("    writable after {time:.1?} with {effects:?}");
     }
     cluster.wait_until_healthy();

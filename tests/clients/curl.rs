@@ -57,7 +57,8 @@ fn curl(agent: &Agent, words: &[&str]) -> Response {
             .and_then(|code| code.parse().ok())
             .unwrap_or_else(|| panic!("no status in {output}"));
         if status != 100 {
-            let (head, body) = (head.to_owned(), body.to_owned());
+            let head = head.to_owned();
+            let body = body.to_owned();
             return Response {
                 status,
                 version,
@@ -277,7 +278,8 @@ fn bodies(cluster: &Cluster) {
         fs::write(cluster.path(name), "x".repeat(len)).expect("written");
         cluster.path(name).display().to_string()
     };
-    let (fits, large) = (file("fits", 512 * 1024), file("large", 512 * 1024 + 1));
+    let fits = file("fits", 512 * 1024);
+    let large = file("large", 512 * 1024 + 1);
     let sent = [
         // curl waits for the `100 Continue` before it sends the body.
         vec!["-H", "Expect: 100-continue", "-T", &fits],

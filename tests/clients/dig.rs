@@ -136,7 +136,8 @@ fn dig_is_answered() {
 
 fn records(d: &Agent) {
     let ip = d.ip.to_string();
-    let (a, txt) = (format!("A {ip}"), "TXT \"rack=r1\"");
+    let a = format!("A {ip}");
+    let txt = "TXT \"rack=r1\"";
     let [w, x, y, z] = d.ip.octets();
     let reverse = format!("{z}.{y}.{x}.{w}.in-addr.arpa PTR");
     for (question, wanted) in [

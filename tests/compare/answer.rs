@@ -323,7 +323,8 @@ mod tests {
     #[test]
     fn fields_in_another_order_do_not_reorder_equal_elements() {
         let body = |fields: &str| answer(200, ("a", "b"), &format!(r#"[{{"B":1}},{fields}]"#));
-        let (one, other) = (body(r#"{"A":1,"B":1}"#), body(r#"{"B":1,"A":1}"#));
+        let one = body(r#"{"A":1,"B":1}"#);
+        let other = body(r#"{"B":1,"A":1}"#);
         assert!(Answer::differences(&one, &other).is_empty());
     }
 

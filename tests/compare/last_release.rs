@@ -97,7 +97,8 @@ fn lost(request: &Request, old: &Answer, new: &Answer) -> Vec<String> {
     let is_stable = |field: &&String| {
         request.only.is_empty() || field.starts_with("/stdout/*") || !field.contains("/*")
     };
-    let (old, new) = (fields(old), fields(new));
+    let old = fields(old);
+    let new = fields(new);
     old.difference(&new).filter(is_stable).cloned().collect()
 }
 

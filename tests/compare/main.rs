@@ -133,7 +133,8 @@ fn compare_group(
         let is_unknown = |difference: &Difference| counts(difference, request, &known, version);
         let started = Instant::now();
         let (consul, agent) = loop {
-            let (consul, agent) = (consul.answer(request), agent.answer(request));
+            let consul = consul.answer(request);
+            let agent = agent.answer(request);
             let may_converge = request.converges && started.elapsed() < CONVERGENCE_TIMEOUT;
             if !may_converge || !Answer::differences(&consul, &agent).iter().any(is_unknown) {
                 break (consul, agent);

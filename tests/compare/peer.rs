@@ -102,7 +102,8 @@ impl Peer {
 
     /// Sends a request once. Returns the text of its answer, too.
     fn ask(&mut self, request: &Request) -> (String, Answer) {
-        let (path, body) = (self.fill(&request.path), self.fill(&request.body));
+        let path = self.fill(&request.path);
+        let body = self.fill(&request.body);
         let unordered = request.unordered;
         match request.method.as_str() {
             "RUN" => {

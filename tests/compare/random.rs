@@ -198,7 +198,8 @@ fn key(random: &mut Random) -> Request {
             ];
             let operations: Vec<Value> = (0..=random.below(4))
                 .map(|_| {
-                    let (verb, key) = (*random.pick(&verbs), *random.pick(&["a", "a/b", "b"]));
+                    let verb = *random.pick(&verbs);
+let key = *random.pick(&["a", "a/b", "b"]);
                     json!({"KV": {"Verb": verb, "Key": key, "Value": "eA==", "Session": format!("{{s{session}}}")}})
                 })
                 .collect();

@@ -44,7 +44,8 @@ fn source_files(directory: &Path) -> Vec<PathBuf> {
 #[test]
 fn pages_that_source_files_name_exist() {
     let root = Path::new(ROOT);
-    let (mut found, mut broken) = (0, Vec::new());
+    let mut found = 0;
+    let mut broken = Vec::new();
     for file in source_files(root) {
         // Binary files name no pages.
         let Ok(text) = fs::read_to_string(&file) else {

@@ -79,7 +79,8 @@ impl Page {
     }
 
     fn parse(name: String, text: &str) -> Self {
-        let (mut blocks, mut prose) = (Vec::new(), String::new());
+        let mut blocks = Vec::new();
+        let mut prose = String::new();
         let mut lines = text.lines().enumerate();
         while let Some((number, line)) = lines.next() {
             let Some(info) = line.trim_start().strip_prefix("```") else {

@@ -145,10 +145,8 @@ fn documented_metrics_are_those_of_the_source() {
 /// A test of `tests/clients` keeps the compatibility page equal to the agent's routes.
 #[test]
 fn every_endpoint_that_consul_lacks_is_documented() {
-    let (compatibility, page) = (
-        read("reference/compatibility.md"),
-        read("reference/endpoints.md"),
-    );
+    let compatibility = read("reference/compatibility.md");
+    let page = read("reference/endpoints.md");
     let ours = rows(&compatibility).filter(|row| row.get(1) == Some(&"ours"));
     let ours = ours.flat_map(|row| code(row[0]));
     let ours: BTreeSet<&str> = ours.filter(|name| name.contains(" /")).collect();
@@ -191,7 +189,8 @@ fn filter_examples_select_what_the_page_says() {
         json!({"Name": "web", "ID": "web-1", "Port": 8080, "Tags": ["v1"], "Meta": {"env": "prod"}}),
         json!({"Name": "web", "ID": "web-2", "Port": 9090, "Tags": ["v2", "canary"]}),
     ] {
-        let (http, body) = (cluster["A"].http(), instance.to_string());
+        let http = cluster["A"].http();
+        let body = instance.to_string();
         let reply = http.request("PUT", "/v1/agent/service/register", body.as_bytes());
         assert_eq!(reply.expect("a response").status, 200);
     }

@@ -44,7 +44,9 @@ pub(crate) fn problems(root: &Path, bin: &Path, block: &str) -> Vec<String> {
 
 /// The words of a line's first command, as a shell splits them.
 fn words(line: &str) -> Vec<String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     let mut rest = line.chars().peekable();
     while let Some(c) = rest.next() {
         match (quote, c) {

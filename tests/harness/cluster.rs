@@ -91,7 +91,8 @@ impl Cluster {
             cluster[name].start(&["-server"]);
             cluster[name].wait_until_up();
         }
-        let (b, c) = (cluster.address("B"), cluster.address("C"));
+        let b = cluster.address("B");
+        let c = cluster.address("C");
         cluster["A"].cli(&["join", &b, &c]).success();
         cluster.wait_for_voters(&SERVERS);
     }

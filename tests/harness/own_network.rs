@@ -63,7 +63,8 @@ pub fn in_own_network(test: &str) -> bool {
         .env(INSIDE, test);
     let output = command.output();
     let output = output.unwrap_or_else(|e| panic!("cannot run unshare (Debian: util-linux): {e}"));
-    let (printed, errors) = (output.stdout, output.stderr);
+    let printed = output.stdout;
+    let errors = output.stderr;
     let printed = String::from_utf8_lossy(&printed) + String::from_utf8_lossy(&errors);
     assert!(
         output.status.success(),

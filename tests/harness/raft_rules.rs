@@ -241,7 +241,8 @@ impl RaftRules {
 impl Server {
     /// Checks that commit and applied index do not decrease.
     fn check_indexes(&self, observation: &Observation) -> Result<(), Violation> {
-        let (committed, applied) = (observation.state.committed, observation.state.applied);
+        let committed = observation.state.committed;
+        let applied = observation.state.applied;
         if committed < self.committed || applied < self.applied {
             return Err(format!(
                 "server {} went back from commit {} and applied {} to {committed} and {applied}",
@@ -263,7 +264,8 @@ impl Server {
         cluster: &mut Cluster,
         observation: &Observation,
     ) -> Result<(), Violation> {
-        let (committed, applied) = (observation.state.committed, observation.state.applied);
+        let committed = observation.state.committed;
+        let applied = observation.state.applied;
         // A snapshot replaces entries, so it is compared by its last one.
         if let Some(purged) = self.log.purged
             && let Some(first) = cluster.committed.get(&purged.index)
@@ -347,7 +349,8 @@ impl Server {
     /// The entry that it counts as committed.
     fn commit_claim(&self, id: Uuid, observation: &Observation) -> Option<CommitClaim> {
         // It may have changed its configuration after it counted the votes.
-        let (now, before) = (&observation.state.voters, &self.voters);
+        let now = &observation.state.voters;
+        let before = &self.voters;
         let mut configs = vec![now.clone(), before.clone()];
         // Between two joint configurations lies one set of voters, which a lone leader passes at once.
         if let ([_, finished], [begun, _]) = (&before[..], &now[..])

@@ -103,10 +103,8 @@ impl Specification for KeyModel {
     }
 
     fn apply(op: &Op, state: &Self::State) -> (bool, Self::State) {
-        let (value, holder) = (
-            state.map(|entry| entry.value),
-            state.and_then(|entry| entry.holder),
-        );
+        let value = state.map(|entry| entry.value);
+        let holder = state.and_then(|entry| entry.holder);
         let entry = |value, holder| Entry { value, holder };
         match *op {
             Op::Read(seen) => (seen == value, *state),

@@ -160,10 +160,8 @@ fn five_servers_form_a_cluster() {
 #[ignore = "make test-all"]
 fn two_clusters_in_one_namespace_stay_separate() {
     let env = TestEnv::new("two-clusters");
-    let (left, right) = (
-        Invariants::watch(&env.kube, &env.namespace, "left"),
-        Invariants::watch(&env.kube, &env.namespace, "right"),
-    );
+    let left = Invariants::watch(&env.kube, &env.namespace, "left");
+    let right = Invariants::watch(&env.kube, &env.namespace, "right");
     env.apply("left", json!({"servers": 1}));
     env.apply("right", json!({"servers": 1}));
     env.wait_ready("left");

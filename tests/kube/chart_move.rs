@@ -95,7 +95,8 @@ kubectl apply -f "$FILES/application.yaml""#,
 
     /// Repeats a request from the application's pod to the Service `consul-server` until it succeeds.
     fn request(&self, token: &str, path: &str, flags: &str) -> Value {
-        let (scheme, port) = (self.scheme, self.port);
+        let scheme = self.scheme;
+        let port = self.port;
         let ca = if scheme == "https" {
             "--cacert /ca/tls.crt"
         } else {
@@ -185,7 +186,9 @@ struct Writer {
 
 impl Writer {
     fn start(release: &Release) -> Self {
-        let (scheme, port, token) = (release.scheme, release.port, release.token);
+        let scheme = release.scheme;
+        let port = release.port;
+        let token = release.token;
         let acknowledged = Arc::new(Mutex::new(Vec::new()));
         for (kind, target) in [
             ("services", format!("{scheme}:consul-ui:{scheme}")),

@@ -197,10 +197,8 @@ fn deleting_the_crds_deletes_nothing_in_consul() {
         "db",
         &json!({"cluster": "c", "toConsul": {}}),
     );
-    let (own, management) = (
-        secret_value(&env, "db", "token").expect("a token"),
-        token(&env, "c", "token"),
-    );
+    let own = secret_value(&env, "db", "token").expect("a token");
+    let management = token(&env, "c", "token");
     let get = |path: &str, token: &str| get_with_token(&env, "c-server-0", path, token);
     let synced = format!("/v1/catalog/service/c-{}", env.namespace);
     let has_instance = || get(&synced, &management).is_ok_and(|all| all[0].is_object());

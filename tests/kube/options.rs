@@ -204,7 +204,8 @@ fn coredns_with_the_documented_configuration_resolves_services() {
     let length = page[start..].find("\n}").expect("its end") + 2;
     let addresses = AddressBlock::take();
     let server = addresses.socket(1, 5300);
-    let (ip, port) = (server.ip(), server.port());
+    let ip = server.ip();
+    let port = server.port();
     let block = page[start..start + length]
         .replace(":53 {", &format!(":{port} {{\n    bind {ip}"))
         .replace("10.96.0.53", address);

@@ -262,7 +262,8 @@ fn check_report(plugin: &Plugin<'_>) {
     let printed = plugin.run_ok(&["report", "c", "--output", file, "--duration", "1s"]);
     assert_eq!(printed.trim(), file);
     let tar = |what: &str| run_command(Command::new("tar").args([what, file])).expect("an archive");
-    let (names, text) = (tar("-tzf"), tar("-xzOf"));
+    let names = tar("-tzf");
+    let text = tar("-xzOf");
     for name in [
         "/README.txt\n",
         "/status.txt\n",
@@ -289,7 +290,8 @@ fn the_web_interface_stays_at_its_address_when_a_server_goes_away() {
     let env = TestEnv::new("plugin-ui");
     let plugin = Plugin::in_env(&env);
     let config = json!({"ui_config": {"enabled": true}});
-    let (tls, acl) = (json!({"mode": "Generated"}), json!({"enabled": true}));
+    let tls = json!({"mode": "Generated"});
+    let acl = json!({"enabled": true});
     env.apply(
         "c",
         json!({"servers": 3, "config": config, "tls": tls, "acl": acl}),

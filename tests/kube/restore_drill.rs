@@ -103,7 +103,8 @@ fn confirm_clone(original: &TestEnv, drill: &TestEnv, mut spec: Value) -> Value 
 fn restored_volumes_are_refused_until_they_are_confirmed_as_a_clone() {
     let original = TestEnv::new("original");
     original.apply("c", json!({"servers": 3}));
-    let (whole, bare) = (original.beside("drill"), original.beside("bare"));
+    let whole = original.beside("drill");
+    let bare = original.beside("bare");
     let id = original.wait_ready("c")["status"]["clusterID"].clone();
     request(&original, "PUT", "original");
     let pods = original.server_uids("c");

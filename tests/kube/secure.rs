@@ -61,7 +61,8 @@ fn names(list: &Value, key: &str) -> BTreeSet<String> {
 /// Starts writers for three servers. They try HTTPS with the token first and then HTTP, so that they also work before
 /// security is enabled.
 fn start_writers(env: &TestEnv, token: &str) -> Writers {
-    let (namespace, token) = (env.namespace.clone(), token.to_owned());
+    let namespace = env.namespace.clone();
+    let token = token.to_owned();
     Writers::with_paths(&env.kube, 3, move |server, path| {
         let pod = format!("c-server-{server}");
         vec![
@@ -120,11 +121,9 @@ pub(crate) fn make_object(env: &TestEnv, resource: Resource, kind: &str, name: &
 /// Policies, roles, tokens and intentions follow their resources. Returns the secret ID of the token.
 fn check_consul_objects(env: &TestEnv, token: &str) -> String {
     const ENTRIES: Resource = consul_objects("consulconfigentries");
-    let (policies, roles, tokens) = (
-        consul_objects("consulaclpolicies"),
-        consul_objects("consulaclroles"),
-        consul_objects("consulacltokens"),
-    );
+    let policies = consul_objects("consulaclpolicies");
+    let roles = consul_objects("consulaclroles");
+    let tokens = consul_objects("consulacltokens");
     let spec = json!({"cluster": "c", "rules": "key_prefix \"\" { policy = \"read\" }"});
     make_object(env, policies, "ConsulACLPolicy", "read-keys", &spec);
     let spec = json!({"cluster": "c", "policies": ["read-keys"]});
@@ -277,7 +276,8 @@ fn a_new_cluster_is_secured_and_rotates_its_keys_without_restarts() {
 /// replaced by a new CA.
 fn delete_the_security_secret(env: &TestEnv) {
     let all = |keys: [&str; 2]| keys.map(|key| secret(env, key));
-    let (kept, authority) = (all(["token", "gossip.key"]), secret(env, "signer.crt"));
+    let kept = all(["token", "gossip.key"]);
+    let authority = secret(env, "signer.crt");
     let path = Resource::SECRETS.one(&env.namespace, "c-security");
     env.kube.delete(&path).expect("deleted");
     wait_for("it is created again with a new CA", || {
@@ -441,7 +441,8 @@ fn authority(name: &str) -> Authority {
 #[test]
 fn a_change_of_ca_crt_alone_in_the_users_secret_reaches_the_agents() {
     let env = TestEnv::new("own-ca");
-    let (first, second) = (authority("first"), authority("second"));
+    let first = authority("first");
+    let second = authority("second");
     store_certificate(&env, "mine", "server", &first, DAY);
     let tls = json!({"mode": "Secret", "secretRef": {"name": "mine"}});
     env.apply("c", json!({"servers": 1, "tls": tls}));

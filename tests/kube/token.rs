@@ -27,17 +27,16 @@ fn a_replaced_management_token_stays_revoked_under_new_leaders() {
         "kubectl annotate consulcluster c consulcluster.dev/rotate-token=1",
         r#"kubectl patch secret c-security -p '{"stringData": {"token": "8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11"}}'"#,
     ] {
-        let (old, before) = (management_token(&env), env.server_uids("c"));
+        let old = management_token(&env);
+        let before = env.server_uids("c");
         run(&env, request);
         env.wait_replaced("c", &before);
         wait_for("the old token is deleted", || {
             let said = list_tokens(&env, &old);
             said.contains("ACL not found").then_some(()).ok_or(said)
         });
-        let (leader, before) = (
-            env.wait_ready("c")["status"]["leader"].take(),
-            env.server_uids("c"),
-        );
+        let leader = env.wait_ready("c")["status"]["leader"].take();
+        let before = env.server_uids("c");
         run(&env, &format!("kubectl delete pod {leader}"));
         env.wait_one_replaced("c", &before);
         assert!(list_tokens(&env, &old).contains("ACL not found"));

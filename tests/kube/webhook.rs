@@ -43,7 +43,8 @@ pub(crate) fn inject(env: &TestEnv, mutation: Mutation) -> Receiver<Value> {
     let (sender, pods) = mpsc::channel();
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            let (config, sender) = (config.clone(), sender.clone());
+            let config = config.clone();
+            let sender = sender.clone();
             std::thread::spawn(move || review(stream, config, mutation, &sender));
         }
     });

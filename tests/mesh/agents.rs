@@ -16,10 +16,8 @@ fn a_server_configures_a_proxy_of_the_catalog_over_tls() {
         path.display().to_string()
     };
     let (certificate, both) = self_signed("localhost");
-    let (ca, key) = (
-        write("ca.pem", &certificate),
-        write("key.pem", &both[certificate.len()..]),
-    );
+    let ca = write("ca.pem", &certificate);
+    let key = write("key.pem", &both[certificate.len()..]);
     let other_ca = write("other.pem", &self_signed("localhost").0);
     let agent = mesh.start_agent("A", json!({
         "server": true, "bootstrap": true, "ports": {"grpc_tls": 8503}, "tls": {"grpc": {"cert_file": ca, "key_file": key}},

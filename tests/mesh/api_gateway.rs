@@ -131,7 +131,8 @@ fn an_api_gateway_serves_each_certificate_and_a_bad_one_closes_only_its_listener
         agent.entry(json!({"Kind": "file-system-certificate", "Name": name, "Certificate": path, "PrivateKey": path}));
         json!({"Kind": "file-system-certificate", "Name": name})
     };
-    let (first, (second, both)) = (inline("a", "a.example"), self_signed("b.example"));
+    let first = inline("a", "a.example");
+    let (second, both) = self_signed("b.example");
     std::fs::write(mesh.cluster.path("b"), both).expect("room");
     let garbage = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
     agent.entry(json!({"Kind": "inline-certificate", "Name": "garbage", "Certificate": garbage, "PrivateKey": garbage}));

@@ -29,7 +29,8 @@ impl Services {
             json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}),
         );
         let version = |id: &str| mesh.instance(&agent, "api", id, json!({"Meta": {"version": id}}));
-        let (v1, v2) = (version("v1"), version("v2"));
+        let v1 = version("v1");
+        let v2 = version("v2");
         let backup = mesh.instance(&agent, "backup", "backup", json!({}));
         let web = mesh.instance(&agent, "web", "web", upstreams(&["api"]));
         let client = web.port(9000);

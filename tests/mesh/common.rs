@@ -77,10 +77,8 @@ pub(crate) fn self_signed(name: &str) -> (String, String) {
 #[track_caller]
 pub(crate) fn rotate_ca(agent: &Api) {
     let root = || agent.get("connect/ca/roots")["ActiveRootID"].clone();
-    let (before, key) = (
-        root(),
-        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("a key"),
-    );
+    let before = root();
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("a key");
     let config = json!({"Provider": "consul", "Config": {"PrivateKey": key.serialize_pem()}});
     agent.call("PUT", "connect/ca/configuration", &config);
     wait_until("the root changes", || root() != before);

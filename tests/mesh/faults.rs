@@ -16,7 +16,8 @@ fn under_traffic(client: &Client, action: impl FnOnce()) {
             self.0.store(true, Ordering::SeqCst);
         }
     }
-    let (is_over, rounds) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let is_over = AtomicBool::new(false);
+    let rounds = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         let traffic = scope.spawn(|| {
             let mut open = client.connect().expect("a connection");

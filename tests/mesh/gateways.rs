@@ -104,7 +104,8 @@ fn an_ingress_gateway_gets_its_certificate_from_an_sds_server() {
     let agent = mesh.start_server();
     agent.protocol("shop", "http");
     let _shop = mesh.instance(&agent, "shop", "shop", json!({}));
-    let (ip, (certificate, both)) = (mesh.new_ip(), self_signed("shop.example"));
+    let ip = mesh.new_ip();
+    let (certificate, both) = self_signed("shop.example");
     let key = &both[certificate.len()..];
     let _sds = SdsServer::start((ip, 9090).into(), "shop", &certificate, key);
     let endpoint =
@@ -141,7 +142,8 @@ fn a_terminating_gateway_presents_a_client_certificate() {
         std::fs::write(&path, pem).expect("room");
         path
     };
-    let ((ca, of_bank), (own, both)) = (self_signed("bank.example"), self_signed("exit.example"));
+    let (ca, of_bank) = self_signed("bank.example");
+    let (own, both) = self_signed("exit.example");
     let ip = mesh.new_ip();
     let _bank = Backend::start_tls("bank", (ip, 8080).into(), &of_bank, Some(&own));
     let service = json!({"Service": "bank", "Address": ip, "Port": 8080});
@@ -191,11 +193,9 @@ fn a_terminating_gateway_leads_to_services_outside_the_mesh() {
         "localhost",
         Backend::start("named", ([127, 0, 0, 1], 0).into()),
     );
-    let (ip, ca, (certificate, both)) = (
-        mesh.new_ip(),
-        mesh.cluster.path("ca.pem"),
-        self_signed("bank.example"),
-    );
+    let ip = mesh.new_ip();
+    let ca = mesh.cluster.path("ca.pem");
+    let (certificate, both) = self_signed("bank.example");
     std::fs::write(&ca, certificate).expect("room");
     let _bank = register(
         "bank",

@@ -11,10 +11,8 @@ use crate::common::{client_as, hanging_request, unless_consul, upstreams, wait_u
 fn central_configuration_sets_limits_access_logs_and_metrics() {
     let mut mesh = Mesh::new();
     let agent = mesh.start_server();
-    let (log, metrics) = (
-        mesh.cluster.path("access.log"),
-        SocketAddr::from((mesh.new_ip(), 9102)),
-    );
+    let log = mesh.cluster.path("access.log");
+    let metrics = SocketAddr::from((mesh.new_ip(), 9102));
     let defaults = |logs: Value| {
         agent.entry(json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}, "AccessLogs": logs}));
     };

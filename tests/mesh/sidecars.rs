@@ -42,7 +42,9 @@ fn connections_need_mutual_tls_and_the_right_identity() {
     assert_eq!(&answer, b"api-1~\0\xff");
 
     assert_eq!(client_as(&agent, "web", &api).outcome("/"), "api-1");
-    let (requests, public, roots) = (api.backend.requests(), api.port(21000), agent.roots());
+    let requests = api.backend.requests();
+    let public = api.port(21000);
+    let roots = agent.roots();
     assert_eq!(public.outcome("/"), "closed");
     assert_eq!(public.mutual_tls(&roots, None).outcome("/"), "closed");
     let (_, foreign) = self_signed("web");
@@ -69,7 +71,8 @@ fn traffic_follows_health_weights_and_prepared_queries() {
     let mut sidecar = upstreams(&["api", "nearby"]);
     sidecar["Proxy"]["Upstreams"][1]["DestinationType"] = "prepared_query".into();
     let web = mesh.instance(&agent, "web", "web-1", sidecar);
-    let (client, by_query) = (web.port(9000), web.port(9001));
+    let client = web.port(9000);
+    let by_query = web.port(9001);
     let wait_for_share = |of_40: usize| {
         eventually(&format!("api-1 gets {of_40} of 40 connections"), || {
             let tally = client.tally("/", 40);

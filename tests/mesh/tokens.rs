@@ -140,7 +140,8 @@ fn a_sidecar_restarts_while_the_servers_are_down_but_only_with_a_known_token() {
     let _api = mesh.instance(&client, "api", "api", json!({}));
     let (ip, _backend) = mesh.register(&own, "web", "web", upstreams(&["api"]));
     let start = |mesh: &Mesh, agent: &Api| mesh.envoy(agent, ip, &["-sidecar-for", "web"]);
-    let (first, upstream) = (start(&mesh, &own), Client::to((ip, 9000).into()));
+    let first = start(&mesh, &own);
+    let upstream = Client::to((ip, 9000).into());
     upstream.wait_for("/", "api");
     reader.get("agent/services");
 

@@ -139,7 +139,8 @@ fn changed_files_are_reloaded_without_a_signal() {
 fn a_client_that_restarts_without_a_leave_keeps_its_services_in_the_catalog() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
-    let (server, file) = (cluster.address("A"), cluster.path("restart.hcl"));
+    let server = cluster.address("A");
+    let file = cluster.path("restart.hcl");
     fs::write(&file, "").expect("written");
     let flags = [
         "-retry-join",

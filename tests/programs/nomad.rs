@@ -19,11 +19,10 @@ pub(crate) struct Nomad {
 
 impl Nomad {
     pub(crate) fn start(secure: &Secure) -> Self {
-        let (section, address) = (Section::of("Nomad"), secure.cluster.block.socket(31, 4646));
-        let (home, ip) = (
-            tempfile::tempdir().expect("a temporary directory"),
-            address.ip(),
-        );
+        let section = Section::of("Nomad");
+        let address = secure.cluster.block.socket(31, 4646);
+        let home = tempfile::tempdir().expect("a temporary directory");
+        let ip = address.ip();
         fs::copy(
             installed("nomad").join("bin/nomad"),
             home.path().join("nomad"),

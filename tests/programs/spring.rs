@@ -17,10 +17,8 @@ fn application_finds_itself_and_follows_its_configuration() {
         "application.properties",
         &section.config("properties", &secure, &section.token(&secure)),
     );
-    let (address, home) = (
-        secure.cluster.block.socket(41, 8080),
-        secure.cluster.folder(),
-    );
+    let address = secure.cluster.block.socket(41, 8080);
+    let home = secure.cluster.folder();
     let import = "-importcert -noprompt -keystore trust -storepass public -file".split(' ');
     run(isolated("keytool", home).args(import).arg(secure.ca_file())).success();
     run(isolated("javac", home)

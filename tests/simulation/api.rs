@@ -59,7 +59,8 @@ pub(crate) async fn serve(
     let metrics = Metrics::new(Arc::clone(&env.clock), metrics::Settings::default());
     if !config.dns.addresses.is_empty() {
         let bound = dns::bind(&*env.net, &config.dns.addresses).await?;
-        let (settings, shutdown) = (dns::Settings::new(config), CancellationToken::new());
+        let settings = dns::Settings::new(config);
+        let shutdown = CancellationToken::new();
         let server = dns::Server::new(node.clone(), env.clone(), settings, &metrics, shutdown);
         tokio::spawn(server.run(bound));
     }

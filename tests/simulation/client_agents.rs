@@ -36,7 +36,8 @@ pub(crate) fn removed_client_returns(seed: u64) -> u64 {
         let has_failed = members.iter().any(|one| one.status == Status::Failed);
         has_failed.then_some(()).ok_or(format!("{members:?}"))
     });
-    let (api, prune) = (cluster.client(1), cluster.one_in(2));
+    let api = cluster.client(1);
+    let prune = cluster.one_in(2);
     cluster.spawn(1, async move {
         api.force_leave("n4", prune).await.expect("a member");
     });
@@ -60,7 +61,8 @@ fn wait_for_response(
     path: &'static str,
     is_expected: impl Fn(&str) -> bool + 'static,
 ) {
-    let (api, is_done) = (cluster.client(host), Rc::new(Cell::new(false)));
+    let api = cluster.client(host);
+    let is_done = Rc::new(Cell::new(false));
     let done = Rc::clone(&is_done);
     cluster.spawn(host, async move {
         while !done.get() {

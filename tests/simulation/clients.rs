@@ -133,7 +133,8 @@ async fn watch_cluster(api: Client, name: String, shared: Rc<Shared>, random: Se
 
 /// Checks that the agent reads its own cluster: it must never show the key that names another timeline.
 pub(crate) async fn check_cluster(api: &Client, name: &str, shared: &Shared, mode: ReadMode) {
-    let (own, inherited) = (marker(shared.timeline), shared.parent.map(marker));
+    let own = marker(shared.timeline);
+    let inherited = shared.parent.map(marker);
     for found in api.keys(MARKERS, mode).await.unwrap_or_default() {
         assert!(
             found == own || Some(&found) == inherited.as_ref(),

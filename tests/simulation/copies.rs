@@ -37,10 +37,8 @@ fn copy_disks(cluster: &mut Cluster, originals: &[u8]) -> u64 {
 fn meet(cluster: &mut Cluster, originals: &[u8], copies: &[u8]) {
     cluster.net.heal_all();
     cluster.run_up_to(seconds(1));
-    let (original, copy) = (
-        cluster.choose(1, originals).0[0],
-        cluster.choose(1, copies).0[0],
-    );
+    let original = cluster.choose(1, originals).0[0];
+    let copy = cluster.choose(1, copies).0[0];
     if cluster.one_in(2) {
         cluster.join(copy, original)
     } else {
@@ -61,7 +59,8 @@ pub(crate) fn copy_beside_original(seed: u64) -> u64 {
     }
     copy_disks(&mut cluster, &copied);
     cluster.run_up_to(Duration::from_millis(500));
-    let (copies, is_renamed) = (copies_of(&copied), cluster.one_in(3));
+    let copies = copies_of(&copied);
+    let is_renamed = cluster.one_in(3);
     for copy in &copies {
         if is_renamed {
             cluster.rename(*copy, format!("copy-{copy}"));
@@ -87,7 +86,8 @@ pub(crate) fn copy_beside_original(seed: u64) -> u64 {
 pub(crate) fn copy_cut_off(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 7);
     let (copied, _) = cluster.choose(2 + cluster.random.below(2) as usize, &SERVERS);
-    let (inherited, copies) = (copy_disks(&mut cluster, &copied), copies_of(&copied));
+    let inherited = copy_disks(&mut cluster, &copied);
+    let copies = copies_of(&copied);
     cluster.fork(&copies, inherited);
     cluster.partition(&ORIGINALS, &copies);
     if cluster.one_in(2) {

@@ -65,7 +65,8 @@ impl HostClock {
         if rate == 1000 {
             return;
         }
-        let (started, local) = (self.now(), Instant::now());
+        let started = self.now();
+        let local = Instant::now();
         loop {
             sleep(STEP).await;
             let due = (self.now() - started) * rate / 1000;

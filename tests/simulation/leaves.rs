@@ -37,7 +37,8 @@ pub(crate) fn all_servers_leave(seed: u64) -> u64 {
 pub(crate) fn leave_after_crash(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 4);
     let (_, others) = cluster.choose(1, &SERVERS);
-    let (crashed, leaving) = (others[0], others[1]);
+    let crashed = others[0];
+    let leaving = others[1];
     cluster.crash(crashed, Keep::Everything);
     cluster.run(seconds(1));
     cluster.leave(leaving);
@@ -58,7 +59,8 @@ pub(crate) fn leader_stops(seed: u64) -> u64 {
     // Writes begin at a steady rate: a writer that waits for its result would pause during the transfer.
     for number in 0..60 {
         for host in SERVERS.into_iter().filter(|host| *host != leader) {
-            let (api, failures) = (cluster.client(host), Rc::clone(&failures));
+            let api = cluster.client(host);
+            let failures = Rc::clone(&failures);
             cluster.spawn(host, async move {
                 let response = api.put("/v1/kv/forwarded", "").await.expect("a response");
                 if !response.status.is_success() {

@@ -12,16 +12,15 @@ use crate::scenarios::{
 /// stays with its own, also while its servers are down and after a crash.
 pub(crate) fn wrong_join(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, 6);
-    let (first, second) = ([1, 2, 3, 4], [5, 6]);
+    let first = [1, 2, 3, 4];
+    let second = [5, 6];
     cluster.add_cluster(&second);
     form(&mut cluster, &[5], "");
     cluster.start(6, &joining(&[5]));
     cluster.run(Duration::from_millis(500));
     for _ in 0..1 + cluster.random.below(3) {
-        let (one, other) = (
-            cluster.choose(1, &first).0[0],
-            cluster.choose(1, &second).0[0],
-        );
+        let one = cluster.choose(1, &first).0[0];
+        let other = cluster.choose(1, &second).0[0];
         if cluster.one_in(2) {
             cluster.join(one, other)
         } else {

@@ -78,7 +78,8 @@ pub(crate) const SHORT_LOG: &str = r#", "raft_snapshot_threshold": 40, "raft_tra
 /// Forms a cluster of `servers` with `-bootstrap-expect`, which takes less simulated time than [`formed`], and waits
 /// until it accepts writes.
 pub(crate) fn form(cluster: &mut Cluster, servers: &[u8], extra_settings: &str) {
-    let (joining, count) = (server_joining(servers), servers.len());
+    let joining = server_joining(servers);
+    let count = servers.len();
     for server in servers {
         let settings = format!(r#"{joining}, "bootstrap_expect": {count}{extra_settings}"#);
         cluster.start(*server, &settings);

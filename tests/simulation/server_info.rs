@@ -23,7 +23,8 @@ impl ServerInfo {
     /// Reads the state of a server. `None` for a client.
     pub(crate) fn of(node: &Node) -> Option<Self> {
         let info = node.info();
-        let (raft, consul) = (info.get("raft")?, info.get("consul")?);
+        let raft = info.get("raft")?;
+        let consul = info.get("consul")?;
         let number = |key: &str| raft[key].parse().expect("a number");
         Some(Self {
             cluster: consul["cluster_id"].clone(),

@@ -268,7 +268,8 @@ impl Run {
     }
 
     fn fail(&self, rule: Broken, what: impl Display) -> ! {
-        let (journal, now) = (self.journal.join("\n"), self.now());
+        let journal = self.journal.join("\n");
+        let now = self.now();
         panic!("{journal}\n{MARK}{} after {now:?}: {what}", word(rule));
     }
 }

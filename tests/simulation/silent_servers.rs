@@ -108,7 +108,8 @@ pub(crate) fn server_is_busy(seed: u64) -> u64 {
     let mut cluster = formed_with_client(seed, CLIENT);
     cluster.wait_for_writes(CLIENT);
     let (leader, follower) = roles(&cluster);
-    let (watchers, writes) = (Pending::default(), Pending::default());
+    let watchers = Pending::default();
+    let writes = Pending::default();
     watch(&cluster, "busy", "&stale", &watchers);
     cluster.run(seconds(1));
     write(&cluster, CLIENT, "before".to_owned(), &writes);

@@ -328,7 +328,8 @@ impl Swarm {
     }
 
     fn fail(&self, rule: Broken, what: impl Display) -> ! {
-        let (journal, now) = (self.journal.join("\n"), self.now());
+        let journal = self.journal.join("\n");
+        let now = self.now();
         panic!(
             "{journal}\n{}{} after {now:?}: {what}",
             shrink::MARK,

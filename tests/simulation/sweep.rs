@@ -194,7 +194,8 @@ fn run_in_child(name: &str, seed: u64, bug: Option<&str>) -> Output {
 }
 
 fn all_output(output: &Output) -> String {
-    let (stdout, stderr) = (&output.stdout, &output.stderr);
+    let stdout = &output.stdout;
+    let stderr = &output.stderr;
     format!(
         "{}{}",
         String::from_utf8_lossy(stdout),

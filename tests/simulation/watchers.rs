@@ -68,8 +68,10 @@ pub(crate) fn start(api: &Client, host: u8, shared: &Rc<Shared>, seed: u64) {
 }
 
 async fn watch(api: Client, host: u8, shared: Rc<Shared>, random: SeededRandom) {
-    let (key, counter) = (shared.key(KEY), &shared.counter);
-    let (mut index, mut last) = (0, Version::default());
+    let key = shared.key(KEY);
+    let counter = &shared.counter;
+    let mut index = 0;
+    let mut last = Version::default();
     loop {
         // Sometimes the change comes before the query.
         sleep(Duration::from_millis(1 + random.below(150))).await;
@@ -118,7 +120,8 @@ fn version(answer: &Watched) -> Version {
 }
 
 async fn raise(api: Client, shared: Rc<Shared>, random: SeededRandom) {
-    let (key, counter) = (shared.key(KEY), &shared.counter);
+    let key = shared.key(KEY);
+    let counter = &shared.counter;
     loop {
         sleep(Duration::from_millis(20 + random.below(800))).await;
         if counter.stopped.get() {

@@ -323,7 +323,8 @@ mod tests {
 
     #[test]
     fn default_policy_applies_to_everything_except_acls() {
-        let (allow, deny) = (by(&[], DefaultPolicy::Allow), by(&[], DefaultPolicy::Deny));
+        let allow = by(&[], DefaultPolicy::Allow);
+        let deny = by(&[], DefaultPolicy::Deny);
         for resource in [
             Resource::Key,
             Resource::Keyring,

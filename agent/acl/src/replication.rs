@@ -299,11 +299,9 @@ mod tests {
             Answer::Acl(answer) => answer,
             other => panic!("{other:?}"),
         };
-        let (policies, roles, tokens) = (
-            ask(AclQuery::Policies),
-            ask(AclQuery::Roles(None)),
-            ask(AclQuery::Tokens(Default::default())),
-        );
+        let policies = ask(AclQuery::Policies);
+        let roles = ask(AclQuery::Roles(None));
+        let tokens = ask(AclQuery::Tokens(Default::default()));
         match (policies, roles, tokens) {
             (
                 AclAnswer::Policies(policies),

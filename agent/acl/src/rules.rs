@@ -222,7 +222,8 @@ fn one(
             ));
         }
     };
-    let (mut policy, mut intentions) = (None, None);
+    let mut policy = None;
+    let mut intentions = None;
     for entry in entries {
         match entry.key.to_ascii_lowercase().as_str() {
             "policy" => policy = Some(grant(resource, &entry.node)?),
@@ -232,7 +233,8 @@ fn one(
                 }
             }
             _ => {
-                let (key, resource) = (&entry.key, resource.name());
+                let key = &entry.key;
+                let resource = resource.name();
                 let text =
                     format!("unknown key {key:?} in the rule for {resource} {name:?} is ignored");
                 rules.ignore(entry.at, text);

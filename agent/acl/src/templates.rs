@@ -49,7 +49,8 @@ impl Template {
             return Err(Error::MissingName(self.name));
         }
         if !is_name(name) {
-            let (template, name) = (self.name, name.to_owned());
+            let template = self.name;
+            let name = name.to_owned();
             return Err(Error::InvalidName { template, name });
         }
         Ok(self.rules.replace(VARIABLE, name))

@@ -243,7 +243,8 @@ fn denials_name_the_token_and_the_missing_permission() {
 
 /// What is left of an answer, and whether something was left out.
 fn seen(rules: &str, query: &Query) -> (Answer, bool) {
-    let (store, holder) = (store(), holder(rules));
+    let store = store();
+    let holder = holder(rules);
     let other = holder.broader_query(query);
     let mut answer = store.query(other.as_ref().unwrap_or(query));
     let left_out = holder.filter(query, &mut answer);
@@ -393,7 +394,8 @@ fn template_without_a_prefix_needs_access_to_all_queries() {
         let mut answer = Answer::PreparedQueries(vec![Arc::new(query(kind))]);
         !holder(rules).filter(&Query::PreparedQueries, &mut answer)
     };
-    let (none, some) = ("", "query \"a\" { policy = \"write\" }");
+    let none = "";
+    let some = "query \"a\" { policy = \"write\" }";
     let all = "query_prefix \"\" { policy = \"write\" }";
     for rules in [none, some] {
         assert!(creates(rules, "") && !creates(rules, "name_prefix_match"));

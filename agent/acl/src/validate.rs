@@ -263,7 +263,8 @@ mod tests {
         let node = token(|token| token.grants.node_identities = vec![NodeIdentity::default()]);
         assert!(node.is_some());
         let templated = |template: &str, name: &str| {
-            let (template_name, name) = (template.to_owned(), name.to_owned());
+            let template_name = template.to_owned();
+            let name = name.to_owned();
             token(|token| {
                 token.grants.templated_policies = vec![TemplatedPolicy {
                     template_name,

@@ -143,7 +143,8 @@ fn create_root_cert(
     stamp: Stamp,
 ) -> Result<String, Error> {
     let mut params = stamp.params(stamp.not_before_ms(), stamp.not_after_ms(settings.root_ttl));
-    let (number, cluster) = (stamp.serial() as u32, cluster_id.to_string());
+    let number = stamp.serial() as u32;
+    let cluster = cluster_id.to_string();
     let name = format!("pri-{number:08x}.consul.ca.{}.consul", &cluster[..8]);
     params.distinguished_name.push(DnType::CommonName, name);
     params.subject_alt_names = vec![uri(&spiffe::of_authority(cluster_id))?];

@@ -106,7 +106,8 @@ mod tests {
 
     #[test]
     fn request_waits_for_half_a_second_at_most() {
-        let (mut state, now) = (State::default(), Instant::now());
+        let mut state = State::default();
+        let now = Instant::now();
         let waits: Vec<_> = (0..7).map(|_| state.reserve(now, 10.0)).collect();
         let ms = |ms| Some(Duration::from_millis(ms));
         assert_eq!(

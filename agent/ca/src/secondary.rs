@@ -174,9 +174,11 @@ pub fn sign_intermediate(
     }
     let stamp = Stamp { now_ms, serial };
     let end = stamp.not_after_ms(settings.intermediate_ttl);
-    let (begin, end) = (stamp.not_before_ms(), end.min(signer.not_after_ms));
+    let begin = stamp.not_before_ms();
+    let end = end.min(signer.not_after_ms);
     let mut params = stamp.params(begin, end);
-    let (number, cluster) = (stamp.serial() as u32, config.cluster_id.to_string());
+    let number = stamp.serial() as u32;
+    let cluster = config.cluster_id.to_string();
     let common = format!("sec-{number:08x}.consul.ca.{}.consul", &cluster[..8]);
     params.distinguished_name.push(DnType::CommonName, common);
     params.subject_alt_names = vec![uri(&name)?];

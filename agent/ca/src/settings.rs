@@ -226,7 +226,8 @@ fn key_kind(shown: &Map<String, Value>) -> Result<KeyKind, String> {
 /// `RootCert` without the private key that a combined PEM file has, also in `shown`: roots are readable without a token.
 fn root_cert(shown: &mut Map<String, Value>) -> Result<String, String> {
     let given = normalize_pem(&text(shown, "RootCert")?);
-    let (mut public, mut is_in_key) = (String::new(), false);
+    let mut public = String::new();
+    let mut is_in_key = false;
     for line in given.split_inclusive('\n') {
         if line.contains("PRIVATE KEY-----") {
             is_in_key = line.starts_with("-----BEGIN");

@@ -150,10 +150,8 @@ pub fn sign(
     }
     let signer = Signer::valid_at(root, now_ms)?;
     let stamp = Stamp { now_ms, serial };
-    let (begin, end) = (
-        stamp.not_before_ms(),
-        stamp.not_after_ms(ttl).min(signer.not_after_ms),
-    );
+    let begin = stamp.not_before_ms();
+    let end = stamp.not_after_ms(ttl).min(signer.not_after_ms);
     let mut params = stamp.params(begin, end);
     params
         .subject_alt_names
@@ -260,7 +258,8 @@ fn validate_names(names: &[SanType], scope: SigningScope<'_>, most: usize) -> Re
 
 /// Whether a certificate with this name could be valid for `server.DATACENTER.DOMAIN`.
 fn is_server_name(name: &str, domain: &str) -> bool {
-    let (name, domain) = (name.to_ascii_lowercase(), domain.to_ascii_lowercase());
+    let name = name.to_ascii_lowercase();
+    let domain = domain.to_ascii_lowercase();
     let name = name.trim_end_matches('.');
     let is_in_domain = name
         .strip_suffix(&domain)

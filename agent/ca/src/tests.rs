@@ -246,7 +246,8 @@ fn another_spelling_of_a_service_is_not_signed() {
 #[test]
 fn certificates_of_old_and_new_root_verify_during_a_rotation() {
     let mut ca = TestCa::new(json!({}));
-    let (old, before) = (ca.root(), ca.leaf("web", NOW));
+    let old = ca.root();
+    let before = ca.leaf("web", NOW);
     // Other settings do not change the root.
     assert_eq!(ca.set(json!({"LeafCertTTL": "48h"}), NOW), Ok(true));
     assert_eq!(ca.root().id, old.id);
@@ -402,10 +403,8 @@ fn the_first_root_verifies_new_certificates_after_four_rotations() {
 
 #[test]
 fn a_private_key_in_the_root_certificate_is_not_published() {
-    let (key, cert) = (
-        include_str!("tests/own-ca.key"),
-        include_str!("tests/own-ca.pem"),
-    );
+    let key = include_str!("tests/own-ca.key");
+    let cert = include_str!("tests/own-ca.pem");
     for combined in [format!("{key}{cert}"), format!("{cert}{key}")] {
         let ca = TestCa::new(json!({"PrivateKey": key, "RootCert": combined}));
         assert_eq!(ca.root().root_cert, cert);

@@ -339,7 +339,8 @@ fn narrow_identities(row: &mut Map<String, Value>, new: &[Value], io: &mut Io<'_
     // An empty list stands for all datacenters.
     let scope = |one: &Value| one["Datacenters"].as_array().cloned().unwrap_or_default();
     let covers = |wide: &Value, narrow: &Value| {
-        let (wide, narrow) = (scope(wide), scope(narrow));
+        let wide = scope(wide);
+        let narrow = scope(narrow);
         wide.is_empty() || (!narrow.is_empty() && narrow.iter().all(|one| wide.contains(one)))
     };
     identities.retain(|old| {

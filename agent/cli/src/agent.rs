@@ -552,7 +552,8 @@ pub(crate) mod tests {
         let rotation = given.log.rotation;
         assert_eq!((rotation.max_bytes, rotation.max_files), (1, -1));
         assert_eq!(rotation.interval.map(|age| age.as_secs()), Some(7200));
-        let (wan, default) = (&given.wan, &plain.wan);
+        let wan = &given.wan;
+        let default = &plain.wan;
         assert_eq!(given.ports.serf_wan, Some(9));
         assert_ne!((wan.bind, wan.advertise), (default.bind, default.advertise));
         assert_eq!(given.retry_join, ["r", "j"]);

@@ -284,10 +284,8 @@ mod tests {
             std::fs::write(&path, content).expect("written");
             path.display().to_string()
         };
-        let (of_flag, of_environment) = (
-            file("flag", "\u{feff}\"flag-file\"\r\n"),
-            file("environment", "environment-file\n"),
-        );
+        let of_flag = file("flag", "\u{feff}\"flag-file\"\r\n");
+        let of_environment = file("environment", "environment-file\n");
         let empty = file("empty", "\n");
         let token = |flag_file: &str, flag: &str, environment_file: &str, environment: &str| {
             let flags = ApiFlags {

@@ -254,7 +254,8 @@ fn index(cas: bool, index: Option<u64>) -> Result<Option<String>, Failure> {
 }
 
 fn path<'a>(kind: &str, name: &str, params: Vec<(&'a str, Option<&'a str>)>) -> String {
-    let (kind, name) = (escape_path(kind), escape_path(name));
+    let kind = escape_path(kind);
+    let name = escape_path(name);
     format!("/v1/config/{kind}/{name}{}", query(params))
 }
 

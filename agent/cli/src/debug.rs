@@ -116,14 +116,16 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
 
 /// Duration and interval, once they are checked.
 fn times(flags: &Flags) -> Result<(Duration, Duration), Failure> {
-    let (GoDuration(duration), GoDuration(interval)) = (flags.duration, flags.interval);
+    let GoDuration(duration) = flags.duration;
+    let GoDuration(interval) = flags.interval;
     let print = duration::print;
     let wrong = if duration < DURATION_MIN {
         format!("duration must be longer than {}", print(DURATION_MIN))
     } else if interval < INTERVAL_MIN {
         format!("interval must be longer than {}", print(INTERVAL_MIN))
     } else if duration < interval {
-        let (duration, interval) = (print(duration), print(interval));
+        let duration = print(duration);
+        let interval = print(interval);
         format!("duration ({duration}) must be longer than interval ({interval})")
     } else {
         return Ok((duration, interval));

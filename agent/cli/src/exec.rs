@@ -220,9 +220,13 @@ impl Job<'_> {
 
     /// Prints the results of the nodes until no more arrive.
     async fn listen(&self, io: &mut Io<'_>) -> CommandResult {
-        let (folder, start) = (self.folder(), Instant::now());
-        let (mut seen, mut index) = (BTreeSet::new(), 0);
-        let (mut acknowledged, mut completed, mut bad) = (0, 0, false);
+        let folder = self.folder();
+        let start = Instant::now();
+        let mut seen = BTreeSet::new();
+        let mut index = 0;
+        let mut acknowledged = 0;
+        let mut completed = 0;
+        let mut bad = false;
         loop {
             // Twice as long while a node is known to run the command.
             let is_running = acknowledged > completed;

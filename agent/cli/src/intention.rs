@@ -70,7 +70,8 @@ impl Intention {
             1 => "1 permission".to_owned(),
             count => format!("{count} permissions"),
         };
-        let (source, destination) = (&self.source_name, &self.destination_name);
+        let source = &self.source_name;
+        let destination = &self.destination_name;
         let line = format!("{source} => {destination} ({detail})");
         escape::line(&line).into_owned()
     }

@@ -151,7 +151,8 @@ mod tests {
 
     #[test]
     fn warnings_cannot_contain_terminal_codes() {
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         let mut io = Io {
             out: &mut out,
             err: &mut err,

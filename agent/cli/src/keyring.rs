@@ -61,7 +61,8 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     ];
     ignored::check(line, &rules, io)?;
 
-    let (list, primary) = (flags::on(flags.list), flags::on(flags.list_primary));
+    let list = flags::on(flags.list);
+    let primary = flags::on(flags.list_primary);
     let changes = [
         (
             &flags.install,

@@ -382,7 +382,8 @@ impl Lock {
 
     /// Waits until the session has lost the lock, and returns the reason.
     async fn lost(&self, retries: u32) -> String {
-        let (mut index, mut failures) = (0, 0);
+        let mut index = 0;
+        let mut failures = 0;
         loop {
             match self.look(index).await {
                 Ok((Some(pair), next)) if pair.session.as_deref() == Some(&self.session) => {

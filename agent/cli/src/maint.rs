@@ -72,7 +72,8 @@ async fn list(client: &Client, io: &mut Io<'_>) -> CommandResult {
         if check.check_id == NODE_CHECK {
             writeln!(io.out, "Node:\n  Name:   {}", escape::line(&check.node))?;
         } else if is_service {
-            let (id, name) = (&check.service_id, &check.service_name);
+            let id = &check.service_id;
+            let name = &check.service_name;
             writeln!(io.out, "Service:\n  ID:     {}", escape::line(id))?;
             writeln!(io.out, "  Name:   {}", escape::line(name))?;
         } else {

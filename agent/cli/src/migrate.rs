@@ -145,7 +145,8 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
 }
 
 async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
-    let (mode, options) = (flags.mode()?, flags.options()?);
+    let mode = flags.mode()?;
+    let options = flags.options()?;
     let is_json = match flags.format.as_str() {
         "text" => false,
         "json" => true,
@@ -471,7 +472,8 @@ mod tests {
             "CONSUL_HTTP_TOKEN_FILE" => Some("/does/not/exist".to_owned()),
             _ => None,
         };
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         let mut io = Io {
             out: &mut out,
             err: &mut err,

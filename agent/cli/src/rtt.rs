@@ -76,7 +76,8 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
 async fn own_name(client: &Client, wan: bool) -> Result<String, Failure> {
     let own = client.self_().await;
     let own = own.map_err(Failure::because("Unable to look up agent info"))?;
-    let (node, datacenter) = (own.config.node_name, own.config.datacenter);
+    let node = own.config.node_name;
+    let datacenter = own.config.datacenter;
     Ok(if wan {
         format!("{node}.{datacenter}")
     } else {

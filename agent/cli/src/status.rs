@@ -109,7 +109,8 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let (mut diagnosis, mut json) = fetch(&client, flags.datacenter.as_deref()).await?;
     // Remedies for another datacenter must be run there.
     let is_remote = flags.datacenter.is_some() && diagnosis.node.is_empty();
-    let (node, given) = (&diagnosis.node, flags.api.given());
+    let node = &diagnosis.node;
+    let given = flags.api.given();
     for problem in diagnosis.problems.iter_mut().filter(|_| !is_remote) {
         problem.connect("agent", &given, |step| {
             step.node.is_empty() || step.node == *node

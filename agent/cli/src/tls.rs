@@ -77,7 +77,8 @@ fn must_be_new(name: &str) -> Result<(), Failure> {
 /// Prints the validity period of a new certificate.
 fn print_validity(cert: &str, io: &mut Io<'_>) -> Result<(), Failure> {
     let validity = pem::validity(cert).map_err(Failure::Message)?;
-    let (begins, ends) = (date(validity.begins), date(validity.ends));
+    let begins = date(validity.begins);
+    let ends = date(validity.ends);
     writeln!(
         io.out,
         "==> The certificate is valid from {begins} until {ends}"

@@ -221,7 +221,8 @@ async fn decide(
         }
         format!("/v1/connect/intentions/{verb}{}", query(params))
     };
-    let (from, to) = (source.service.as_str(), destination.service.as_str());
+    let from = source.service.as_str();
+    let to = destination.service.as_str();
     let checked: Checked = client
         .get_json(&path("check", [("source", from), ("destination", to)]))
         .await?;

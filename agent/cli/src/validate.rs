@@ -127,7 +127,8 @@ fn validate(flags: &Flags, io: &mut Io<'_>, binary: &Binary) -> CommandResult {
         }
         writeln!(io.out, "Configuration is valid!")?;
         for file in certificate_files(&loaded.config.tls) {
-            let (begins, ends) = (date(file.validity.begins), date(file.validity.ends));
+            let begins = date(file.validity.begins);
+            let ends = date(file.validity.ends);
             let path = file.path.display();
             writeln!(
                 io.out,
@@ -234,7 +235,8 @@ fn check_listeners(config: &Config) -> Result<(), String> {
 
 /// Checks the settings on which services and checks depend.
 fn check_definitions(config: &Config) -> Result<(), local::Error> {
-    let (mut ids, mut checks) = (Vec::new(), Vec::new());
+    let mut ids = Vec::new();
+    let mut checks = Vec::new();
     for raw in &config.services {
         for own in raw.services()? {
             ids.push(own.service.id);
@@ -272,7 +274,8 @@ mod tests {
         };
         let text = format!("bind_addr = \"127.0.0.1\"\n{data_dir}\n{text}");
         std::fs::write(&file, text).unwrap();
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         let mut io = Io {
             out: &mut out,
             err: &mut err,
@@ -355,7 +358,8 @@ mod tests {
             format!("-config-dir={folder}"),
         ];
         args.extend(flags.iter().map(|&flag| flag.to_owned()));
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         let mut io = Io {
             out: &mut out,
             err: &mut err,

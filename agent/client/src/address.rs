@@ -151,7 +151,8 @@ impl FromStr for Endpoint {
         if host.is_empty() || host.contains(char::is_whitespace) {
             return Err(invalid("it has no usable host"));
         }
-        let (host, is_default_port) = (host.to_owned(), port.is_none());
+        let host = host.to_owned();
+        let is_default_port = port.is_none();
         let port = port.unwrap_or(default);
         Ok(Self {
             address: if is_secured {

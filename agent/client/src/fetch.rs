@@ -140,7 +140,8 @@ impl Fetch<'_> {
         mut request: Request<Bytes>,
     ) -> io::Result<Response<Incoming>> {
         let uri = request.uri().clone();
-        let (host, headers) = (host_header(&uri), request.headers_mut());
+        let host = host_header(&uri);
+        let headers = request.headers_mut();
         let host_value = host.parse().map_err(io::Error::other)?;
         headers.entry(HOST).or_insert(host_value);
         let user_agent = HeaderValue::from_static(self.user_agent);
@@ -192,7 +193,8 @@ fn lenient(stream: BoxStream) -> BoxStream {
     let is_written = written.clone().cancelled_owned();
     let chunks = async move {
         is_written.await;
-        let (mut reader, mut start) = (BufReader::new(reader), Vec::new());
+        let mut reader = BufReader::new(reader);
+        let mut start = Vec::new();
         let mut version = (&mut reader).take("HTTP/1.1 ".len() as u64);
         version.read_until(b' ', &mut start).await?;
         while reader.fill_buf().await?.first() == Some(&b' ') {
@@ -244,7 +246,8 @@ fn redirect(
             .map_or("", |(host, ..)| host)
             .to_ascii_lowercase()
     };
-    let (first_host, host) = (host(first), host(&to));
+    let first_host = host(first);
+    let host = host(&to);
     let below = host.strip_suffix(&first_host);
     if !below.is_some_and(|below| below.is_empty() || below.ends_with('.')) {
         for name in [AUTHORIZATION, COOKIE, HOST, WWW_AUTHENTICATE] {
@@ -281,10 +284,13 @@ mod tests {
         ] {
             let request = Request::post(first.clone()).header(AUTHORIZATION, "secret");
             let mut request = request.body(Bytes::from("body")).unwrap();
-            let (status, location) = (status.try_into().unwrap(), location.parse().unwrap());
+            let status = status.try_into().unwrap();
+            let location = location.parse().unwrap();
             redirect(&mut request, &first, status, &location).unwrap();
             let has_secret = request.headers().contains_key(AUTHORIZATION);
-            let (method, uri, len) = (request.method(), request.uri(), request.body().len());
+            let method = request.method();
+            let uri = request.uri();
+            let len = request.body().len();
             assert_eq!(format!("{method} {uri} {len} {has_secret}"), wanted);
         }
     }

@@ -80,12 +80,15 @@ impl Search {
             .take("region")
             .map(|text| region("region", &text))
             .transpose()?;
-        let (key, value) = (arguments.take("tag_key"), arguments.take("tag_value"));
+        let key = arguments.take("tag_key");
+        let value = arguments.take("tag_value");
         let address_type = ec2::AddressType::parse(arguments.take("addr_type").as_deref());
-        let (cluster, family) = (arguments.take("ecs_cluster"), arguments.take("ecs_family"));
+        let cluster = arguments.take("ecs_cluster");
+        let family = arguments.take("ecs_family");
         let service = arguments.take("service");
         let keys = arguments.take_pair("access_key_id", "secret_access_key");
-        let (token, endpoint) = (arguments.take("session_token"), arguments.take_endpoint()?);
+        let token = arguments.take("session_token");
+        let endpoint = arguments.take_endpoint()?;
         // First, because a misspelled name also leaves an argument missing.
         arguments.finish()?;
         let service = if service.as_deref() == Some("ecs") {

@@ -92,10 +92,8 @@ impl Search {
         };
         let tag = arguments.take_pair("tag_name", "tag_value");
         let scale_set = arguments.take_pair("resource_group", "vm_scale_set");
-        let (telemetry, endpoint) = (
-            arguments.take("msft_telemetry_opt_in"),
-            arguments.take_endpoint()?,
-        );
+        let telemetry = arguments.take("msft_telemetry_opt_in");
+        let endpoint = arguments.take_endpoint()?;
         arguments.finish()?;
         if telemetry.is_some_and(|text| !text.eq_ignore_ascii_case("false")) {
             warnings.push("msft_telemetry_opt_in is ignored: this agent sends no telemetry");

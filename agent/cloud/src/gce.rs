@@ -91,18 +91,12 @@ struct Interface {
 
 impl Search {
     pub(crate) fn new(mut arguments: Arguments) -> Result<Self, Error> {
-        let (project, zone_pattern) = (
-            arguments.take("project_name"),
-            arguments.take("zone_pattern"),
-        );
-        let (tag, label) = (
-            arguments.take("tag_value"),
-            arguments.take_pair("label_key", "label_value"),
-        );
-        let (credentials_file, endpoint) = (
-            arguments.take("credentials_file"),
-            arguments.take_endpoint()?,
-        );
+        let project = arguments.take("project_name");
+        let zone_pattern = arguments.take("zone_pattern");
+        let tag = arguments.take("tag_value");
+        let label = arguments.take_pair("label_key", "label_value");
+        let credentials_file = arguments.take("credentials_file");
+        let endpoint = arguments.take_endpoint()?;
         arguments.finish()?;
         let label = label?;
         // They become part of a filter expression.
@@ -224,7 +218,8 @@ async fn list<T: DeserializeOwned>(
     fields: &str,
     filter: Option<&str>,
 ) -> Result<Vec<T>, api::Error> {
-    let (mut all, mut next) = (Vec::new(), None::<String>);
+    let mut all = Vec::new();
+    let mut next = None::<String>;
     for _ in 0..PAGES_MAX {
         let mut query = vec![("fields", fields)];
         query.extend(filter.map(|filter| ("filter", filter)));

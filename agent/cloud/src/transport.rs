@@ -110,7 +110,8 @@ pub struct NoAnswer {
 impl NoAnswer {
     /// The request was not sent, because there are no credentials for it.
     pub fn without_credentials(cause: impl std::error::Error) -> Self {
-        let (stage, text) = (Stage::Credentials, cause.to_string());
+        let stage = Stage::Credentials;
+        let text = cause.to_string();
         Self { stage, text }
     }
 }

@@ -293,7 +293,8 @@ mod tests {
         let random = agent_env::SeededRandom::new(1);
         let all: Vec<String> = (0..1000).map(|number| number.to_string()).collect();
         let kept = || std::collections::BTreeSet::from_iter(sample(all.clone(), &random));
-        let (first, second) = (kept(), kept());
+        let first = kept();
+        let second = kept();
         assert_eq!((first.len(), second.len()), (64, 64));
         assert_ne!(first, second);
         assert_eq!(sample(all[..64].to_vec(), &random), all[..64]);

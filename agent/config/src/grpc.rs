@@ -28,7 +28,8 @@ pub struct Grpc {
 }
 
 pub(super) fn check(layer: &Layer, ports: &Ports) -> Result<Grpc, Error> {
-    let (given, performance) = (&layer.addresses, &layer.performance);
+    let given = &layer.addresses;
+    let performance = &layer.performance;
     let time = |key, value, default| {
         at_least(key, value, default, Duration::ZERO).map(|time| time.max(SECOND))
     };

@@ -69,7 +69,8 @@ pub fn apply(root: &mut Node) -> Result<Vec<Finding>, TreeError> {
     for (index, (name, _, entry)) in renamed.iter().enumerate() {
         let mut earlier = renamed[..index].iter();
         if let Some((_, _, first)) = earlier.find(|(other, ..)| other == name) {
-            let (key, line) = (&entry.key, first.at.line);
+            let key = &entry.key;
+            let line = first.at.line;
             let message = format!("{key} is set twice, first on line {line}");
             return Err(TreeError::new(entry.at, message));
         }

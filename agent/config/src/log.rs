@@ -22,7 +22,8 @@ pub struct LogRotation {
 }
 
 pub(super) fn check_rotation(layer: &Layer) -> Result<LogRotation, Error> {
-    let (bytes, files) = (layer.log_rotate_bytes, layer.log_rotate_max_files);
+    let bytes = layer.log_rotate_bytes;
+    let files = layer.log_rotate_max_files;
     let is_rotated = bytes.is_some() || files.is_some() || layer.log_rotate_duration.is_some();
     let interval = match layer.log_rotate_duration {
         Some(GoDuration(interval)) if !interval.is_zero() => Some(interval),

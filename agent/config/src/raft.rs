@@ -54,7 +54,8 @@ pub(super) fn check_raft_set_aside(layer: &Layer) -> Result<Option<RaftSetAside>
         return Ok(None);
     }
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
-    let (node_name, token) = (text(&block.node_name), text(&block.token));
+    let node_name = text(&block.node_name);
+    let token = text(&block.token);
     if node_name.is_empty() {
         return invalid("raft_set_aside.node_name cannot be empty");
     }
@@ -74,7 +75,8 @@ pub(super) fn check_raft_clone(layer: &Layer) -> Result<Option<RaftClone>, Error
         return Ok(None);
     }
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
-    let (owner, node_name) = (text(&block.owner), text(&block.node_name));
+    let owner = text(&block.owner);
+    let node_name = text(&block.node_name);
     if owner.is_empty() || node_name.is_empty() {
         return invalid("raft_clone.owner and raft_clone.node_name cannot be empty");
     }

@@ -176,7 +176,8 @@ mod tests {
                 "retry_join": ["a", "{{ GetPrivateIP }}"], "retry_join_wan": ["{{ GetPublicIP }}"]"#,
         );
         let config = config.unwrap().config;
-        let (private, public) = ("10.0.0.1", "8.8.4.4");
+        let private = "10.0.0.1";
+        let public = "8.8.4.4";
         assert_eq!(config.bind_addr.to_string(), private);
         assert_eq!(config.serf_lan_bind.to_string(), private);
         assert_eq!(config.wan.bind.to_string(), private);

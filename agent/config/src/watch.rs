@@ -239,10 +239,8 @@ mod tests {
             ..Target::default()
         };
         let watched = target.query().unwrap();
-        let (first, second) = (
-            json!({"ID": "00000000-0000-0003-0000-000000000004"}),
-            json!({"ID": "00000000-0000-0005-0000-000000000006"}),
-        );
+        let first = json!({"ID": "00000000-0000-0003-0000-000000000004"});
+        let second = json!({"ID": "00000000-0000-0005-0000-000000000006"});
         let select = |index| {
             let seen = Seen {
                 index,

@@ -71,7 +71,8 @@ pub(crate) fn read_with(
     // The limit also holds for what a damaged header may announce.
     let unpacked = GzDecoder::new(archive).take(bytes_max + 4 * TEXT_BYTES_MAX);
     let mut files = tar::Archive::new(unpacked);
-    let (mut about, mut sums) = (None, None);
+    let mut about = None;
+    let mut sums = None;
     let mut found = Vec::new();
     for file in files.entries()? {
         let file = file?;

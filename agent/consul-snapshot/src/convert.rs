@@ -112,7 +112,8 @@ impl Conversion {
     }
 
     fn add_value(&mut self, kind: u8, value: Value) -> Result<(), Refused> {
-        let (rows, acl) = (&mut self.rows, &mut self.acl);
+        let rows = &mut self.rows;
+        let acl = &mut self.acl;
         match kind {
             record::REGISTER => catalog::register(&mut self.nodes, into_json(value))?,
             record::COORDINATES => rows

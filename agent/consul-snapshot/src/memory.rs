@@ -11,7 +11,8 @@ const FACTOR: u64 = 5;
 pub fn lack_of_memory(snapshot_bytes: u64, limit_bytes: u64) -> Option<String> {
     let needed = snapshot_bytes.saturating_mul(FACTOR);
     (limit_bytes < needed).then(|| {
-let (needed, limit) = (needed.div_ceil(1 << 20), limit_bytes >> 20);
+let needed = needed.div_ceil(1 << 20);
+let limit = limit_bytes >> 20;
 format!(
 "the servers need at least {needed}Mi of memory for this snapshot, and their limit is {limit}Mi: raise it in spec.resources of the cluster"
 )

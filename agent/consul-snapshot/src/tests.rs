@@ -383,7 +383,8 @@ fn truncated_and_changed_archives_are_refused() {
     let about = convert(WITHOUT_ACLS).expect("readable").about;
     // The header of the compressed file has its time, which does not matter.
     let bits = (10 * 8..WITHOUT_ACLS.len() * 8).step_by(61);
-    let (all, mut refused) = (bits.len(), 0);
+    let all = bits.len();
+    let mut refused = 0;
     for bit in bits {
         let mut damaged = WITHOUT_ACLS.to_vec();
         damaged[bit / 8] ^= 1 << (bit % 8);

@@ -58,7 +58,8 @@ pub async fn prepare(env: &Env, directory: &Path, role: Role) -> io::Result<()> 
         fs::remove_dir_all(&new)?;
     }
     fs::create_dir_all(new.join(FORMER))?;
-    let (node_id, raft) = (env.random.uuid(), new.join(RAFT));
+    let node_id = env.random.uuid();
+    let raft = new.join(RAFT);
     match role {
         Role::Voter(cluster) => {
             let from = directory.join(RAFT);
@@ -146,7 +147,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_change_is_completed_after_a_crash_at_any_step() {
-        let (env, id) = (Env::real(), Uuid::from_u128(7));
+        let env = Env::real();
+        let id = Uuid::from_u128(7);
         for done in 1..=renames().len() {
             let temporary = tempfile::tempdir().unwrap();
             let dir = temporary.path();

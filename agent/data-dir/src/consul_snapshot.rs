@@ -81,23 +81,28 @@ fn check_acl(acl: &ImportedAcl, left_out: &mut LeftOut) {
     };
     let cas = 0;
     for token in &acl.tokens {
-        let (name, token) = (token.accessor.to_string(), Box::new(token.clone()));
+        let name = token.accessor.to_string();
+        let token = Box::new(token.clone());
         check("ACLToken", &name, AclCommand::SetToken { token, cas });
     }
     for policy in &acl.policies {
-        let (name, policy) = (&policy.name, Box::new(policy.clone()));
+        let name = &policy.name;
+        let policy = Box::new(policy.clone());
         check("ACLPolicy", name, AclCommand::SetPolicy { policy, cas });
     }
     for role in &acl.roles {
-        let (name, role) = (&role.name, Box::new(role.clone()));
+        let name = &role.name;
+        let role = Box::new(role.clone());
         check("ACLRole", name, AclCommand::SetRole { role, cas });
     }
     for method in &acl.methods {
-        let (name, method) = (&method.name, Box::new(method.clone()));
+        let name = &method.name;
+        let method = Box::new(method.clone());
         check("ACLAuthMethod", name, AclCommand::SetMethod { method, cas });
     }
     for rule in &acl.rules {
-        let (name, rule) = (rule.id.to_string(), Box::new(rule.clone()));
+        let name = rule.id.to_string();
+        let rule = Box::new(rule.clone());
         check(
             "ACLBindingRule",
             &name,

@@ -106,7 +106,8 @@ mod tests {
 
     #[test]
     fn a_power_loss_at_any_step_keeps_the_data_and_the_cluster() {
-        let (data_dir, cluster) = (Path::new("/data"), Uuid::from_u128(7));
+        let data_dir = Path::new("/data");
+        let cluster = Uuid::from_u128(7);
         for operations in 0.. {
             let disk = MemoryDisk::new();
             let env = Env {

@@ -204,7 +204,8 @@ fn consul_members(directory: &Path) -> Option<Vec<SocketAddr>> {
 
 /// Reads a gossip snapshot of Consul, which appends its lines to whatever it finds.
 fn parse_members(snapshot: &str) -> Option<Vec<SocketAddr>> {
-    let (mut members, mut is_of_consul) = (BTreeMap::new(), false);
+    let mut members = BTreeMap::new();
+    let mut is_of_consul = false;
     for line in snapshot.lines() {
         match line.split_once(": ").unwrap_or((line, "")) {
             ("alive", member) => members.extend(member.rsplit_once(' ')),

@@ -101,7 +101,8 @@ impl LimitWarning {
     /// Warns that the limit of open files is reached. `effect` is what the agent does about it.
     pub fn log(&self, effect: &str, descriptors: &Descriptors) {
         if self.is_due() {
-            let (limit, remedy) = (descriptors.limit(), Shortage::Descriptors.remedy());
+            let limit = descriptors.limit();
+            let remedy = Shortage::Descriptors.remedy();
             tracing::warn!(target: "agent", "{effect}: the rest of the limit of {limit} open files is reserved; close idle connections, or {remedy}");
         }
     }

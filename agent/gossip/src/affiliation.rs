@@ -198,7 +198,8 @@ impl Side<'_> {
 
 impl fmt::Display for Side<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (who, cluster) = (self.member.0, self.cluster);
+        let who = self.member.0;
+        let cluster = self.cluster;
         write!(
             f,
             "'{}' at {} belongs to cluster {cluster}",
@@ -312,8 +313,10 @@ mod tests {
 
     #[test]
     fn the_stray_cluster_is_named_on_both_sides_and_never_the_larger_one() {
-        let (real, stray) = (server("real", "dc1", 1), server("stray", "dc1", 2));
-        let (large, small) = (pool(&[&real], 3, 900_000), pool(&[&stray], 1, 7));
+        let real = server("real", "dc1", 1);
+        let stray = server("stray", "dc1", 2);
+        let large = pool(&[&real], 3, 900_000);
+        let small = pool(&[&stray], 1, 7);
         for clash in [large.clash_with(&small), small.clash_with(&large)] {
             let (what, remedy) = clash.map(|c| (c.what(), c.remedy())).unwrap();
             assert!(
@@ -326,22 +329,26 @@ mod tests {
             );
             assert!(remedy.contains("that of 'stray' is probably"), "{remedy}");
         }
-        let (old, new) = (pool(&[&real], 1, 900_000), pool(&[&stray], 3, 7));
+        let old = pool(&[&real], 1, 900_000);
+        let new = pool(&[&stray], 3, 7);
         let remedy = old.clash_with(&new).unwrap().remedy();
         assert!(remedy.contains("decide which one"), "{remedy}");
     }
 
     #[test]
     fn a_client_without_servers_is_told_how_to_move() {
-        let (client, new) = (member("web", &[("dc", "dc1")], 1), server("s", "dc1", 2));
+        let client = member("web", &[("dc", "dc1")], 1);
+        let new = server("s", "dc1", 2);
         let clash = pool(&[&client], 0, 0).clash_with(&pool(&[&new], 1, 7));
         assert!(clash.unwrap().remedy().contains("`agent leave` on 'web'"));
     }
 
     #[test]
     fn wan_pools_merge_unless_one_datacenter_would_have_two_clusters() {
-        let (one, two) = (server("a", "dc1", 1), server("b", "dc2", 2));
-        let (three, other_two) = (server("c", "dc3", 3), server("d", "dc2", 4));
+        let one = server("a", "dc1", 1);
+        let two = server("b", "dc2", 2);
+        let three = server("c", "dc3", 3);
+        let other_two = server("d", "dc2", 4);
         let ours = pool(&[&one, &two], 1, 1);
         assert!(ours.clash_with(&pool(&[&three, &two], 1, 1)).is_none());
         let clash = ours.clash_with(&pool(&[&three, &other_two], 1, 1)).unwrap();

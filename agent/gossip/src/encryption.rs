@@ -259,7 +259,8 @@ impl Sealer {
         if !self.env.disk.wants_threads() {
             return self.change(op);
         }
-        let (sealer, op) = (Arc::clone(self), op.clone());
+        let sealer = Arc::clone(self);
+        let op = op.clone();
         let changed = tokio::task::spawn_blocking(move || sealer.change(&op)).await;
         changed.map_err(|error| error.to_string())?
     }

@@ -85,7 +85,8 @@ impl foca::Codec<Identity> for Codec {
                 .map(Member::alive)
                 .ok_or(DecodeError::Truncated);
         }
-        let (update, mut metadata) = (Entry::of(member), self.metadata.lock());
+        let update = Entry::of(member);
+        let mut metadata = self.metadata.lock();
         Ok(match metadata.hold_move(&update) {
             Some(holder) => Member::alive(holder),
             None => metadata.downgrade_death(update.member),

@@ -182,7 +182,8 @@ pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), Sta
         }),
         ..Entry::of(Member::new(own.clone(), 0, State::Alive))
     });
-    let (deadline, mut has_warned) = (Instant::now() + FROZEN_TIME_MAX, false);
+    let deadline = Instant::now() + FROZEN_TIME_MAX;
+    let mut has_warned = false;
     loop {
         match prober.presence(address, &request).await {
             Presence::Alive => {

@@ -178,7 +178,8 @@ impl HollowPool {
 
     /// Tells the hub about a member, which spreads that.
     fn report(&self, entry: Entry) {
-        let (kind, request) = (FrameKind::Push, self.message(entry, None));
+        let kind = FrameKind::Push;
+        let request = self.message(entry, None);
         let answer = move |reply| Command::Answer {
             kind,
             request,
@@ -191,7 +192,8 @@ impl HollowPool {
     /// A message of a member with its own entry.
     fn message(&self, own: Entry, to: Option<Uuid>) -> Exchange {
         let hub = self.hub();
-        let (instance, sender) = (hub.env.random.next_u64(), own.member.id().clone());
+        let instance = hub.env.random.next_u64();
+        let sender = own.member.id().clone();
         Exchange {
             entries: vec![own],
             ..Exchange::new(instance, sender, to, &hub.settings.pool)
@@ -218,7 +220,8 @@ impl HollowPool {
         mut request: Exchange,
         reply: oneshot::Sender<Result<Exchange, String>>,
     ) {
-        let (hub, sender) = (self.hub(), request.hello.identity.clone());
+        let hub = self.hub();
+        let sender = request.hello.identity.clone();
         let receiver = request.hello.to.take().filter(|id| *id != hub.settings.id);
         if let Some(id) = receiver {
             let rumour = request.entries.iter().find(|one| one.member.id().id == id);
@@ -286,7 +289,8 @@ impl HollowPool {
 
     /// A random running member that has joined.
     fn random_member(&self) -> Option<foca::Member<Identity>> {
-        let (from, listed) = (self.hub().env.random.uuid(), self.hub().member_list());
+        let from = self.hub().env.random.uuid();
+        let listed = self.hub().member_list();
         let members = self.members();
         let mut ring = members
             .running

@@ -289,7 +289,8 @@ impl Event {
 
     /// Logs the event in Serf's words, which people and scripts search for.
     fn log(&self) {
-        let (name, ip) = (&self.member().name, self.member().addr.ip());
+        let name = &self.member().name;
+        let ip = self.member().addr.ip();
         match self {
             Event::Joined(_) => tracing::info!(target: "serf", "EventMemberJoin: {name} {ip}"),
             Event::Leaving(_) => tracing::debug!(target: "serf", "member is leaving: {name} {ip}"),
@@ -412,7 +413,8 @@ impl Gossip {
     /// # Errors
     /// The last error, if no address responded. Members may have been learnt all the same.
     pub async fn join(&self, address: &str, default_port: u16) -> Result<usize, JoinError> {
-        let (mut contacted, mut failure) = (0, None);
+        let mut contacted = 0;
+        let mut failure = None;
         for joined in self.join_each(address, default_port).await {
             match self.follow_restore(joined).await {
                 Ok(_) => contacted += 1,

@@ -282,7 +282,8 @@ impl MemberMetadata {
     /// Removes the metadata of unknown members. Intents are kept for longer, so that a removed member does not reappear
     /// through a node that still knows it.
     pub(crate) fn prune(&mut self, intent_retention: Duration, is_known: impl Fn(Uuid) -> bool) {
-        let (own, now) = (self.own, self.now);
+        let own = self.own;
+        let now = self.now;
         let keep = |id: Uuid, at: Duration, retention: Duration| {
             id == own || is_known(id) || now.saturating_sub(at) < retention
         };

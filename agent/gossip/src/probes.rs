@@ -48,8 +48,10 @@ impl Probes {
 
     /// Takes the measurement of the last datagram, if it was the response to a probe.
     pub(crate) fn take(&mut self) -> Option<Sample> {
-        let (answered, coordinate) = (self.answered.take(), self.coordinate.take());
-        let ((peer, rtt), (by, coordinate)) = (answered?, coordinate?);
+        let answered = self.answered.take();
+        let coordinate = self.coordinate.take();
+        let (peer, rtt) = answered?;
+        let (by, coordinate) = coordinate?;
         (peer == by).then_some(Sample {
             peer,
             rtt,
@@ -64,7 +66,8 @@ mod tests {
 
     #[test]
     fn only_the_response_to_the_probe_in_flight_is_a_sample() {
-        let (a, b) = (Uuid::from_u128(1), Uuid::from_u128(2));
+        let a = Uuid::from_u128(1);
+        let b = Uuid::from_u128(2);
         let start = Instant::now();
         let later = start + Duration::from_millis(5);
         let coordinate = Coordinate::default();

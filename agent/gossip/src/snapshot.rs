@@ -198,7 +198,8 @@ impl Writer {
         }
         let content = snapshot.encode();
         if self.disk.wants_threads() {
-            let (disk, path) = (Arc::clone(&self.disk), Arc::clone(&self.path));
+            let disk = Arc::clone(&self.disk);
+            let path = Arc::clone(&self.path);
             tokio::task::spawn_blocking(move || write_atomic(&*disk, &path, &content))
                 .await
                 .map_err(io::Error::other)??;

@@ -133,10 +133,8 @@ pub(super) async fn change_keys(
         reason,
     };
     let request = postcard::to_stdvec(op).map_err(|e| protocol(e.to_string()))?;
-    let (stream, sealer) = (
-        connect(env, addr, DEADLINE).await?,
-        shared.sealer.as_deref(),
-    );
+    let stream = connect(env, addr, DEADLINE).await?;
+    let sealer = shared.sealer.as_deref();
     let (kind, payload) =
         exchange_frames(stream, sealer, addr, FrameKind::Keyring, &request).await?;
     match kind {
@@ -267,7 +265,8 @@ pub(crate) async fn serve(
                 continue;
             }
         };
-        let (requests, shared) = (requests.clone(), Arc::clone(&shared));
+        let requests = requests.clone();
+        let shared = Arc::clone(&shared);
         tasks.spawn(async move {
             let outcome = timeout(DEADLINE, serve_one(stream, requests, &shared)).await;
             if let Err(e) = outcome.unwrap_or(Err(StreamError::Deadline)) {

@@ -76,10 +76,13 @@ impl Tags {
 
     /// Names and values, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        let (Packed { text, ends }, mut begin) = (&*self.packed, 0);
+        let Packed { text, ends } = &*self.packed;
+        let mut begin = 0;
         ends.chunks_exact(2).map(move |ends| {
-            let (middle, end) = (ends[0] as usize, ends[1] as usize);
-            let (name, value) = (&text[begin..middle], &text[middle..end]);
+            let middle = ends[0] as usize;
+            let end = ends[1] as usize;
+            let name = &text[begin..middle];
+            let value = &text[middle..end];
             begin = end;
             let id = self.id.as_deref().filter(|_| name == ID);
             (name, id.unwrap_or(value))
@@ -119,7 +122,8 @@ impl<N: AsRef<str> + Ord, V: AsRef<str>> FromIterator<(N, V)> for Tags {
         let mut ends = Vec::with_capacity(2 * sorted.len());
         let mut id = None;
         for (name, value) in &sorted {
-            let (name, mut value) = (name.as_ref(), value.as_ref());
+            let name = name.as_ref();
+            let mut value = value.as_ref();
             if name == ID {
                 id = Some(std::mem::take(&mut value).into());
             }
@@ -129,7 +133,8 @@ impl<N: AsRef<str> + Ord, V: AsRef<str>> FromIterator<(N, V)> for Tags {
                 ends.push(u32::try_from(text.len()).unwrap_or(u32::MAX));
             }
         }
-        let (text, ends) = (text.into(), ends.into());
+        let text = text.into();
+        let ends = ends.into();
         let packed = Arc::new(Packed { text, ends });
         Self { packed, id }
     }

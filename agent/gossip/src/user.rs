@@ -158,7 +158,8 @@ mod tests {
 
     #[test]
     fn event_is_new_once_and_advances_the_clock() {
-        let (mut here, mut there) = (UserEvents::default(), UserEvents::default());
+        let mut here = UserEvents::default();
+        let mut there = UserEvents::default();
         there.witness(41);
         let fired = there.fire(event(1, 0));
         assert_eq!((fired.ltime, there.clock()), (41, 42));

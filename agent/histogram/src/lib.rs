@@ -172,7 +172,8 @@ fn lower_end(bucket: usize) -> u64 {
     if bucket < STEPS {
         return bucket as u64;
     }
-    let (power, step) = ((bucket - STEPS) / STEPS, (bucket - STEPS) % STEPS);
+    let power = (bucket - STEPS) / STEPS;
+    let step = (bucket - STEPS) % STEPS;
     ((STEPS + step) as u64) << power
 }
 

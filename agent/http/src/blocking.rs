@@ -56,7 +56,8 @@ impl Read {
             };
             read.use_cache(server, params, control);
         }
-        let (options, may_be_old) = (&mut read.options, settings.discovery_max_stale);
+        let options = &mut read.options;
+        let may_be_old = settings.discovery_max_stale;
         if !may_be_old.is_zero()
             && options.consistency == Consistency::Default
             && query.is_of_catalog()
@@ -182,8 +183,9 @@ pub(super) fn read<'s, A: Api>(
             ))
         })));
     }
-    let (blocks, has_effective, consistency) =
-        (read.blocks(), read.has_effective, read.consistency());
+    let blocks = read.blocks();
+    let has_effective = read.has_effective;
+    let consistency = read.consistency();
     let reply = server.api().read(query, read.options);
     let reply = if blocks {
         Either::Left(until_shutdown(server, reply))

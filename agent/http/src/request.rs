@@ -47,7 +47,8 @@ impl Request {
     /// # Errors
     /// 400 when the path cannot be decoded or has characters that cannot be printed.
     pub(super) fn new(head: RequestHead, http1: Http1Stream) -> Result<Self, Error> {
-        let (mut path, mut params) = (head.target, Params::default());
+        let mut path = head.target;
+        let mut params = Params::default();
         // A client puts two there when the address that it was given ends in one.
         let doubled = path.bytes().take_while(|b| *b == b'/').skip(1).count();
         if doubled > 0 {
@@ -249,7 +250,8 @@ impl Params {
     pub(super) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         let mut from = 0;
         self.ends.iter().map(move |&(name_end, value_end)| {
-            let (name_end, value_end) = (name_end as usize, value_end as usize);
+            let name_end = name_end as usize;
+            let value_end = value_end as usize;
             let pair = (&self.text[from..name_end], &self.text[name_end..value_end]);
             from = value_end;
             pair
@@ -289,7 +291,8 @@ impl Params {
         // A read looks for a dozen names. As bytes, most differ by their length alone.
         let mut next = 0;
         self.ends.iter().filter_map(move |&(name_end, value_end)| {
-            let (name_end, value_end) = (name_end as usize, value_end as usize);
+            let name_end = name_end as usize;
+            let value_end = value_end as usize;
             let from = std::mem::replace(&mut next, value_end);
             let is_named = self.text.as_bytes()[from..name_end] == *name.as_bytes();
             is_named.then(|| &self.text[name_end..value_end])

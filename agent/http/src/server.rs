@@ -706,7 +706,8 @@ pub(super) fn now<'a>(response: impl Into<Response>) -> BoxFuture<'a, Response> 
 /// A redirect to the same path with a final slash, and the same parameters.
 fn add_slash(request: &Request) -> Response {
     let mut response = response::empty(StatusCode::MOVED_PERMANENTLY);
-    let (path, query) = (&request.path, request.params.to_query());
+    let path = &request.path;
+    let query = request.params.to_query();
     response.set("Location", Value::Text(format!("{path}/{query}")));
     response
 }

@@ -172,8 +172,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_is_built_once_for_its_version_and_goes_with_the_last_request() {
-        let (questions, memory) = (Questions::default(), Memory::default());
-        let (one, other) = (questions.join(b"a"), questions.join(b"a"));
+        let questions = Questions::default();
+        let memory = Memory::default();
+        let one = questions.join(b"a");
+        let other = questions.join(b"a");
         let version = |index| Version::State(index, None);
         let mut place = one.lock(version(7)).await;
         assert!(other.lock(version(7)).now_or_never().is_none());

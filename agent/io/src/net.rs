@@ -62,7 +62,8 @@ const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(300);
 /// The first one, because a resolver lists unusable addresses last; or that the name cannot be resolved.
 pub async fn connect_to_host(net: &dyn Net, host: &str, port: u16) -> io::Result<BoxStream> {
     let mut addresses = net.resolve(host, port).await?.into_iter();
-    let (mut attempts, mut first) = (Vec::new(), None);
+    let mut attempts = Vec::new();
+    let mut first = None;
     loop {
         attempts.extend(addresses.next().map(|address| net.connect(address)));
         if attempts.is_empty() {

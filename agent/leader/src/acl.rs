@@ -101,7 +101,8 @@ impl AclDuty {
         if !self.enabled {
             return None;
         }
-        let (secret, acl) = (&self.initial_management.0, store.acl());
+        let secret = &self.initial_management.0;
+        let acl = store.acl();
         if secret.is_empty() || *checked_restore == Some(store.last_restore()) {
             return None;
         }
@@ -186,7 +187,8 @@ mod tests {
     #[test]
     fn a_deleted_initial_token_is_created_again_only_by_a_new_leader() {
         let mut store = Store::default();
-        let (first, second) = (duty("s"), duty("other"));
+        let first = duty("s");
+        let second = duty("other");
         let mut checked_restore = None;
         let step = next(&first, &store, &mut checked_restore).unwrap();
         apply(&mut store, step);
@@ -210,7 +212,8 @@ mod tests {
 
     #[test]
     fn an_initial_token_without_its_policy_stays_revoked_under_a_new_leader() {
-        let (mut store, duty) = (Store::default(), duty("s"));
+        let mut store = Store::default();
+        let duty = duty("s");
         let step = next(&duty, &store, &mut None).unwrap();
         apply(&mut store, step);
         let mut token = Box::new(AclToken::clone(&store.acl().token_of("s").unwrap()));

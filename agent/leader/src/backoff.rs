@@ -258,8 +258,10 @@ mod tests {
 
     /// Tries a change as soon as its subject may, for an hour, and returns the number of attempts.
     fn attempts_in_an_hour(mut attempt: impl FnMut(&mut Backoff, Instant)) -> usize {
-        let (mut backoff, start) = (Backoff::default(), Instant::now());
-        let (mut now, mut count) = (start, 0);
+        let mut backoff = Backoff::default();
+        let start = Instant::now();
+        let mut now = start;
+        let mut count = 0;
         while now < start + Duration::from_secs(3600) {
             assert!(!backoff.is_paused(&member(), now));
             attempt(&mut backoff, now);
@@ -289,7 +291,8 @@ mod tests {
 
     #[test]
     fn a_refusal_that_takes_long_each_time_is_reported_once() {
-        let (mut backoff, mut now) = (Backoff::default(), Instant::now());
+        let mut backoff = Backoff::default();
+        let mut now = Instant::now();
         let mut reports = 0;
         for _ in 0..10 {
             backoff.set_in_progress(&member(), true);
@@ -305,7 +308,8 @@ mod tests {
 
     #[test]
     fn a_refusal_pauses_only_its_own_subject_and_is_reported_once() {
-        let (mut backoff, now) = (Backoff::default(), Instant::now());
+        let mut backoff = Backoff::default();
+        let now = Instant::now();
         assert!(backoff.refused(member(), "taken", now));
         assert!(backoff.is_paused(&member(), now));
         assert!(!backoff.is_paused(&Subject::Member("other".to_owned()), now));
@@ -326,7 +330,8 @@ mod tests {
 
     #[test]
     fn changes_with_time_between_them_have_no_pause() {
-        let (mut backoff, mut now) = (Backoff::default(), Instant::now());
+        let mut backoff = Backoff::default();
+        let mut now = Instant::now();
         for _ in 0..100 {
             assert!(!backoff.made(member(), now));
             assert!(!backoff.is_paused(&member(), now));
@@ -338,7 +343,8 @@ mod tests {
 
     #[test]
     fn any_number_of_rows_may_expire_at_once() {
-        let (mut backoff, now) = (Backoff::default(), Instant::now());
+        let mut backoff = Backoff::default();
+        let now = Instant::now();
         for _ in 0..100 {
             assert!(!backoff.made(Subject::Expiry, now));
             assert!(!backoff.is_paused(&Subject::Expiry, now));

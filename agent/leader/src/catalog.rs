@@ -146,7 +146,8 @@ fn register(
         return None;
     }
     if service.is_none() && !same_service {
-        let (node, id) = (member.name.clone(), CONSUL.to_owned());
+        let node = member.name.clone();
+        let id = CONSUL.to_owned();
         let command = Command::Deregister(Deregister::Service { node, id });
         return Some(NodeChange::new(&member.name, command, None));
     }

@@ -167,7 +167,8 @@ struct LeadershipState {
 
 impl LeadershipState {
     fn new(duties: &Duties) -> Self {
-        let (timers, coordinates) = (duties.timers.clone(), duties.coordinates.clone());
+        let timers = duties.timers.clone();
+        let coordinates = duties.coordinates.clone();
         // Before the list is read, or a change in between would be lost.
         let events = duties.gossip.events();
         Self {
@@ -329,7 +330,8 @@ impl Duties {
 
     /// Measures the time until this leader has applied every write that was acknowledged before. Nothing waits for it.
     fn measure_barrier(&self) -> AbortOnDropHandle<()> {
-        let (consensus, timings) = (self.consensus.clone(), self.timings.clone());
+        let consensus = self.consensus.clone();
+        let timings = self.timings.clone();
         let started = Instant::now();
         AbortOnDropHandle::new(tokio::spawn(async move {
             if consensus.linearize(false).await.is_ok() {
@@ -362,10 +364,8 @@ impl Duties {
             .expect("no code panics while it holds this lock")
             .update(status, &members, autopilot, self.env.clock.unix_ms());
         self.features.follow(&members, status);
-        let (none, paused) = (
-            BTreeSet::new(),
-            state.backoff.paused_servers(Instant::now()),
-        );
+        let none = BTreeSet::new();
+        let paused = state.backoff.paused_servers(Instant::now());
         let pruned = (status.peers.iter()).filter(|(_, peer)| self.gossip.is_pruned(peer.node_id));
         let mut view = View {
             cluster,
@@ -442,7 +442,8 @@ impl Duties {
             }
         }
         let changes = {
-            let (members, store) = (self.gossip.member_list(), self.shared.load());
+            let members = self.gossip.member_list();
+            let store = self.shared.load();
             let is_paused = |name: &str| {
                 let subject = Subject::Member(name.to_owned());
                 state.backoff.is_paused(&subject, started)

@@ -142,7 +142,8 @@ mod tests {
 
     /// A store in which a session has just lost `keys`.
     fn store_with_lock_delays(keys: &[&str]) -> Store {
-        let (mut store, id) = (Store::default(), Uuid::from_u128(1));
+        let mut store = Store::default();
+        let id = Uuid::from_u128(1);
         let node = Node {
             node: "n".into(),
             address: "127.0.0.1".into(),
@@ -161,7 +162,8 @@ mod tests {
         };
         apply(&mut store, Command::SessionCreate(Box::new(session)));
         for key in keys {
-            let (write, session) = (KvWrite::default(), id);
+            let write = KvWrite::default();
+            let session = id;
             apply(&mut store, kv(key, KvOp::Lock { write, session }));
         }
         apply(&mut store, Command::SessionDestroy { id });
@@ -174,7 +176,8 @@ mod tests {
 
     #[test]
     fn lock_delays_end_together_when_their_time_is_over() {
-        let (mut store, now) = (store_with_lock_delays(&["a", "b"]), Instant::now());
+        let mut store = store_with_lock_delays(&["a", "b"]);
+        let now = Instant::now();
         let mut expiry = expiry(now);
         assert_eq!(expiry.next_command(&store, now, 0), None);
         assert_eq!(expiry.next_time(), now + DELAY);
@@ -194,7 +197,8 @@ mod tests {
     #[test]
     fn many_lock_delays_end_in_commands_of_bounded_size() {
         let long = "a".repeat(DELAYED_KEYS_BYTES_MAX);
-        let (mut store, now) = (store_with_lock_delays(&[&long, "b"]), Instant::now());
+        let mut store = store_with_lock_delays(&[&long, "b"]);
+        let now = Instant::now();
         let mut expiry = expiry(now);
         assert_eq!(expiry.next_command(&store, now, 0), None);
         for left in [1, 0] {
@@ -206,7 +210,8 @@ mod tests {
 
     #[test]
     fn tombstones_are_reaped_when_they_are_old() {
-        let (mut store, now) = (Store::default(), Instant::now());
+        let mut store = Store::default();
+        let now = Instant::now();
         let mut expiry = expiry(now);
         apply(&mut store, kv("a", KvOp::Set(KvWrite::default())));
         apply(&mut store, kv("a", KvOp::Delete));

@@ -125,7 +125,8 @@ mod tests {
         let mut raft = agent_raft::Status::of_leader(1, 1, 1);
         raft.peers.insert(2, PeerNode::default());
         let passes = |members: &[Arc<Member>], step| {
-            let (gate, command) = (FeatureGate::default(), Command::Virtual(step));
+            let gate = FeatureGate::default();
+            let command = Command::Virtual(step);
             gate.follow_with(members, &raft, |feature| feature == Feature::RetainedIps);
             let stamped = Stamped {
                 unix_ms: 0,
@@ -161,7 +162,8 @@ mod tests {
                 Command::Acl(AclCommand::set_token(Box::new(token), 0)),
             ),
         ] {
-            let (gate, mut store) = (FeatureGate::default(), Store::default());
+            let gate = FeatureGate::default();
+            let mut store = Store::default();
             let [gated, plain] = [command, Command::Noop].map(|command| Stamped {
                 unix_ms: 0,
                 command,

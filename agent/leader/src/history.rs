@@ -149,7 +149,8 @@ impl HistoryRecorder {
             )
         });
         status.peers.iter().find_map(|(&id, peer)| {
-            let (name, votes) = (&peer.name, status.voters.contains(&id));
+            let name = &peer.name;
+            let votes = status.voters.contains(&id);
             let known = present.get(&id).map(|entry| entry.event);
             let (event, text, evidence) = match known {
                 None if votes && is_forming => (
@@ -289,7 +290,8 @@ impl Observed<'_> {
         {
             return None;
         }
-        let (term, last_index) = (self.status.term, self.status.last_index);
+        let term = self.status.term;
+        let last_index = self.status.last_index;
         let name = self.own_name();
         let text = format!("{name} became the leader");
         let evidence = format!("term {term}, last log index {last_index}");

@@ -35,9 +35,12 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
     let mut has_leader = false;
     loop {
         let token_of_check = || local.table().token_of_check(&check.id).cloned();
-        let (mut version, registered) = (local.watch(), token_of_check());
+        let mut version = local.watch();
+        let registered = token_of_check();
         let mut result = (CheckStatus::Critical, hidden(node, service));
-        let (mut watch, had_leader, mut is_conclusive) = (None, has_leader, true);
+        let mut watch = None;
+        let had_leader = has_leader;
+        let mut is_conclusive = true;
         let mut next = registered.clone();
         while let Some(token) = next.take() {
             let reply = servers

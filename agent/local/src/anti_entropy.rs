@@ -95,7 +95,8 @@ pub(super) async fn run(local: Local, servers: Arc<dyn Servers>) {
         has_late_write: false,
         is_unreachable: false,
     };
-    let (stop, mut version) = (&local.inner.stop, local.watch());
+    let stop = &local.inner.stop;
+    let mut version = local.watch();
     while !stop.is_cancelled() {
         // Subscribes before it looks, or a change in between would be lost.
         let servers_changed = servers.servers_changed();
@@ -232,7 +233,8 @@ impl Driver<'_> {
         if sync.outage.is_some() {
             return;
         }
-        let (now, random) = (Instant::now(), &*self.local.inner.env.random);
+        let now = Instant::now();
+        let random = &*self.local.inner.env.random;
         // Rows that cannot be read are written again, but only once for each full sync.
         if failure.is_none() || self.full_sync_at <= started {
             let inventory = inventory.map_err(|error| Refusal::from(&error).cause);

@@ -50,7 +50,8 @@ impl Definitions {
         checks: &[RawDefinition],
         table: &Table,
     ) -> Result<Self, Error> {
-        let (mut all, mut sidecars) = (Self::default(), Vec::new());
+        let mut all = Self::default();
+        let mut sidecars = Vec::new();
         for raw in services {
             let (raw, sidecar) = raw.split()?;
             all.add_file_service(&raw)?;

@@ -8,7 +8,8 @@ pub(super) fn outer_join<'a, L, R>(
     left: &'a BTreeMap<String, L>,
     right: &'a BTreeMap<String, R>,
 ) -> impl Iterator<Item = (&'a String, Option<&'a L>, Option<&'a R>)> {
-    let (mut left, mut right) = (left.iter().peekable(), right.iter().peekable());
+    let mut left = left.iter().peekable();
+    let mut right = right.iter().peekable();
     std::iter::from_fn(move || {
         let order = match (left.peek(), right.peek()) {
             (Some((one, _)), Some((other, _))) => one.cmp(other),

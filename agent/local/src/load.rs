@@ -62,7 +62,8 @@ impl Local {
         services: &[RawDefinition],
         checks: &[RawDefinition],
     ) -> Result<BTreeSet<String>, Error> {
-        let (table, now) = (&mut *self.table(), Instant::now());
+        let table = &mut *self.table();
+        let now = Instant::now();
         // Checks from either source may belong to services from the other, so stored checks come last.
         let mut stored = persistence.load_definitions(table)?;
         let mut stored_checks = Definitions::default();

@@ -203,7 +203,8 @@ impl Persistence {
         current: impl Fn(&str) -> Option<LastResult>,
     ) -> io::Result<()> {
         let mut results = Changes::default();
-        let (mut services, mut checks) = (Changes::default(), Changes::default());
+        let mut services = Changes::default();
+        let mut checks = Changes::default();
         for (id, (_, source)) in &definitions.services {
             services.compare(id, source.stored(), self.services.files.get(id));
         }
@@ -303,8 +304,10 @@ impl Persistence {
     /// The content of a result needs no `fsync`, because a damaged one counts as critical. The directory needs one after a
     /// change of status or an earlier deadline, or a power loss would undo that.
     fn write_results(&mut self, results: &Changes<LastResult>) -> io::Result<()> {
-        let (now, unix_ms) = (Instant::now(), self.env.clock.unix_ms());
-        let (mut written, mut needs_sync) = (Ok(()), false);
+        let now = Instant::now();
+        let unix_ms = self.env.clock.unix_ms();
+        let mut written = Ok(());
+        let mut needs_sync = false;
         for (id, result) in &results.writes {
             let stored = self.results.files.get(id).and_then(Option::as_ref);
             needs_sync |= stored.is_none_or(|stored| {

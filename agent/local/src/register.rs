@@ -140,7 +140,8 @@ impl LocalView<'_> {
         output: &str,
         token: &Secret,
     ) -> Result<(), Error> {
-        let (now, random) = (Instant::now(), self.local.inner.env.random.next_u64());
+        let now = Instant::now();
+        let random = self.local.inner.env.random.next_u64();
         let has_changed = {
             let mut table = self.local.table();
             table.authorize_check(&self.permissions, id)?;

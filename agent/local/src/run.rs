@@ -48,7 +48,8 @@ impl Local {
         if self.inner.stop.is_cancelled() {
             return;
         }
-        let (table, mut changes) = (self.table(), Vec::new());
+        let table = self.table();
+        let mut changes = Vec::new();
         for (id, own, runner) in outer_join(&table.checks, &runners) {
             match (own.filter(|own| self.needs_task(own)), runner) {
                 (None, None) => {}
@@ -88,7 +89,8 @@ impl Local {
 
     /// Records the result of a run, unless the check was replaced meanwhile.
     pub(super) fn report(&self, check: &Arc<CheckDefinition>, status: CheckStatus, output: &str) {
-        let (now, random) = (Instant::now(), self.inner.env.random.next_u64());
+        let now = Instant::now();
+        let random = self.inner.env.random.next_u64();
         let mut table = self.table();
         let own = table.checks.get(&check.id);
         let is_current = own.is_some_and(|own| Arc::ptr_eq(&own.definition, check));
@@ -150,7 +152,8 @@ async fn check(local: Local, definition: Arc<CheckDefinition>, first_run: Option
 }
 
 async fn run_once(local: &Local, definition: &Arc<CheckDefinition>) {
-    let (env, settings) = (&local.inner.env, &local.inner.settings);
+    let env = &local.inner.env;
+    let settings = &local.inner.settings;
     let _permit = wait_for_descriptors(env, &definition.kind).await;
     let tls = settings.tls.as_ref().and_then(|tls| tls.for_checks());
     let rerouted = local.table().rerouted(&definition.id);

@@ -142,7 +142,8 @@ impl SyncState {
         plan.attempted = self.queue.choose(&mut due, version);
         // Changes that have failed before do not take the place of others.
         due.sort_by_key(|change| self.retry_of(change).is_some_and(|retry| retry.is_refused));
-        let (mut batches, mut rows) = (Vec::<Write>::new(), 0);
+        let mut batches = Vec::<Write>::new();
+        let mut rows = 0;
         for change in due {
             if rows >= ROUND_ROWS || batches.len() + plan.writes.len() >= ROUND_COMMANDS {
                 break;
@@ -186,7 +187,8 @@ impl SyncState {
         round: Vec<(Write, Result<Outcome, Error>)>,
         pacing: &Pacing<'_>,
     ) -> bool {
-        let (mut applied, mut needs_read) = (Vec::new(), false);
+        let mut applied = Vec::new();
+        let mut needs_read = false;
         self.outage = None;
         for (Write { mut changes, .. }, outcome) in round {
             let refusal = match &outcome {

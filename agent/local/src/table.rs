@@ -304,7 +304,8 @@ impl Table {
         has_moved: bool,
         now: Instant,
     ) {
-        let (id, service) = (definition.id.clone(), definition.service_id.clone());
+        let id = definition.id.clone();
+        let service = definition.service_id.clone();
         if !self.has_owner(&service) {
             tracing::warn!(target: "agent", "dropping a check whose service is no longer registered: check={id} service={service}");
             return;

@@ -214,7 +214,8 @@ impl Writer {
             .is_none_or(|last| now_ms.abs_diff(last) >= ERROR_INTERVAL_MS)
         {
             self.reported_ms = Some(now_ms);
-            let (sink, path) = (&self.sink.name, self.sink.path.display());
+            let sink = &self.sink.name;
+            let path = self.sink.path.display();
             tracing::error!(target: "agent", sink, %path, %error, "{what}");
         }
     }

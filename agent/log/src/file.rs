@@ -301,7 +301,8 @@ mod tests {
     #[test]
     fn failed_rotation_is_reported_once_a_minute_and_loses_no_line() {
         let dir = tempfile::tempdir().unwrap();
-        let (folder, moved) = (dir.path().join("logs"), dir.path().join("moved"));
+        let folder = dir.path().join("logs");
+        let moved = dir.path().join("moved");
         fs::create_dir(&folder).unwrap();
         let now = now_ms();
         let mut log = LogFile::open(&folder.join("a.log"), rotation(1, 0), now).unwrap();

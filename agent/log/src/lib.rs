@@ -98,7 +98,8 @@ impl Log {
         let subscriber = tracing_subscriber::registry().with(log.layer());
         tracing::subscriber::set_global_default(subscriber).map_err(|_| Error::SetUpTwice)?;
         // A panic aborts the process, and the lines before it may explain it.
-        let (flushed, print_panic) = (log.clone(), std::panic::take_hook());
+        let flushed = log.clone();
+        let print_panic = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             flushed.flush();
             print_panic(panic);
@@ -265,7 +266,8 @@ impl Inner {
 
     fn write(&self, line: &Line<'_>) {
         // Each format is rendered at most once.
-        let (mut text, mut json) = (None, None);
+        let mut text = None;
+        let mut json = None;
         let mut render = |as_json: bool| -> Arc<str> {
             let slot = if as_json { &mut json } else { &mut text };
             Arc::clone(slot.get_or_insert_with(|| line.print(as_json).into()))

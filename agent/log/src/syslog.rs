@@ -49,7 +49,8 @@ mod tests {
         assert_eq!(sent, format!("<132>consul[{}]: text\n", std::process::id()));
         assert!(send(&datagrams, &sent).is_err());
 
-        let (daemon, mut received) = (UnixDatagram::bind(&datagrams).unwrap(), [0; 99]);
+        let daemon = UnixDatagram::bind(&datagrams).unwrap();
+        let mut received = [0; 99];
         send(&datagrams, &sent).unwrap();
         let length = daemon.recv(&mut received).unwrap();
         assert_eq!(&received[..length], sent.as_bytes());

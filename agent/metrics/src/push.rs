@@ -73,7 +73,8 @@ impl Metrics {
         net: Arc<dyn Net>,
         gauges: impl Fn() -> Vec<(&'static str, f64)>,
     ) {
-        let (mut queues, mut senders) = (Vec::new(), Vec::new());
+        let mut queues = Vec::new();
+        let mut senders = Vec::new();
         for sink in &self.settings.sinks {
             let (queue, pushes) = mpsc::channel(QUEUED_PUSHES_MAX);
             let dropped = self.counter("telemetry.dropped", &[("sink", sink.name)]);
@@ -109,7 +110,8 @@ async fn send_all(
     mut pushes: mpsc::Receiver<String>,
     dropped: Counter,
 ) {
-    let (mut connection, mut is_failing) = (None, false);
+    let mut connection = None;
+    let mut is_failing = false;
     while let Some(text) = pushes.recv().await {
         let sent = timeout(
             SEND_TIME_MAX,

@@ -105,7 +105,8 @@ mod tests {
             host: Some("vm1".into()),
             ..Settings::default()
         };
-        let (mut unsent, mut text) = (Unsent::default(), String::new());
+        let mut unsent = Unsent::default();
+        let mut text = String::new();
         values.iter().for_each(|value| unsent.record(kind, *value));
         let key = Key::new(kind, "a.b", labels);
         encode(&mut text, format, &settings, &key, &unsent);
@@ -114,7 +115,8 @@ mod tests {
 
     #[test]
     fn labels_are_part_of_the_name_for_statsd_and_tags_for_dogstatsd() {
-        let (plain, tagged) = (Format::Plain, Format::Tagged(vec!["env:prod".into()]));
+        let plain = Format::Plain;
+        let tagged = Format::Tagged(vec!["env:prod".into()]);
         let labels = [("method", "GET"), ("flag", "")];
         for (format, kind, labels, wanted) in [
             (

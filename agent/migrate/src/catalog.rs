@@ -281,10 +281,8 @@ fn add_of_agent(inventory: &mut Inventory, row: &NodeRow<'_>, agents: &Agents) {
 
 /// A warning if this registration creates the copy of a node under another name.
 pub(crate) fn renaming_warning(registration: &Value) -> Option<String> {
-    let (name, origin) = (
-        text(registration, "Node"),
-        registration["NodeMeta"][ORIGIN].as_str()?,
-    );
+    let name = text(registration, "Node");
+    let origin = registration["NodeMeta"][ORIGIN].as_str()?;
     (name != origin).then(|| format!(
         "Warning: the services that the new agent of {origin} lacks, or has not checked yet, are on the node {name}, which ACL rules for the name {origin} do not cover. Register them with the new agent"
     ))

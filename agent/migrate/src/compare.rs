@@ -234,7 +234,8 @@ mod tests {
                 },
             )])
         };
-        let (before, nothing) = (token(&["own", "shared"]), Inventory::default());
+        let before = token(&["own", "shared"]);
+        let nothing = Inventory::default();
         for (new, wanted) in [
             (token(&["shared"]), "-token"),
             (token(&["own", "shared", "added"]), ""),

@@ -37,7 +37,8 @@ pub(crate) async fn raise_indexes(old: &ReadOnly, new: &Target) -> Option<String
 
 /// A warning if the old side has a CA that the new one does not trust.
 pub(crate) async fn ca_warning(old: &ReadOnly, new: &ReadOnly) -> Option<&'static str> {
-    let (old, new) = (roots(old).await, roots(new).await);
+    let old = roots(old).await;
+    let new = roots(new).await;
     let active = old.iter().find(|root| root["Active"] == true)?;
     let is_same = |root: &Value| text(root, "RootCert").trim() == text(active, "RootCert").trim();
     (!new.iter().any(is_same)).then_some(

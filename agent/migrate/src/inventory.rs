@@ -26,7 +26,8 @@ const TOKEN_LIFE_MIN: SignedDuration = SignedDuration::from_secs(70);
 
 /// The inventories of both sides.
 pub(crate) fn inventories(kind: Kind, old: &[Value], new: &[Value]) -> (Inventory, Inventory) {
-    let (mut old, mut new) = (inventory(kind, old), inventory(kind, new));
+    let mut old = inventory(kind, old);
+    let mut new = inventory(kind, new);
     if matches!(kind, Kind::ConfigEntries | Kind::Intentions) {
         match_letter_case(&old, &mut new);
     }
@@ -187,7 +188,8 @@ fn binding_rule(inventory: &mut Inventory, mut row: Value) {
         "" => effect,
         selector => format!("{effect} if {selector}"),
     };
-    let (mut name, mut number) = (first.clone(), 1);
+    let mut name = first.clone();
+    let mut number = 1;
     while inventory.objects.contains_key(&name) {
         number += 1;
         name = format!("{first} ({number})");

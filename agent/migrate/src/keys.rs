@@ -127,7 +127,9 @@ impl Keys<'_> {
             tally.created.extend(keys.iter().map(String::as_str));
         }
         let mut visits = self.visits(&plan.old, shared, None, Task::Compare);
-        let (mut open, mut done, mut marks) = (absent, Tally::default(), Vec::new());
+        let mut open = absent;
+        let mut done = Tally::default();
+        let mut marks = Vec::new();
         while let Some((piece, visited)) = visits.next().await {
             let visited = visited?;
             match visited.tally.writes() {
@@ -147,7 +149,8 @@ impl Keys<'_> {
 
     /// Writes what differs according to a plan.
     pub(crate) async fn copy(&self, plan: Plan) -> Result<(Tally, LastCopy), Error> {
-        let (mut tally, mut marks) = (plan.done, Copied::from_iter(plan.marks));
+        let mut tally = plan.done;
+        let mut marks = Copied::from_iter(plan.marks);
         let mut visits = self.visits(&plan.old, plan.open, None, Task::Write);
         while let Some((_, visited)) = visits.next().await {
             let visited = visited?;
@@ -389,7 +392,8 @@ impl Keys<'_> {
         pairs: Vec<Pair>,
         tally: &mut Tally,
     ) -> Result<(Vec<Pair>, Vec<String>), Error> {
-        let (mut lasting, mut ephemeral) = (Vec::new(), Vec::new());
+        let mut lasting = Vec::new();
+        let mut ephemeral = Vec::new();
         'pairs: for mut pair in pairs {
             for _ in 0..SESSION_LOOKS_MAX {
                 let ends = match &pair.session {
@@ -454,7 +458,8 @@ impl Keys<'_> {
                 Err(_) => {}
             }
         }
-        let (mut written, mut refused) = (Vec::new(), Vec::new());
+        let mut written = Vec::new();
+        let mut refused = Vec::new();
         for pair in batch.pairs {
             match self.send_alone(&pair).await {
                 Ok(()) => written.extend(marks_of(&[pair])),

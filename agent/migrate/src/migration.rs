@@ -230,7 +230,9 @@ impl<'a> Migration<'a> {
     async fn update_and_tell(&mut self, kind: Kind) -> Result<usize, Error> {
         let tally = self.update(kind, false).await?;
         for failure in &tally.failed {
-            let (kind, name, reason) = (kind.name(), &failure.name, &failure.reason);
+            let kind = kind.name();
+            let name = &failure.name;
+            let reason = &failure.reason;
             self.observer.note(&format!("{kind} {name}: {reason}"));
         }
         if tally.writes() > 0 {

@@ -193,7 +193,8 @@ impl Objects<'_> {
         old: &Listing,
         new: &Listing,
     ) -> Result<(Inventory, Inventory), Error> {
-        let (old_rows, new_rows) = (&old.rows, &new.rows);
+        let old_rows = &old.rows;
+        let new_rows = &new.rows;
         let (mut old, mut new) = match self.kind {
             Kind::Nodes => catalog::inventories(self.scope, old_rows, new_rows),
             kind => inventory::inventories(kind, old_rows, new_rows),
@@ -242,7 +243,8 @@ impl Objects<'_> {
         old: &Inventory,
         written: &mut Tally,
     ) -> Vec<(String, Refusal)> {
-        let (mut done, mut refused) = (0, Vec::new());
+        let mut done = 0;
+        let mut refused = Vec::new();
         for step in comparison.writes.chunk_by(|a, b| a.step() == b.step()) {
             let sent = stream::iter(step).map(|write| async move {
                 if comparison.implied.contains(write.name) {
@@ -352,7 +354,8 @@ mod tests {
 
     #[test]
     fn object_of_a_failed_update_is_deleted_when_the_old_side_deletes_it() {
-        let (mut last, nothing) = (LastCopy::default(), Inventory::default());
+        let mut last = LastCopy::default();
+        let nothing = Inventory::default();
         let mut token = Inventory::default();
         token.objects.insert("token".to_owned(), Object::default());
         for (new, deletions) in [(&nothing, 0), (&token, 1)] {

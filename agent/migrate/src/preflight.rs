@@ -33,13 +33,15 @@ pub(crate) async fn check(
     new: &ReadOnly,
     kinds: &[Kind],
 ) -> Result<Vec<Kind>, Error> {
-    let (old_access, new_access) = (access(old).await?, access(new).await?);
+    let old_access = access(old).await?;
+    let new_access = access(new).await?;
     let is_acl = |kind: &Kind| kind.is_acl();
     let old_has_acls = old_access != Access::Open;
     if old_has_acls && new_access == Access::Open && kinds.iter().any(is_acl) {
         return Err(Error::AclsDisabled);
     }
-    let (of_old, of_new) = (servers(old).await, servers(new).await);
+    let of_old = servers(old).await;
+    let of_new = servers(new).await;
     if let (Ok(of_old), Ok(of_new)) = (&of_old, &of_new)
         && of_old
             .iter()
@@ -145,7 +147,8 @@ mod tests {
     const OTHERS: ScriptedAnswer = (200, r#"[{"ID": "2", "Address": "a", "ServicePort": 8300}]"#);
 
     async fn checked(old: &[ScriptedAnswer], new: &[ScriptedAnswer]) -> Result<Vec<Kind>, Error> {
-        let (old, new) = (side(Side::Old, old).await, side(Side::New, new).await);
+        let old = side(Side::Old, old).await;
+        let new = side(Side::New, new).await;
         check(&old, &new, &[Kind::Tokens, Kind::Keys]).await
     }
 
@@ -161,7 +164,8 @@ mod tests {
 
     #[tokio::test]
     async fn cluster_is_not_copied_to_itself() {
-        let (own, consul) = ([OFF, SERVERS, (200, "")], [OFF, SERVERS, (404, "")]);
+        let own = [OFF, SERVERS, (200, "")];
+        let consul = [OFF, SERVERS, (404, "")];
         assert!(checked(&own, &consul).await.is_ok());
         let same = checked(&own, &own).await;
         assert!(matches!(same, Err(Error::SameCluster)));

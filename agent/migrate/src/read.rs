@@ -91,7 +91,8 @@ pub(crate) async fn list(
 
 /// Lists config entries at an agent of Consul that forwards requests: it cannot decode a list of several kinds.
 async fn entries_kind_by_kind(side: &ReadOnly) -> Result<(Vec<Value>, u64), Error> {
-    let (mut all, mut index) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut index = 0;
     for kind in ENTRY_KINDS {
         match side.json::<Vec<Value>>(&format!("/v1/config/{kind}")).await {
             Ok((entries, of_kind)) => {

@@ -147,16 +147,15 @@ mod tests {
             "PUT /v1/acl/token/a1".to_owned(),
             json!({"Description": "x"}),
         );
-        let (old, new) = (&token, &token);
+        let old = &token;
+        let new = &token;
         assert_eq!(sent(Kind::Tokens, Action::Change { old, new }), changed);
     }
 
     #[test]
     fn objects_are_changed_and_deleted_by_the_id_of_the_new_side() {
-        let (old, new) = (
-            &object("of-old", json!({"Name": "q"})),
-            &object("of-new", json!({"Name": "x"})),
-        );
+        let old = &object("of-old", json!({"Name": "q"}));
+        let new = &object("of-new", json!({"Name": "x"}));
         let changed = ("PUT /v1/query/of-new".to_owned(), json!({"Name": "q"}));
         assert_eq!(sent(Kind::Queries, Action::Change { old, new }), changed);
         assert_eq!(

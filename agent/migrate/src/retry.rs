@@ -181,7 +181,8 @@ mod tests {
         let server = ScriptedServer::start(answers).await;
         let client = Client::new(&server.address).expect("an address");
         let random = SeededRandom::new(1);
-        let (longest, get) = (OUTAGE_TIME_MAX, || client.get("/v1/kv/a"));
+        let longest = OUTAGE_TIME_MAX;
+        let get = || client.get("/v1/kv/a");
         let result = until_final(&random, longest, longest, get).await;
         let status = result.map_or(0, |response| response.status.as_u16());
         (status, server.lines().len())

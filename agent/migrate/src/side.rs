@@ -202,7 +202,8 @@ impl Target {
             Duration::ZERO
         };
         let send = || {
-            let (method, body) = (request.method.clone(), request.body.clone());
+            let method = request.method.clone();
+            let body = request.body.clone();
             self.client.request(method, &request.path, body.into())
         };
         // What is refused for another reason may depend on other writes: the caller comes back to it.

@@ -365,7 +365,8 @@ impl Server {
 
     async fn promise(&self, promise: &rpc::Promise) -> Result<Answer, Error> {
         self.check_promise(promise.expect).await?;
-        let (cluster, initiator) = (promise.cluster, promise.initiator);
+        let cluster = promise.cluster;
+        let initiator = promise.initiator;
         let identity = self.consensus.identity();
         let promised =
             identity.in_background(move |identity| identity.promise_to(cluster, initiator));

@@ -104,7 +104,8 @@ pub(crate) fn missing_leader(observed: &ClusterObservations, unix_ms: u64) -> Op
 /// The remedy in a pod of the ConsulCluster `NAMESPACE/NAME`.
 fn ask_operator(owner: &str) -> Step {
     let (namespace, name) = owner.split_once('/').unwrap_or(("default", owner));
-    let (namespace, name) = (quote(namespace), quote(name));
+    let namespace = quote(namespace);
+    let name = quote(name);
     Step::shell(
         "The operator manages this cluster. See what it is doing, and whether it needs a decision from you:",
         format!("kubectl consulcluster status {name} --namespace {namespace}"),
@@ -136,7 +137,8 @@ fn expiring(
     unix_ms: u64,
     steps: Vec<Step>,
 ) -> Option<Problem> {
-    let (now, date) = (seconds(unix_ms), date(validity.ends));
+    let now = seconds(unix_ms);
+    let date = date(validity.ends);
     let (severity, verb) = if now > validity.ends {
         (Critical, "expired")
     } else {
@@ -185,7 +187,9 @@ fn unusable_first_root(observed: &ClusterObservations, unix_ms: u64) -> Option<P
     if (begins..ends).contains(&seconds(unix_ms)) {
         return None;
     }
-    let (node, begins, ends) = (&observed.node, date(begins), date(ends));
+    let node = &observed.node;
+    let begins = date(begins);
+    let ends = date(ends);
     let what = format!(
         "The service mesh has no CA: the root certificate in the configuration of {node} is valid only from {begins} to {ends}."
     );
@@ -278,7 +282,8 @@ fn failing_checks(catalog: &CatalogHealth) -> Vec<Problem> {
         .into_iter()
         .filter(|(_, counts, ..)| counts.critical > 0);
     let problems = failing.map(|(kind, counts, things, part)| {
-        let (critical, total) = (counts.critical, counts.total);
+        let critical = counts.critical;
+        let total = counts.total;
         let verb = if critical == 1 { "has" } else { "have" };
         let what = format!("{critical} of {total} {things} {verb} a critical {part}.");
         let mut arguments = vec!["-type=checks", "-state=critical"];

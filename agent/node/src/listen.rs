@@ -121,7 +121,8 @@ struct Calls {
 impl Handler for Calls {
     async fn handle(&self, call: IncomingCall) -> Result<Option<Bytes>, transport::Error> {
         let (body, deadline) = unpack(call)?;
-        let (mut sample, mut is_admitted) = (None, true);
+        let mut sample = None;
+        let mut is_admitted = true;
         let mut unlimited = None;
         let mut write = None;
         let mut context = ReplyContext::default();
@@ -191,7 +192,8 @@ struct CertificateRequests(Arc<Calls>);
 
 impl Handler for CertificateRequests {
     async fn handle(&self, call: IncomingCall) -> Result<Option<Bytes>, transport::Error> {
-        let (Self(calls), (body, deadline)) = (self, unpack(call)?);
+        let Self(calls) = self;
+        let (body, deadline) = unpack(call)?;
         let answer = |request| certify::answer(&calls.node, request).map(Response);
         let answered = calls.within_limits(Request::decode(&body)?, deadline, answer);
         Ok(answered.await.map(|response| response.encode()))
@@ -313,8 +315,10 @@ pub(crate) async fn serve(
             from,
             named: node.own_cluster(),
         });
-        let (service, dropped) = (service.clone(), dropped.clone());
-        let (slot, port) = (port.begin_handshake().await, port.clone());
+        let service = service.clone();
+        let dropped = dropped.clone();
+        let slot = port.begin_handshake().await;
+        let port = port.clone();
         connections.spawn(async move {
             if let Err(error) = connection(stream, slot, &port, &calls, &service, &requests).await {
                 dropped.note(from, &error);
@@ -343,7 +347,8 @@ async fn connection(
 
         let accepted = if tls.accepts_rpc() && !is_peer(&calls.node, calls.from) {
             // Thousands of clients connect at once when a server returns, and each takes a millisecond.
-            let (tls, threads) = (tls.clone(), calls.node.env().threads.clone());
+            let tls = tls.clone();
+            let threads = calls.node.env().threads.clone();
             let accept = async move {
                 threads
                     .spread(async move { tls.accept_rpc(stream).await })

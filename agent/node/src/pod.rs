@@ -21,7 +21,8 @@ pub(crate) fn of_process() -> Option<String> {
 }
 
 fn of_pod_in(role: &str, variable: &dyn Fn(&str) -> Option<String>) -> Option<String> {
-    let (pod, number) = (variable("POD_NAME")?, variable("POD_NUMBER")?);
+    let pod = variable("POD_NAME")?;
+    let number = variable("POD_NUMBER")?;
     let name = pod.strip_suffix(&format!("-{role}-{number}"))?;
     let namespace = variable("POD_NAMESPACE").or_else(|| {
         let hosts = fs::read_to_string("/etc/hosts").ok()?;

@@ -153,7 +153,9 @@ fn failover(settings: &QueryFailover, others: &[String]) -> Vec<String> {
 /// The query for all instances from which a prepared query chooses: of its service, or of the service's mesh endpoints
 /// if the query or the request asks for them.
 pub(crate) fn health_query(query: &PreparedQuery, connect: bool) -> Query {
-    let (service, tags, passing) = (query.service.service.clone(), Vec::new(), false);
+    let service = query.service.service.clone();
+    let tags = Vec::new();
+    let passing = false;
     if connect || query.service.connect {
         Query::MeshHealth {
             service,

@@ -140,7 +140,8 @@ impl Proxies {
 
     /// The gauges of the proxies that this agent serves.
     pub(super) fn gauges(&self) -> [Gauge; 5] {
-        let (own, name) = (self.own_proxies(), &self.config.node_name);
+        let own = self.own_proxies();
+        let name = &self.config.node_name;
         let count = |is_meant: &dyn Fn(&ProxyStatus) -> bool| {
             own.iter().filter(|one| is_meant(one)).count() as f64
         };
@@ -162,7 +163,8 @@ impl Proxies {
 
     /// The proxies that are registered with this agent, or that it serves.
     fn own_proxies(&self) -> Vec<ProxyStatus> {
-        let (name, local) = (&self.config.node_name, &self.local);
+        let name = &self.config.node_name;
+        let local = &self.local;
         let mut registered = local.services();
         registered.retain(|_, one| !one.row.kind.is_empty());
         let store = self.server.as_ref().map(|server| server.shared.load());
@@ -230,10 +232,8 @@ impl Proxies {
     }
 
     async fn gather_proxies(&self, route: Route<'_>, server: &Server) -> Result<ProxyList, Error> {
-        let (request, deadline) = (
-            Request::Proxies { all_servers: false },
-            Instant::now() + ASK_TIMEOUT,
-        );
+        let request = Request::Proxies { all_servers: false };
+        let deadline = Instant::now() + ASK_TIMEOUT;
         let asked = self.membership.other_servers().into_iter();
         let asked =
             asked.map(
@@ -261,7 +261,8 @@ impl Proxies {
         tokens: Arc<AgentTokens>,
     ) {
         let mut registrations = self.local.watch();
-        let (mut reported, mut due) = (None, Instant::now());
+        let mut reported = None;
+        let mut due = Instant::now();
         loop {
             let current = (self.own_proxies(), self.membership.alive_periods());
             if current.0.is_empty() {

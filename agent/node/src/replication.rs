@@ -70,7 +70,8 @@ async fn confirm_deletions<F: Future<Output = Result<Answer, Error>>>(
     let mut confirmed = Vec::new();
     for step in steps {
         if let ConfigEntryCommand::Delete { kind, name, .. } = &step {
-            let (kind, name) = (kind.clone(), name.clone());
+            let kind = kind.clone();
+            let name = name.clone();
             match read(Query::Entry { kind, name }).await {
                 Ok(Answer::Entries(found)) if found.is_empty() => {}
                 Ok(_) | Err(Error::Denied(_)) => continue,
@@ -145,9 +146,11 @@ pub(crate) async fn replicate_from_primary(
         limited_by: LimitedBy::Nobody,
         ..Scope::of(Caller::Agent)
     };
-    let (server, own_route) = (&*server, router.route(&scope));
+    let server = &*server;
+    let own_route = router.route(&scope);
     let datacenter = &server.config.primary_datacenter;
-    let (mut position, mut last_problem) = (Position::default(), None);
+    let mut position = Position::default();
+    let mut last_problem = None;
     let report = |problem: Option<ReplicationProblem>| {
         server.replication_problems.send_modify(|all| {
             all.remove(&what);

@@ -340,7 +340,8 @@ impl<'a> Route<'a> {
             }
             self.fetch_primary_token_for(bytes).await;
             // References, because the future holds three copies of what the closure captures.
-            let (route, until) = (&self, &deadline);
+            let route = &self;
+            let until = &deadline;
             let answer = self
                 .router
                 .retry_while_leaderless(deadline, || async move {
@@ -587,7 +588,8 @@ impl<'a> Route<'a> {
             (LimitedBy::Nobody, false) => Some(Mark::Unlimited),
             (LimitedBy::Servers | LimitedBy::All, _) => is_counted.then_some(Mark::Counted),
         };
-        let (pool, copies) = (&self.router.rpc_pool, &self.router.copies);
+        let pool = &self.router.rpc_pool;
+        let copies = &self.router.copies;
         let send = if is_watch(sent) {
             // Boxed, to keep the future of every request small.
             Either::Left(Box::pin(copies.send(sent, pool, server, deadline, mark)))

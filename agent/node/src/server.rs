@@ -140,7 +140,8 @@ impl Server {
 
     /// The plan of a takeover from Consul, while this server waits for the data.
     pub(crate) fn pending_takeover(&self) -> Option<Plan> {
-        let (consensus, directory) = (&self.consensus, &self.config.data_dir);
+        let consensus = &self.consensus;
+        let directory = &self.config.data_dir;
         let cluster = consensus.identity().cluster()?;
         if consensus.status().last_index > 0
             || !self.env.disk.exists(&directory.join(takeover::FORMER))

@@ -373,7 +373,9 @@ impl Node {
         listener: Box<dyn agent_env::Listener>,
         raft_runtime: &Handle,
     ) {
-        let (env, config, membership) = (&server.env, &server.config, &server.membership);
+        let env = &server.env;
+        let config = &server.config;
+        let membership = &server.membership;
         let serve = listen::serve(
             self.clone(),
             server.consensus.service().clone(),
@@ -387,10 +389,8 @@ impl Node {
         self.spawn(watch_leadership(server.clone()));
         self.spawn(watch_outages(self.clone(), server.clone()));
         self.spawn(watch_leader_contact(server.clone()));
-        let (mut join, consensus) = (
-            membership.join_attempted.subscribe(),
-            server.consensus.clone(),
-        );
+        let mut join = membership.join_attempted.subscribe();
+        let consensus = server.consensus.clone();
         self.spawn(async move {
             if join.wait_for(|attempted| *attempted).await.is_ok() {
                 consensus.record_end_of_join();
@@ -434,7 +434,8 @@ impl Node {
         self.spawn_timer(duties.run());
         self.spawn(watch_disk(server.clone()));
         self.spawn(check_states(server.clone()));
-        let (limiter, router) = (self.inner.limiter.clone(), self.inner.router.clone());
+        let limiter = self.inner.limiter.clone();
+        let router = self.inner.router.clone();
         self.spawn(follow_rate_limit_entries(server.clone(), limiter));
         self.spawn(super::limits::watch_state_size(server.clone(), router));
         let consensus = server.consensus.clone();
@@ -446,7 +447,8 @@ impl Node {
     where
         F: Future<Output = Result<(), String>> + Send + 'static,
     {
-        let (node, task) = (self.clone(), task(self.clone()));
+        let node = self.clone();
+        let task = task(self.clone());
         self.spawn(task.unwrap_or_else(move |why| node.fail(why)));
     }
 }
@@ -510,7 +512,8 @@ async fn start_raft(
 
 fn gossip_settings(config: &Config, id: Uuid, tags: Tags) -> agent_gossip::Settings {
     let times = config.gossip_lan;
-    let (name, snapshot) = (config.node_name.clone(), config.data_dir.join(LAN_SNAPSHOT));
+    let name = config.node_name.clone();
+    let snapshot = config.data_dir.join(LAN_SNAPSHOT);
     agent_gossip::Settings {
         pool: config.datacenter.clone(),
         advertise: config.gossip_advertise(),

@@ -118,7 +118,8 @@ async fn the_manual_bootstrap_sequence_works() {
     let a = fixture.start(1, r#", "bootstrap": true"#).await;
     until("a leads", async || status(&a).is_leader()).await;
     assert_eq!(put(&a, "one").await.unwrap(), Outcome::Bool(true));
-    let (b, c) = (fixture.start(2, "").await, fixture.start(3, "").await);
+    let b = fixture.start(2, "").await;
+    let c = fixture.start(3, "").await;
     assert_eq!(status(&b).role, Role::Learner);
     for n in [2, 3] {
         assert_eq!(a.join(&fixture.address(n)).await.unwrap(), 1);
@@ -170,7 +171,8 @@ async fn concurrent_calls_of_finish_joint_do_not_disturb_a_removal() {
     let fixture = Fixture::new();
     let a = fixture.start(1, r#", "bootstrap": true"#).await;
     until("a leads", async || status(&a).is_leader()).await;
-    let (b, c) = (fixture.start(2, "").await, fixture.start(3, "").await);
+    let b = fixture.start(2, "").await;
+    let c = fixture.start(3, "").await;
     for n in [2, 3] {
         assert_eq!(a.join(&fixture.address(n)).await.unwrap(), 1);
     }
@@ -213,7 +215,8 @@ async fn info_names_both_sets_of_voters_while_a_removal_cannot_be_committed() {
     voters(&a, 2).await;
     let raft = || a.info().remove("raft").unwrap();
     assert!(!raft().contains_key("voters_outgoing"));
-    let (stays, goes) = (a.id().to_string(), b.id().to_string());
+    let stays = a.id().to_string();
+    let goes = b.id().to_string();
     let id = status(&b).id;
     b.shutdown().await;
     let server = a.inner.server.as_ref().unwrap();
@@ -367,7 +370,8 @@ async fn a_lock_is_released_after_the_session_ttl_and_the_lock_delay() {
         matches!(reply.answer, Answer::Node(Some(_)))
     })
     .await;
-    let (brief, lasting) = (session(1, "n9", "100ms"), session(2, "n9", "1h"));
+    let brief = session(1, "n9", "100ms");
+    let lasting = session(2, "n9", "1h");
     for session in [&brief, &lasting] {
         let create = Command::SessionCreate(Box::new(session.clone()));
         assert_eq!(

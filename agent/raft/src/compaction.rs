@@ -174,7 +174,8 @@ mod tests {
             snapshot_log_bytes: 3000,
             ..Options::with_multiplier(5)
         };
-        let (small, large) = (files(4, 1000), files(3, 2000));
+        let small = files(4, 1000);
+        let large = files(3, 2000);
         let long = Log {
             files: &small,
             applied: Some(30),
@@ -248,7 +249,8 @@ mod tests {
 
     #[test]
     fn entries_before_a_snapshot_stay_up_to_a_number_and_a_size() {
-        let (small, large) = (files(12, 100), files(12, 1000));
+        let small = files(12, 100);
+        let large = files(12, 1000);
         let log = Log {
             files: &large,
             applied: Some(110),

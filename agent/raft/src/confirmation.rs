@@ -64,7 +64,8 @@ impl DirectConfirmation {
     pub(super) async fn confirm(&self) -> bool {
         let mut roles = self.roles.clone();
         roles.mark_unchanged();
-        let (asked, last) = (InstantOf::<TypeConfig>::now(), self.log.last());
+        let asked = InstantOf::<TypeConfig>::now();
+        let last = self.log.last();
         let contacts = &self.network.contacts;
         let vote = {
             let metrics = self.metrics.borrow_watched();

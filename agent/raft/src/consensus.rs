@@ -204,7 +204,8 @@ impl Consensus {
         let request = options.recovery;
         let log =
             recovery::recover(env, folder, &identity, log, &snapshots, &epochs, request).await?;
-        let (log_failed, disk_space) = (log.failed(), log.disk_space());
+        let log_failed = log.failed();
+        let disk_space = log.disk_space();
         let contacts = Arc::new(Contacts::default());
         let telemetry = Telemetry::new(metrics, env.clock.clone());
         let lease = Arc::new(Lease::new(options.election_timeout_max));
@@ -442,7 +443,8 @@ impl Consensus {
         let gossiped = self.addresses.load().get(&leader).copied();
         let address =
             gossiped.or_else(|| Some(metrics.membership_config.get_node(&leader)?.addr))?;
-        let (term, is_own) = (metrics.current_term, leader == metrics.id);
+        let term = metrics.current_term;
+        let is_own = leader == metrics.id;
         drop(metrics);
         let is_heard = || {
             self.service.last_append().is_some()
@@ -509,7 +511,8 @@ impl Consensus {
     /// up with a leader: its state may be empty, and must not be used for reads (safety rule 15).
     pub fn state_age(&self) -> Option<Duration> {
         let metrics = self.metrics.borrow_watched();
-        let (leads, applied) = (leads_with_own_entry(&metrics), metrics.last_applied);
+        let leads = leads_with_own_entry(&metrics);
+        let applied = metrics.last_applied;
         drop(metrics);
         if leads {
             return self.last_contact();

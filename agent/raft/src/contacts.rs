@@ -116,7 +116,8 @@ mod tests {
 
     #[test]
     fn quorum_is_a_majority_that_includes_this_server() {
-        let (contacts, start) = (Contacts::default(), Instant::now());
+        let contacts = Contacts::default();
+        let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
         let quorum = |voters: &[RaftId]| contacts.quorum(1, 7, [&set(voters)]);
         assert_eq!(quorum(&[1]), Quorum::OnlyVoter);
@@ -131,9 +132,11 @@ mod tests {
 
     #[test]
     fn joint_configuration_needs_a_majority_of_both_voter_sets() {
-        let (contacts, start) = (Contacts::default(), Instant::now());
+        let contacts = Contacts::default();
+        let start = Instant::now();
         let at = |millis| start + Duration::from_millis(millis);
-        let (old, new) = (set(&[1, 2, 3]), set(&[1, 4, 5]));
+        let old = set(&[1, 2, 3]);
+        let new = set(&[1, 4, 5]);
         contacts.confirmed(2, 7, at(30));
         assert_eq!(contacts.quorum(1, 7, [&old, &new]), Quorum::Missing);
         contacts.confirmed(4, 7, at(20));
@@ -146,7 +149,8 @@ mod tests {
 
     #[test]
     fn confirmations_of_other_terms_and_older_ones_are_ignored() {
-        let (contacts, start) = (Contacts::default(), Instant::now());
+        let contacts = Contacts::default();
+        let start = Instant::now();
         let later = start + Duration::from_millis(5);
         let voters = set(&[1, 2, 3]);
         contacts.confirmed(2, 7, later);

@@ -119,7 +119,8 @@ pub(super) async fn follow_roles(
     network: Arc<Network>,
     changes: watch::Sender<()>,
 ) {
-    let (mut metrics, mut before) = (raft.metrics(), None);
+    let mut metrics = raft.metrics();
+    let mut before = None;
     loop {
         let roles @ (state, vote, ..) = {
             let now = metrics.borrow_watched();

@@ -286,7 +286,8 @@ mod tests {
                 gate.set_holder(7, address, holder);
                 gate.record_greeting(7, started);
             }
-            let (id, fork) = (7, Fork::Leaders(2));
+            let id = 7;
+            let fork = Fork::Leaders(2);
             assert_eq!(gate.divergences(), [Divergence { id, is_copy, fork }]);
         }
     }

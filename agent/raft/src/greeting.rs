@@ -103,7 +103,8 @@ impl Greeter {
 
     /// Returns when the roll call is complete.
     pub(super) async fn call_roll(self: Arc<Self>) {
-        let (started, mut responses) = (Instant::now(), self.responded.subscribe());
+        let started = Instant::now();
+        let mut responses = self.responded.subscribe();
         while !self.is_roll_call_complete() && !self.roll_call(started.elapsed()).is_complete() {
             // Most of the evidence comes without a notification.
             let _ = timeout(ROLL_CALL_INTERVAL, responses.changed()).await;
@@ -237,7 +238,8 @@ impl Greeter {
         self.network.gate.compare(id, has_address, hello);
         self.learn_from_moved(id, hello);
         let metrics = self.metrics.borrow_watched();
-        let (leads, term) = (metrics.state == ServerState::Leader, metrics.current_term);
+        let leads = metrics.state == ServerState::Leader;
+        let term = metrics.current_term;
         let confirmed = quorum(&metrics, &self.network.contacts);
         drop(metrics);
         let silence = match confirmed {

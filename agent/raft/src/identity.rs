@@ -405,7 +405,8 @@ mod tests {
 
     #[test]
     fn identity_survives_a_restart() {
-        let (env, dir) = (Env::real(), folder());
+        let env = Env::real();
+        let dir = folder();
         let first = Identity::open(&env, dir.path(), false).unwrap();
         let cluster = env.random.uuid();
         first.adopt(cluster).unwrap();
@@ -417,7 +418,8 @@ mod tests {
     #[test]
     fn new_folder_gets_a_new_id() {
         let env = Env::real();
-        let (a, b) = (folder(), folder());
+        let a = folder();
+        let b = folder();
         let a = Identity::open(&env, a.path(), false).unwrap();
         let b = Identity::open(&env, b.path(), false).unwrap();
         assert_ne!(a.raft_id(), b.raft_id());
@@ -425,9 +427,11 @@ mod tests {
 
     #[test]
     fn raft_id_is_new_at_each_start_until_it_is_promised() {
-        let (env, dir) = (Env::real(), folder());
+        let env = Env::real();
+        let dir = folder();
         let start = || Identity::open(&env, dir.path(), false).unwrap();
-        let (first, second) = (start(), start());
+        let first = start();
+        let second = start();
         assert_ne!(first.raft_id(), second.raft_id());
         assert!(is_unbound(&env, dir.path()));
 
@@ -440,7 +444,8 @@ mod tests {
 
     #[test]
     fn raft_id_is_never_reused_with_an_empty_log() {
-        let (env, dir) = (Env::real(), folder());
+        let env = Env::real();
+        let dir = folder();
         let first = Identity::open(&env, dir.path(), false).unwrap();
         let cluster = env.random.uuid();
         first.adopt(cluster).unwrap();
@@ -462,9 +467,11 @@ mod tests {
 
     #[test]
     fn another_cluster_is_refused_and_changes_nothing() {
-        let (env, dir) = (Env::real(), folder());
+        let env = Env::real();
+        let dir = folder();
         let identity = Identity::open(&env, dir.path(), false).unwrap();
-        let (own, other) = (env.random.uuid(), env.random.uuid());
+        let own = env.random.uuid();
+        let other = env.random.uuid();
         identity.adopt(own).unwrap();
         assert!(matches!(
             identity.adopt(other),
@@ -482,9 +489,12 @@ mod tests {
 
     #[test]
     fn promise_can_only_be_released_by_its_initiator() {
-        let (env, dir) = (Env::real(), folder());
+        let env = Env::real();
+        let dir = folder();
         let identity = Identity::open(&env, dir.path(), false).unwrap();
-        let (cluster, initiator, other) = (env.random.uuid(), env.random.uuid(), env.random.uuid());
+        let cluster = env.random.uuid();
+        let initiator = env.random.uuid();
+        let other = env.random.uuid();
         identity.promise_to(cluster, initiator).unwrap();
         assert_eq!(identity.cluster(), None, "a promise is not yet a cluster");
         assert!(identity.promise_to(other, other).is_err());
@@ -497,7 +507,8 @@ mod tests {
 
     #[test]
     fn damaged_file_is_reported_and_not_changed() {
-        let (env, dir) = (Env::real(), folder());
+        let env = Env::real();
+        let dir = folder();
         let path = dir.path().join(FILE);
         for text in [
             "",

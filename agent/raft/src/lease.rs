@@ -190,7 +190,8 @@ mod tests {
 
     #[test]
     fn lease_is_valid_for_four_fifths_of_the_time_that_followers_grant() {
-        let (lease, now) = (Lease::new(LENGTH), now());
+        let lease = Lease::new(LENGTH);
+        let now = now();
         let active = lease.active(&leader(), &confirmed(3, now)).unwrap();
         assert!(lease.is_valid(&active, now + Duration::from_millis(319)));
         assert!(!lease.is_valid(&active, now + Duration::from_millis(320)));
@@ -198,7 +199,8 @@ mod tests {
 
     #[test]
     fn leadership_transfer_waives_the_lease_for_the_term() {
-        let (lease, now) = (Lease::new(LENGTH), now());
+        let lease = Lease::new(LENGTH);
+        let now = now();
         let active = lease.active(&leader(), &confirmed(3, now)).unwrap();
         lease.waive(3);
         assert!(!lease.is_valid(&active, now));
@@ -211,7 +213,8 @@ mod tests {
 
     #[test]
     fn leader_has_no_lease_once_its_own_removal_has_begun() {
-        let (lease, contacts) = (Lease::new(LENGTH), confirmed(3, now()));
+        let lease = Lease::new(LENGTH);
+        let contacts = confirmed(3, now());
         for (configs, has_lease) in [
             (vec![[1, 2, 3].into(), [1, 2].into()], true),
             (vec![[1, 2].into(), [2].into()], false),
@@ -229,7 +232,8 @@ mod tests {
 
     #[test]
     fn only_voter_has_a_lease_without_contacts_until_it_votes() {
-        let (lease, before) = (Lease::new(LENGTH), now());
+        let lease = Lease::new(LENGTH);
+        let before = now();
         let membership = openraft::Membership::new_with_defaults(vec![[1].into()], [2]);
         let mut metrics = leader();
         metrics.membership_config = Arc::new(StoredMembershipOf::<TypeConfig>::new(
@@ -245,7 +249,8 @@ mod tests {
 
     #[test]
     fn confirmation_is_enough_only_for_a_working_leader_that_has_applied_its_log() {
-        let (lease, now) = (Lease::new(LENGTH), now());
+        let lease = Lease::new(LENGTH);
+        let now = now();
         let mut idle = leader();
         idle.last_quorum_acked = Some(now.into());
         let last = Some(log_id(3));
@@ -267,7 +272,8 @@ mod tests {
 
     #[test]
     fn no_lease_without_leadership_or_before_an_entry_of_the_term_is_applied() {
-        let (lease, now) = (Lease::new(LENGTH), now());
+        let lease = Lease::new(LENGTH);
+        let now = now();
         let mut metrics = leader();
         metrics.last_applied = Some(log_id(2));
         let contacts = confirmed(3, now);

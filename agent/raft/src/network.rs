@@ -126,7 +126,8 @@ impl Shared {
         purpose: Purpose,
     ) -> RpcResult<(Negotiated, A)> {
         let route = self.route(target)?;
-        let (net, timeout) = (&*self.env.net, self.timeout);
+        let net = &*self.env.net;
+        let timeout = self.timeout;
         let mut connection = transport::open(net, address, purpose, &self.versions, timeout)
             .await
             .map_err(io_error)?;
@@ -331,7 +332,8 @@ impl OtherServer {
         let sent = async {
             write_frame(&mut stream, &[&encode(&head)]).await?;
             // One section in memory at a time.
-            let (mut reader, mut sections) = (file.read(), 0);
+            let mut reader = file.read();
+            let mut sections = 0;
             loop {
                 let (rest, section) = run_blocking(threads, move || {
                     let section = reader.next();

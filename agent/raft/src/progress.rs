@@ -149,7 +149,8 @@ mod tests {
 
     #[test]
     fn peer_stalls_only_while_it_lacks_entries_and_stores_none() {
-        let (mut progress, start) = (Progress::default(), Instant::now());
+        let mut progress = Progress::default();
+        let start = Instant::now();
         let peer = |id, completed, has_work| {
             (
                 id,
@@ -176,7 +177,8 @@ mod tests {
 
     #[test]
     fn stage_stalls_only_while_it_has_work_and_completes_none() {
-        let (mut progress, start) = (Progress::default(), Instant::now());
+        let mut progress = Progress::default();
+        let start = Instant::now();
         let mut stage_at = |second, samples| {
             let now = start + Duration::from_secs(second);
             progress.observe(samples, now);
@@ -192,7 +194,8 @@ mod tests {
 
     #[test]
     fn state_is_as_old_as_the_last_commit_index_that_it_has_reached() {
-        let (mut freshness, start) = (Freshness::default(), Instant::now());
+        let mut freshness = Freshness::default();
+        let start = Instant::now();
         let at = |second| start + Duration::from_secs(second);
         freshness.record_commit(100, at(1), None);
         freshness.record_commit(110, at(2), Some(1));

@@ -131,7 +131,8 @@ pub(super) async fn recover(
     epochs: &EpochStore,
     request: Option<QuorumRecovery>,
 ) -> Result<LogStore, Error> {
-    let (path, info) = (folder.join(FILE), folder.join(INFO));
+    let path = folder.join(FILE);
+    let info = folder.join(INFO);
     let ran_before = env.disk.exists(&info);
     if !ran_before {
         write_atomic(&*env.disk, &info, INFO_TEXT.as_bytes()).map_err(disk("write", &info))?;

@@ -250,7 +250,8 @@ impl Scrubber {
         }
 
         for number in self.log.segments() {
-            let (log, disk) = (self.log.clone(), self.env.disk.clone());
+            let log = self.log.clone();
+            let disk = self.env.disk.clone();
             let directory = self.directory.join(LOG);
             let verify = move || Ok(log.verify_segment(&*disk, &directory, number)?);
             match self.blocking(verify).await {

@@ -210,7 +210,8 @@ impl Service {
         let Some(leader) = self.handshake(&mut read, &mut write).await? else {
             return Ok(());
         };
-        let (network, metrics) = (self.network.clone(), self.raft.metrics());
+        let network = self.network.clone();
+        let metrics = self.raft.metrics();
         let (queue, requests) = mpsc::channel(APPEND_QUEUE);
         let mut disk_space = self.disk_space.clone();
         let has_ended = CancellationToken::new();
@@ -451,7 +452,8 @@ impl Service {
     }
 
     async fn call(&self, call: IncomingCall) -> Result<Bytes, Rejection> {
-        let (method, mut body) = (call.method, call.body);
+        let method = call.method;
+        let mut body = call.body;
         let sender = self.admit(&mut body, false).await?;
         let refused = |error: &dyn std::fmt::Display| Rejection::Refused(error.to_string());
         match method {

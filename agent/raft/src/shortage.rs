@@ -28,7 +28,8 @@ impl Retries {
     /// Logs the first shortage, and waits until the next attempt is due.
     pub(super) async fn pause(&mut self, shortage: Shortage, error: impl std::fmt::Display) {
         if !std::mem::replace(&mut self.has_warned, true) {
-            let (operation, remedy) = (self.operation, shortage.remedy());
+            let operation = self.operation;
+            let remedy = shortage.remedy();
             tracing::warn!(target: "raft", "cannot {operation}, retrying: {shortage}: {error}; {remedy}");
         }
         tokio::time::sleep(RETRY_PAUSE).await;

@@ -153,7 +153,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         // An error stops Raft, so no snapshot is built while this is ahead of the published store.
         let applied = &mut self.applied;
         while let Some(batch) = batches.next().await {
-            let (before, mut was_slow) = (self.shared.load(), false);
+            let before = self.shared.load();
+            let mut was_slow = false;
             let mut store = Store::clone(&before);
             let threads = self.snapshots.wants_threads();
             let mut answers = Vec::with_capacity(batch.len());
@@ -275,7 +276,8 @@ pub(super) fn load(file: &SnapshotFile, threads: bool) -> io::Result<Store> {
         let why = format!("snapshot {}: {error}", file.path().display());
         io::Error::new(io::ErrorKind::InvalidData, why)
     };
-    let (mut decoder, mut table) = (StoreDecoder::default(), KeyTable::default());
+    let mut decoder = StoreDecoder::default();
+    let mut table = KeyTable::default();
     let decoded = file.read().map(|section| -> io::Result<DecodedKeys> {
         let section = section.map_err(io::Error::from)?;
         decoder.decode(&section).map_err(invalid)
@@ -361,7 +363,8 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         };
         let mut retries = Retries::of("take a snapshot");
         let file = loop {
-            let (snapshots, stop) = (self.snapshots.clone(), self.stop.clone());
+            let snapshots = self.snapshots.clone();
+            let stop = self.stop.clone();
             let meta = meta.clone();
             let store = self.store.take().ok_or(io::ErrorKind::NotFound)?;
             let threads = snapshots.wants_threads();

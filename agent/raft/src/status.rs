@@ -302,7 +302,8 @@ pub struct StatusWatch {
 
 impl StatusWatch {
     pub(super) fn new(raft: &Raft<TypeConfig, StateMachine>, roles: &watch::Receiver<()>) -> Self {
-        let (mut all, mut roles) = (raft.metrics(), roles.clone());
+        let mut all = raft.metrics();
+        let mut roles = roles.clone();
         // A new receiver treats the current value as a change, so the first wait would return at once.
         drop(all.borrow_and_update());
         drop(roles.borrow_and_update());

@@ -46,7 +46,8 @@ impl Supervisor {
     /// Runs for as long as Raft does. This server starts no election before `abstains_until`.
     pub(super) async fn run(self: Arc<Self>, mut abstains_until: Instant) {
         let mut disk_space = self.disk_space.clone();
-        let (mut resigned_term, mut backoff) = (None, ElectionBackoff::default());
+        let mut resigned_term = None;
+        let mut backoff = ElectionBackoff::default();
         loop {
             let now = Instant::now();
             self.record_progress(now);
@@ -94,7 +95,8 @@ impl Supervisor {
     }
 
     fn record_progress(&self, now: Instant) {
-        let (last, synced) = (self.log.last(), self.log.sync_progress());
+        let last = self.log.last();
+        let synced = self.log.sync_progress();
         let known = self.network.gate.epochs.read(Epochs::last_committed);
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();

@@ -439,7 +439,8 @@ mod tests {
             (&[3, LARGE, LARGE], LARGE),
         ];
         for (lengths, uncopied) in cases {
-            let (mut whole, mut start) = (Vec::new(), Vec::new());
+            let mut whole = Vec::new();
+            let mut start = Vec::new();
             let encode = |out: &mut Vec<u8>| encode_append(&append_of(lengths), 0, out);
             crate::transport::put_frame(&mut whole, encode).unwrap();
             let rest = put_append(append_of(lengths), &mut start).unwrap();

@@ -252,7 +252,8 @@ mod tests {
 
     #[test]
     fn causes_are_decoded_from_the_texts_of_release_0_4_0() {
-        let (refused, denied) = (6, 12);
+        let refused = 6;
+        let denied = 12;
         let decode = |variant: u8, text: &str| {
             let bytes = postcard::to_stdvec(&(variant, text)).unwrap();
             let error: Error = postcard::from_bytes(&bytes).unwrap();

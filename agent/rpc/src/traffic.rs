@@ -180,7 +180,8 @@ impl Sample {
 
 impl Drop for Sample {
     fn drop(&mut self) {
-        let (now, weight) = (Instant::now(), self.weight);
+        let now = Instant::now();
+        let weight = self.weight;
         let time = u64::try_from((now - self.started).as_micros()).unwrap_or(0);
         let own = TrafficCounts {
             requests: weight,
@@ -280,7 +281,8 @@ mod tests {
             }
         }
         let report = traffic.report(Instant::now());
-        let (address, key) = (&report.addresses[0], &report.keys[0]);
+        let address = &report.addresses[0];
+        let key = &report.keys[0];
         assert_eq!((&*address.name, &*key.name), ("0.0.0.1", "app/jobs/"));
         assert!(
             address.counts.requests.abs_diff(50_000) < 5_000,

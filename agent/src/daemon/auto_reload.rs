@@ -35,7 +35,8 @@ async fn watch(reloader: Reloader, mut changes: Changes) {
 /// A hash of the files that a reload reads. One that cannot be read counts as absent.
 fn fingerprint(reloader: &Reloader) -> u64 {
     let mut hasher = DefaultHasher::new();
-    let (flags, current) = (reloader.flags(), reloader.current());
+    let flags = reloader.flags();
+    let current = reloader.current();
     for file in config::files::read(&flags.paths, flags.format).unwrap_or_default() {
         (file.name, file.text).hash(&mut hasher);
     }

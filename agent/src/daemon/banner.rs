@@ -17,7 +17,8 @@ fn is_encrypted(config: &Config) -> bool {
 pub(super) fn print(config: &Config, node_id: Option<&str>) -> String {
     let port = |port: Option<u16>| port.map_or("-1".to_owned(), |port| port.to_string());
     let verified = |tls: &TlsInterface| {
-        let (incoming, outgoing) = (tls.verify_incoming, tls.verify_outgoing);
+        let incoming = tls.verify_incoming;
+        let outgoing = tls.verify_outgoing;
         format!("Verify Incoming: {incoming}, Verify Outgoing: {outgoing}")
     };
     let rpc_tls = format!(

@@ -72,7 +72,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_earliest_deadline_counts() {
-        let (deadline, start) = (ExitDeadline::default(), Instant::now());
+        let deadline = ExitDeadline::default();
+        let start = Instant::now();
         let set = async {
             tokio::time::sleep(Duration::from_secs(100)).await;
             for seconds in [30, 10, 20] {

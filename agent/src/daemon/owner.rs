@@ -64,7 +64,8 @@ pub(super) async fn bind(
         if config_paths.iter().any(confirms) {
             tracing::warn!(target: "agent", "the data of ConsulCluster {owner} now belongs to {here}, as confirmed");
         } else if data_dir::has_raft(directory) {
-            let (owner, here) = (owner.to_owned(), here.to_owned());
+            let owner = owner.to_owned();
+            let here = here.to_owned();
             return Err(Error::ForeignVolume { owner, here });
         } else {
             // Its Raft data was moved aside. It still knows the members of the other cluster.
@@ -92,8 +93,10 @@ mod tests {
 
     #[tokio::test]
     async fn data_of_another_owner_needs_the_confirmation_of_this_very_move() {
-        let (data, config) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (env, paths) = (Env::real(), [config.path().to_owned()]);
+        let data = tempfile::tempdir().unwrap();
+        let config = tempfile::tempdir().unwrap();
+        let env = Env::real();
+        let paths = [config.path().to_owned()];
         let start = async |here: &str| bind(&env, data.path(), here, &paths).await;
         fs::create_dir(data.path().join("raft")).unwrap();
         start("prod/c").await.unwrap();
@@ -109,7 +112,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_volume_whose_raft_data_was_moved_aside_forgets_its_members() {
-        let (env, data) = (Env::real(), tempfile::tempdir().unwrap());
+        let env = Env::real();
+        let data = tempfile::tempdir().unwrap();
         let members = data.path().join("serf/local.snapshot");
         fs::create_dir(data.path().join("serf")).unwrap();
         fs::write(&members, "").unwrap();

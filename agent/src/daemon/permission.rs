@@ -49,7 +49,8 @@ mod tests {
     use crate::{config, dns};
 
     fn unreadable(kind: io::ErrorKind) -> Error {
-        let (path, source) = ("a.json".into(), kind.into());
+        let path = "a.json".into();
+        let source = kind.into();
         config::Error::Text(text_file::Error::Read { path, source }).into()
     }
 

@@ -155,7 +155,8 @@ mod tests {
     #[test]
     fn only_the_named_cluster_is_moved_and_only_once() {
         let dir = tempfile::tempdir().expect("a folder");
-        let (ours, theirs) = (Uuid::from_u128(1), Uuid::from_u128(2));
+        let ours = Uuid::from_u128(1);
+        let theirs = Uuid::from_u128(2);
         assert_eq!(
             of_cluster(dir.path(), &[], &theirs.to_string(), 7).expect("nothing there"),
             None

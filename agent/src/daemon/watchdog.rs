@@ -114,12 +114,14 @@ impl Shared {
     }
 
     async fn observe(&self) {
-        let (mut probes, mut history) = (Probes::default(), History::default());
+        let mut probes = Probes::default();
+        let mut history = History::default();
         let mut stalls = StallLog::default();
         loop {
             let before = Instant::now();
             sleep(INTERVAL).await;
-            let (elapsed, disk) = (before.elapsed(), self.disk.activity());
+            let elapsed = before.elapsed();
+            let disk = self.disk.activity();
             // After the process was frozen, a call that was in progress only seems old.
             if elapsed <= 2 * INTERVAL {
                 stalls.observe(disk.clone().stall().as_ref());

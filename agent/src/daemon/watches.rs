@@ -110,7 +110,8 @@ async fn follow(inner: Arc<Inner>, watch: Watch, end: CancellationToken) {
             return;
         }
     };
-    let (mut seen, mut last) = (Seen::default(), None);
+    let mut seen = Seen::default();
+    let mut last = None;
     let mut backoff = Backoff::new(RETRY, RETRY_MAX);
     loop {
         let found = tokio::select! {

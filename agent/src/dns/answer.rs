@@ -174,7 +174,8 @@ impl RecordBuilder<'_> {
             limit => limit,
         };
         let mut added = BTreeSet::new();
-        let (mut groups, mut alias) = (Vec::new(), None);
+        let mut groups = Vec::new();
+        let mut alias = None;
         for entry in instances {
             let address = self.instance_address(&entry.node, &entry.service);
             let group = Group {
@@ -199,7 +200,8 @@ impl RecordBuilder<'_> {
     fn srv_records(&self, instances: &[ServiceHealth], ttl: u32) -> Vec<Group> {
         let mut added = BTreeSet::new();
         let groups = instances.iter().filter_map(|entry| {
-            let (node, service) = (&entry.node, &entry.service);
+            let node = &entry.node;
+            let service = &entry.service;
             if !added.insert((&node.node, &service.address, service.port)) {
                 return None;
             }

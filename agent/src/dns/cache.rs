@@ -384,7 +384,8 @@ mod tests {
         let request = request(None);
         let mut shuffled =
             ShuffledAnswer::of(&head(&request), &addresses(6), limits(512, 3, true)).unwrap();
-        let (mut random, mut bytes) = (7_u64, Vec::new());
+        let mut random = 7_u64;
+        let mut bytes = Vec::new();
         let mut first = BTreeSet::new();
         for id in 0..200_u16 {
             let below = |bound| {

@@ -332,7 +332,8 @@ impl<A: Api> Lookup<A> {
     }
 
     async fn read_with_max_stale(&self, reader: Reader, query: Query) -> Result<Reply, rpc::Error> {
-        let (stale, fresh) = (Consistency::Stale, Consistency::Default);
+        let stale = Consistency::Stale;
+        let fresh = Consistency::Default;
         let cache = self.cache_control(&query);
         if !self.settings.allow_stale {
             return self
@@ -340,7 +341,8 @@ impl<A: Api> Lookup<A> {
                 .read(reader, query, non_blocking(fresh), cache)
                 .await;
         }
-        let (same_reader, again) = (reader.clone(), query.clone());
+        let same_reader = reader.clone();
+        let again = query.clone();
         let reply = self
             .api
             .read(reader, query, non_blocking(stale), cache)

@@ -131,7 +131,8 @@ impl Domains {
         }
         // The last matching label counts, so that a service may be called `node`.
         for (at, label) in labels.iter().enumerate().rev() {
-            let (parts, rest) = (&labels[..at], &labels[at + 1..]);
+            let parts = &labels[..at];
+            let rest = &labels[at + 1..];
             let target = match label.as_str() {
                 "node" => node(parts),
                 "service" => service(parts),

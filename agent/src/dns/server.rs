@@ -273,7 +273,8 @@ impl<A: Api> Server<A> {
                     let Ok(permit) = self.pending.clone().try_acquire_owned() else {
                         continue;
                     };
-                    let (socket, shutdown) = (socket.clone(), self.shutdown.clone());
+                    let socket = socket.clone();
+                    let shutdown = self.shutdown.clone();
                     tokio::spawn(async move {
                         let _permit = permit;
                         let answer = tokio::select! {

@@ -118,7 +118,8 @@ pub(super) fn encode(
         return Ok(bytes);
     }
     // Binary search for the largest number that fits: `fits` groups do, `too_many` do not.
-    let (mut fits, mut too_many) = (0, max);
+    let mut fits = 0;
+    let mut too_many = max;
     let mut best = None;
     while too_many - fits > 1 {
         let middle = fits.midpoint(too_many);
@@ -261,7 +262,8 @@ mod tests {
 
     fn decode(bytes: &[u8]) -> (usize, usize, bool) {
         let message = Message::from_vec(bytes).unwrap();
-        let (answers, additionals) = (message.answers.len(), message.additionals.len());
+        let answers = message.answers.len();
+        let additionals = message.additionals.len();
         (answers, additionals, message.metadata.truncation)
     }
 
@@ -295,7 +297,8 @@ mod tests {
 
     #[test]
     fn oversized_group_is_cut_and_never_looks_like_no_data() {
-        let (request, mut content) = (request(None), content(1));
+        let request = request(None);
+        let mut content = content(1);
         content.groups[0].answers = vec![content.groups[0].answers[0].clone(); 40];
         for (bytes, wanted) in [(512, (29, 0, false)), (40, (0, 0, true))] {
             let limits = Limits {

@@ -104,7 +104,8 @@ pub(super) async fn serve(
 
 /// Completes when the agent leaves or stops, or when the connection may no longer meet the TLS settings.
 async fn until_outdated(server: &Server, transport: Transport) {
-    let (mut phase, mut tls) = (server.node.phase(), server.node.tls().watch_grpc());
+    let mut phase = server.node.phase();
+    let mut tls = server.node.tls().watch_grpc();
     tokio::select! {
         biased;
         () = server.shutdown.cancelled() => {}

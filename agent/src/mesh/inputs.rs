@@ -101,7 +101,8 @@ impl Inputs {
     /// Takes the latest observations.
     pub(super) fn refresh(&mut self) -> Changes {
         let mut changes = Changes::default();
-        let (mut has_arrived, mut is_missing) = (false, false);
+        let mut has_arrived = false;
+        let mut is_missing = false;
         self.has_troubles = false;
         for (topic, input) in &mut self.all {
             let version = std::mem::replace(&mut input.version, input.subscription.version());

@@ -54,7 +54,8 @@ impl Execution {
     }
 
     async fn execute(&mut self, node: &Node, selection: &Selection) -> Result<Fact, Error> {
-        let (name, datacenter) = (&selection.name, selection.datacenter.as_str());
+        let name = &selection.name;
+        let datacenter = selection.datacenter.as_str();
         let mut reader = Recorder {
             node,
             datacenter,

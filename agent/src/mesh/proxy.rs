@@ -176,7 +176,9 @@ impl Proxy {
     }
 
     pub(super) fn findings(&self) -> Findings {
-        let (mut delay, mut unreachable, mut missing_permissions) = (None, None, Vec::new());
+        let mut delay = None;
+        let mut unreachable = None;
+        let mut missing_permissions = Vec::new();
         for trouble in self.inputs.troubles() {
             match trouble {
                 Trouble::Failing(text) | Trouble::ReaderRefused(text) => delay = Some(text.clone()),
@@ -303,7 +305,8 @@ impl Proxy {
 
     /// A cached token, and one of the primary datacenter, can be revoked without a sign.
     fn recheck_time(&self, expires_ms: Option<u64>) -> Option<Instant> {
-        let (acl, now) = (&self.node().config().acl, Instant::now());
+        let acl = &self.node().config().acl;
+        let now = Instant::now();
         let now_ms = self.node().env().clock.unix_ms();
         let expiry = expires_ms.map(|end| Duration::from_millis(end.saturating_sub(now_ms)));
         let interval = self
@@ -323,7 +326,8 @@ impl Proxy {
 
     /// The registration of the proxy; `None` while it may still appear.
     fn registration(&self) -> Result<Option<Arc<Service>>, Status> {
-        let (id, registry) = (&self.id, &self.registry);
+        let id = &self.id;
+        let registry = &self.registry;
         let is_late = self.started.is_none_or(|at| at.elapsed() >= START_TIME_MAX);
         let (found, place) = match registry {
             Registry::Agent(_) => (self.local().proxy(id).map_err(Error::from)?, None),

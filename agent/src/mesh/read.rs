@@ -326,7 +326,9 @@ fn query_of(need: &Need) -> Option<Query> {
         },
         Need::Services { group, .. } => Query::ServiceGroup(*group),
         Need::Instances(selection) => {
-            let (service, tags, passing) = (selection.name.clone(), Vec::new(), false);
+            let service = selection.name.clone();
+            let tags = Vec::new();
+            let passing = false;
             match selection.source {
                 Source::PreparedQuery => return None,
                 Source::Mesh => Query::MeshHealth {

@@ -129,7 +129,9 @@ impl Session {
             }
             (false, _) => "keeps the version that it has",
         };
-        let (kind, name, message) = (rejection.kind, &rejection.name, &rejection.message);
+        let kind = rejection.kind;
+        let name = &rejection.name;
+        let message = &rejection.message;
         tracing::error!(target: "envoy", proxy = self.id(), "Envoy has rejected the {kind:?} {name:?}, and {effect}: {message:.2000}");
         if let Some((_, recorder)) = &mut self.proxy {
             recorder.record_rejection(rejection);

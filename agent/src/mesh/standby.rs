@@ -30,7 +30,8 @@ impl Standby {
         let Some(runtime) = Handle::try_current().ok().filter(|_| is_kept) else {
             return;
         };
-        let (id, threads) = (proxy.id().to_owned(), proxy.node().env().threads.clone());
+        let id = proxy.id().to_owned();
+        let threads = proxy.node().env().threads.clone();
         let follow = async move {
             let mut unsent = Stream::default();
             while Box::pin(proxy.update(&mut unsent)).await.is_ok() {

@@ -201,8 +201,11 @@ impl Drop for Subscription {
 impl Watch {
     /// Publishes each new observation. While no server answers, the last one stays.
     async fn run(self: Arc<Self>) {
-        let (mut reader, mut uses_registrant) = (self.new_reader(), false);
-        let (mut pauses, mut failures, started) = (PAUSES, 0, Instant::now());
+        let mut reader = self.new_reader();
+        let mut uses_registrant = false;
+        let mut pauses = PAUSES;
+        let mut failures = 0;
+        let started = Instant::now();
         while let Some(node) = self.reader() {
             let is_remote = self.topic.is_remote(&node.config().datacenter);
             let result = {

@@ -458,7 +458,8 @@ impl Store {
     /// # Errors
     /// When the bytes are truncated, damaged or from a newer version.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let (mut decoder, mut keys) = (StoreDecoder::default(), KeyTable::default());
+        let mut decoder = StoreDecoder::default();
+        let mut keys = KeyTable::default();
         keys.add(decoder.decode(bytes)?);
         decoder.finish(keys)
     }
@@ -705,7 +706,9 @@ impl Tables {
     }
 
     fn query(&self, query: &Query) -> Answer {
-        let (kv, catalog, sessions) = (&self.kv, &self.catalog, &self.sessions);
+        let kv = &self.kv;
+        let catalog = &self.catalog;
+        let sessions = &self.sessions;
         match query {
             Query::Noop | Query::PreparedSearch(_) => Answer::Nothing,
             Query::KvGet { key } => Answer::Kv(kv.entries.get(key)),

@@ -79,7 +79,8 @@ async fn serve(
 ) {
     let mut stream = BufReader::new(stream);
     loop {
-        let (mut line, mut headers) = (String::new(), String::new());
+        let mut line = String::new();
+        let mut headers = String::new();
         if stream.read_line(&mut line).await.unwrap_or(0) == 0 {
             return;
         }

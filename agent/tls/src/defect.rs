@@ -41,7 +41,8 @@ pub enum Defect {
 
 /// The defect of the certificate for connections between agents, if these use TLS. `server_name` is `None` on a client.
 pub(super) fn find(tls: &config::Tls, server_name: Option<&ServerName<'_>>) -> Option<Defect> {
-    let (rpc, is_server) = (&tls.rpc, server_name.is_some());
+    let rpc = &tls.rpc;
+    let is_server = server_name.is_some();
     let now = ASN1Time::now().timestamp();
     let uses_tls = rpc.verify_outgoing || (is_server && rpc.verify_incoming);
     let path = rpc.cert_file.as_ref().filter(|_| uses_tls)?;

@@ -129,7 +129,8 @@ impl ExpiryWarnings {
             at: now,
         };
         self.last.insert(file.path.clone(), warning);
-        let (path, date) = (file.path.display(), date(validity.ends));
+        let path = file.path.display();
+        let date = date(validity.ends);
         let what = if is_expired {
             format!("expired at {date}, and other agents reject it")
         } else {
@@ -164,7 +165,8 @@ mod tests {
 
     #[test]
     fn agent_warns_once_a_day_in_the_last_30_days_and_when_the_certificate_has_expired() {
-        let (mut warnings, ends) = (ExpiryWarnings::default(), 365 * DAY);
+        let mut warnings = ExpiryWarnings::default();
+        let ends = 365 * DAY;
         let certificate = file(0, ends);
         let hours = (0..ends + 2 * DAY).step_by(3600);
         let due = hours.flat_map(|now| {
@@ -187,7 +189,8 @@ mod tests {
     #[test]
     fn date_of_an_expired_certificate_is_read_from_the_handshake_error() {
         let at = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-        let (time, not_after) = (at(9), at(5));
+        let time = at(9);
+        let not_after = at(5);
         let expired = CertificateError::ExpiredContext { time, not_after };
         for (error, expected) in [(expired, Some(5)), (CertificateError::UnknownIssuer, None)] {
             let error = io::Error::other(TlsError::InvalidCertificate(error));

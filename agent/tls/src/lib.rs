@@ -464,7 +464,8 @@ impl ActiveConfig {
 
     /// Whether connections to servers are opened in the same way.
     fn connects_like(&self, other: &Self) -> bool {
-        let (own, others) = (&self.settings, &other.settings);
+        let own = &self.settings;
+        let others = &other.settings;
         if !own.rpc.verify_outgoing && !others.rpc.verify_outgoing {
             return true;
         }

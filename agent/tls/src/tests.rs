@@ -214,10 +214,8 @@ async fn expired_certificate_is_refused() {
     // Validity has a resolution of one second.
     tokio::time::sleep(Duration::from_millis(1100)).await;
     let more = "verify_outgoing = true verify_incoming = true";
-    let (server, old) = (
-        files.tls("ca", "server", more),
-        files.tls("ca", "old", more),
-    );
+    let server = files.tls("ca", "server", more);
+    let old = files.tls("ca", "old", more);
     let refused = connect(&server, &old).await.unwrap_err();
     assert!(refused.contains("ExpiredContext"), "{refused}");
     let refused = connect(&old, &server).await.unwrap_err();
@@ -228,10 +226,8 @@ async fn expired_certificate_is_refused() {
 async fn new_files_apply_to_new_connections_and_invalid_ones_are_rejected() {
     let files = Files::new();
     let more = "verify_outgoing = true verify_incoming = true";
-    let (a, b) = (
-        files.tls("ca", "server", more),
-        files.tls("ca", "server", more),
-    );
+    let a = files.tls("ca", "server", more);
+    let b = files.tls("ca", "server", more);
     assert_eq!(connect(&a, &b).await, Ok(Peer::Server));
     // The CA is replaced: first both sides trust the old and the new one.
     let next = new_ca("next");

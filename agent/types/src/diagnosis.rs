@@ -282,8 +282,10 @@ pub struct HealthCounts {
 
 impl std::fmt::Display for HealthCounts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (total, passing) = (self.total, self.passing);
-        let (warning, critical) = (self.warning, self.critical);
+        let total = self.total;
+        let passing = self.passing;
+        let warning = self.warning;
+        let critical = self.critical;
         write!(
             f,
             "{total}: {passing} passing, {warning} warning, {critical} critical"

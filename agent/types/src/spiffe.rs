@@ -51,13 +51,15 @@ pub fn of_authority(cluster_id: Uuid) -> String {
 
 /// The id of a service.
 pub fn of_service(trust_domain: &str, datacenter: &str, service: &str) -> String {
-    let (datacenter, service) = (encode(datacenter, SEGMENT), encode(service, SEGMENT));
+    let datacenter = encode(datacenter, SEGMENT);
+    let service = encode(service, SEGMENT);
     format!("spiffe://{trust_domain}/ns/default/dc/{datacenter}/svc/{service}")
 }
 
 /// The id of an agent.
 pub fn of_agent(trust_domain: &str, datacenter: &str, node: &str) -> String {
-    let (datacenter, node) = (encode(datacenter, SEGMENT), encode(node, SEGMENT));
+    let datacenter = encode(datacenter, SEGMENT);
+    let node = encode(node, SEGMENT);
     format!("spiffe://{trust_domain}/agent/client/dc/{datacenter}/id/{node}")
 }
 

@@ -172,7 +172,8 @@ impl Stream {
     }
 
     fn has_endpoints_and_secrets(&self) -> bool {
-        let (endpoints, secrets) = (self.of(Kind::Endpoints), self.of(Kind::Secret));
+        let endpoints = self.of(Kind::Endpoints);
+        let secrets = self.of(Kind::Secret);
         let is_done = |of: &Subscription| of.is_idle() && of.unwanted().next().is_none();
         endpoints.is_started && is_done(endpoints) && is_done(secrets)
     }

@@ -145,7 +145,8 @@ impl World {
             uses_central_config: true,
             exposed_checks: Vec::new(),
         };
-        let (mut facts, mut logged) = (BTreeMap::new(), BTreeSet::new());
+        let mut facts = BTreeMap::new();
+        let mut logged = BTreeSet::new();
         loop {
             let built = Config::build(service, &agent, &self.recent_subsets, &facts, encoder);
             logged.extend(built.warnings.clone());

@@ -157,7 +157,8 @@ fn of_mesh(mesh: &Mesh) -> Vec<String> {
 }
 
 fn of_ingress(gateway: &IngressGateway) -> Vec<String> {
-    let (mut warnings, mut limits) = (Vec::new(), BTreeMap::new());
+    let mut warnings = Vec::new();
+    let mut limits = BTreeMap::new();
     for (at, listener) in gateway.listeners.iter().enumerate() {
         let settings = listener.tls.or(&gateway.tls);
         let mut services = listener.services.iter();

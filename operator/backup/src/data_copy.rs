@@ -227,7 +227,8 @@ mod tests {
             "kinds": {"keys": {"total": 5, "written": 4, "left_out": 1}, "nodes": {"total": 2, "written": 2}},
             "left_out": ["key a/b: larger than 512 KiB"],
         });
-        let (job, pods) = (job(&ended("Complete", NOW)), [exited(0, report)]);
+        let job = job(&ended("Complete", NOW));
+        let pods = [exited(0, report)];
         let with = |pods: &[Pod]| record("http://old:8500", &CopyState::Done, Some((&job, pods)));
         let copied = with(&pods);
         assert_eq!(copied.phase, JobPhase::Completed);

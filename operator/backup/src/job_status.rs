@@ -262,7 +262,8 @@ fn parse_report(text: &str) -> Option<Report> {
 fn close_cut_json(text: &str) -> Option<String> {
     let mut brackets = Vec::new();
     let mut last_comma = None;
-    let (mut in_string, mut is_escaped) = (false, false);
+    let mut in_string = false;
+    let mut is_escaped = false;
     for (at, c) in text.char_indices() {
         match c {
             _ if is_escaped => is_escaped = false,

@@ -91,7 +91,8 @@ pub(crate) fn unconfirmed(
     started: &[String],
     later: Option<&str>,
 ) -> Option<String> {
-    let (metadata, own) = (&restore.metadata, entry(restore));
+    let metadata = &restore.metadata;
+    let own = entry(restore);
     let (hash, uid) = own.split_once('=')?;
     if annotation(metadata, CONFIRM) == Some(uid) {
         return None;

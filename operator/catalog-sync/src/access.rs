@@ -29,7 +29,8 @@ impl Policy {
                 "catalog sync is turned off in the operator: set catalogSync.enabled=true in its Helm chart, or run it with --catalog-sync and the roles of `operator rbac --catalog-sync`",
             ));
         }
-        let (export, import) = (spec.to_consul.as_ref(), spec.to_kubernetes.as_ref());
+        let export = spec.to_consul.as_ref();
+        let import = spec.to_kubernetes.as_ref();
         let reads_others =
             export.is_some_and(|to| only_namespace(to, namespace) != Some(namespace));
         let writes_other = import.is_some_and(|to| target_namespace(to, namespace) != namespace);

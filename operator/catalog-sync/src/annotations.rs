@@ -44,7 +44,8 @@ pub(super) enum DefaultPort {
 impl Template {
     /// Removes the meta that Consul forbids and our agents accept. Returns the failure, if there is any.
     pub(super) fn drop_forbidden_meta(&mut self) -> Option<String> {
-        let (mut kept, mut dropped) = (0, Vec::new());
+        let mut kept = 0;
+        let mut dropped = Vec::new();
         self.meta.retain(|key, value| {
             if key == NAMESPACE_META || key == SOURCE_META {
                 return true;
@@ -188,7 +189,8 @@ fn meta(key: &Key, service: &Service) -> BTreeMap<String, String> {
 
 /// Splits at commas. `\,` is a comma within a tag.
 fn split_tags(text: &str) -> Vec<String> {
-    let (mut tags, mut tag) = (Vec::new(), String::new());
+    let mut tags = Vec::new();
+    let mut tag = String::new();
     for part in text.split(',') {
         match part.strip_suffix('\\') {
             Some(beginning) => tag.extend([beginning, ","]),

@@ -115,7 +115,8 @@ fn hash(value: impl Hash) -> u64 {
 
 impl From<ServiceRow> for Entry {
     fn from(row: ServiceRow) -> Self {
-        let (tags, meta) = (row.tags.unwrap_or_default(), row.meta.unwrap_or_default());
+        let tags = row.tags.unwrap_or_default();
+        let meta = row.meta.unwrap_or_default();
         let weight = row.weights.map_or(1, |weights| weights.passing);
         let ports = row.ports.filter(|ports| !ports.is_empty());
         Self {
@@ -135,7 +136,9 @@ impl Entry {
     /// The entry that a registration leaves, without checks.
     pub(super) fn of(instance: &Instance) -> Self {
         let template = &instance.template;
-        let (name, tags, weight) = (&template.name, &template.tags, i64::from(template.weight));
+        let name = &template.name;
+        let tags = &template.tags;
+        let weight = i64::from(template.weight);
         let port = i64::from(instance.port());
         Self {
             service: name.as_str().into(),

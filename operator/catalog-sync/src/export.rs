@@ -384,7 +384,8 @@ impl Planner {
         let (mut all, mut failures) = computed.unwrap_or_default();
         let (before, bytes_before) = self.ids_of.remove(&key).unwrap_or_default();
         self.bytes -= bytes_before;
-        let (room, mut bytes) = (SERVICE_BYTES_MAX.min(SYNC_BYTES_MAX - self.bytes), 0);
+        let room = SERVICE_BYTES_MAX.min(SYNC_BYTES_MAX - self.bytes);
+        let mut bytes = 0;
         let fits = |instance: &&Instance| {
             let more = bytes + instance.bytes();
             if more <= room {

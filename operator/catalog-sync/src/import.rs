@@ -239,7 +239,8 @@ impl Planner {
     ) -> Plan {
         let mut plan = Plan::default();
         let mut own = services.values().filter(|it| self.may_change(it)).count();
-        let (mut kept_services, mut kept_slices) = (BTreeSet::new(), BTreeSet::new());
+        let mut kept_services = BTreeSet::new();
+        let mut kept_slices = BTreeSet::new();
         for (source, entry) in catalog.iter().filter(|(name, it)| {
             it.visibility == Visibility::Hidden || self.selects(name, &it.tags)
         }) {

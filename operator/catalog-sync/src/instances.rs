@@ -180,7 +180,8 @@ fn node_ports(
     ports: &Arc<[Port]>,
     failures: &mut Vec<String>,
 ) -> Vec<Instance> {
-    let (mut all, mut unusable) = (Vec::new(), None);
+    let mut all = Vec::new();
+    let mut unusable = None;
     for endpoint in inputs.slices.iter().flat_map(|slice| &slice.endpoints) {
         let Some(name) = &endpoint.node else { continue };
         let Some(node) = inputs.nodes.get(&Key::new("", name)) else {

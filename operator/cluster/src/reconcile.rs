@@ -118,7 +118,8 @@ pub(super) fn reconcile_cluster<'a>(
 
         let planned_version = driver.cluster().resource_version();
         let Reported { shown, is_settled } = report(&mut driver, before, &attempt, worker, key).await?;
-        let (step, security_delay) = (attempt.step, attempt.applied?.requeue_after);
+        let step = attempt.step;
+let security_delay = attempt.applied?.requeue_after;
         relabeled?;
         let has_problems = !driver.problems().is_empty();
         // No watch reports that the node of a node agent has been silent for long enough to be skipped.

@@ -97,7 +97,8 @@ pub(super) fn differences(wanted: &Value, found: &Value) -> Vec<String> {
         names.insert(BINDING_RULES);
     }
 
-    let (wanted, found) = (&wanted["Config"], &found["Config"]);
+    let wanted = &wanted["Config"];
+    let found = &found["Config"];
     let keys = [wanted, found]
         .into_iter()
         .filter_map(Value::as_object)
@@ -140,7 +141,8 @@ impl Declared {
     /// The requests that give a method the rules of the spec. Deletions come first, so that a refused rule keeps no
     /// revoked one in force.
     pub fn rule_requests(&self, found: Option<&Value>) -> Vec<Request> {
-        let (wanted, found) = (&self.content.body, found.unwrap_or(&Value::Null));
+        let wanted = &self.content.body;
+        let found = found.unwrap_or(&Value::Null);
         let kept = grants(wanted);
         let deletions = rules(found)
             .filter(|rule| !kept.contains(&grant(rule)))

@@ -89,7 +89,9 @@ fn older_claim<'a>(declared: &Declared, claims: &'a [Claim]) -> Option<&'a Claim
 
 /// Decides what to do with the object that was found in Consul, if there is one.
 pub(super) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim]) -> Decision {
-    let (kind, content, status) = (declared.kind, &declared.content, &declared.status);
+    let kind = declared.kind;
+    let content = &declared.content;
+    let status = &declared.status;
     let title = declared.title();
     if let Some(older) = older_claim(declared, claims) {
         // A tool that renames a resource creates the new one before it deletes the old one.
@@ -202,7 +204,8 @@ pub(super) fn owns(declared: &Declared, found: &Value, claims: &[Claim]) -> bool
 /// deleted and created again has a new ID, so its tokens would lose it.
 pub(super) fn handover(declared: &Declared, claims: &[Claim]) -> Option<Verdict> {
     let successor = &oldest_claim(declared, claims)?.resource;
-    let (kind, title) = (declared.kind.resource().kind, declared.title());
+    let kind = declared.kind.resource().kind;
+    let title = declared.title();
     let message = format!("waiting until {kind} \"{successor}\" has taken over the {title}");
     Some(Verdict::waiting("HandingOver", message))
 }

@@ -58,7 +58,8 @@ pub(super) fn is_due(declared: &Declared, token: &Value, now: Timestamp) -> bool
 /// When a token is replaced: when a third of its time is left. None if it does not expire.
 pub(super) fn renewal_time(token: &Value) -> Option<Timestamp> {
     let time = |name: &str| token.get(name)?.as_str()?.parse::<Timestamp>().ok();
-    let (created, ends) = (time("CreateTime")?, time("ExpirationTime")?);
+    let created = time("CreateTime")?;
+    let ends = time("ExpirationTime")?;
     let valid_seconds = ends.as_second().saturating_sub(created.as_second());
     Timestamp::from_second(ends.as_second() - valid_seconds / 3).ok()
 }

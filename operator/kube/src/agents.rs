@@ -506,14 +506,16 @@ impl Fetch for Asked<'_> {
     type Error = String;
 
     async fn fetch(&self, path: &str) -> Result<Value, String> {
-        let (way, target) = (&self.way, self.target);
+        let way = &self.way;
+        let target = self.target;
         let text = way.call(target, Method::GET, path, String::new()).await;
         let text = text.map_err(|failure| failure.reason)?;
         serde_json::from_str(&text).map_err(|e| e.to_string())
     }
 
     async fn readiness(&self) -> Result<(StatusCode, String), String> {
-        let (way, path) = (&self.way, agent_query::READY);
+        let way = &self.way;
+        let path = agent_query::READY;
         way.send(self.target, Method::GET, path, String::new())
             .await
     }

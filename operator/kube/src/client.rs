@@ -77,7 +77,8 @@ async fn send(
     let own = request.extensions().get::<TimeLimit>();
     let limit = own.map_or(limit, |own| own.0);
     let is_stream = request.extensions().get::<Endless>().is_some() || is_stream(request.uri());
-    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let method = request.method().clone();
+    let uri = request.uri().clone();
     let call = async {
         let response = client.send(request).await?;
         if is_stream {

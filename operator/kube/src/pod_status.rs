@@ -322,7 +322,8 @@ pub(super) fn is_restart_due(set: &StatefulSet, pod: &Pod, now: Timestamp) -> bo
 /// The remedy for a pod whose kubelet no longer reports. The operator may not read nodes, but the node controller
 /// marks such a pod as not ready and leaves its containers ready, and nobody ends it when it is deleted.
 fn lost(pod: &Pod, now: Timestamp) -> Option<String> {
-    let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref()?);
+    let spec = pod.spec.as_ref()?;
+    let status = pod.status.as_ref()?;
     let is_long_ago = |at: &Time| age_seconds(at, now) >= LOST_SECONDS_MIN;
     let since = condition(pod, "Ready", "False").and_then(|one| one.last_transition_time.as_ref());
     let is_marked = since.is_some_and(is_long_ago)

@@ -247,7 +247,9 @@ impl Reader<'_> {
             names::DATA_COPY
         );
         let agents = ListParams::default().labels(&agents);
-        let (sets, pods, claims) = (self.api::<StatefulSet>(), self.api::<Pod>(), self.api());
+        let sets = self.api::<StatefulSet>();
+        let pods = self.api::<Pod>();
+        let claims = self.api();
         let maps = self.api::<ConfigMap>();
         let (sets, pods, claims, maps) = futures::join!(
             sets.list(&all),
@@ -255,7 +257,9 @@ impl Reader<'_> {
             claims.list(&all),
             maps.list(&all)
         );
-        let (sets, pods, claims) = (sets?, pods?, claims?);
+        let sets = sets?;
+        let pods = pods?;
+        let claims = claims?;
         let config_maps = or_refusal(maps)?.map_or(Vec::new(), |list| list.items);
         let pods = pods.items.into_iter();
         let (checks, pods): (Vec<Pod>, Vec<Pod>) = pods.partition(is_check);

@@ -322,7 +322,8 @@ impl Kube {
                     .is_none()
             {
                 metadata.name = Some(name);
-                let (metadata, spec) = (metadata.clone(), template.spec.clone());
+                let metadata = metadata.clone();
+                let spec = template.spec.clone();
                 self.create(&typed! { PersistentVolumeClaim { metadata, spec } })
                     .await?;
             }

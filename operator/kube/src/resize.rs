@@ -135,7 +135,8 @@ impl Kube {
     /// [`Error::Impossible`] if Kubernetes refuses. The problem blocks servers if a restart would not
     /// help.
     pub(super) async fn resize(&mut self, server: &str) -> Result<(), Error> {
-        let (set, number) = (names::server(&self.name), self.number(server)?);
+        let set = names::server(&self.name);
+        let number = self.number(server)?;
         let Some(pod) = self.objects.pod(&set, number).map(Pod::name_any) else {
             return Ok(());
         };
@@ -167,7 +168,8 @@ impl Kube {
     /// # Errors
     /// The API server's, if it may pass.
     pub(super) async fn label_resized(&mut self) -> Result<Vec<Problem>, Error> {
-        let (wanted, now) = (self.desired.revision.clone(), self.now());
+        let wanted = self.desired.revision.clone();
+        let now = self.now();
         let resizable = &self.facts.resizable;
         let servers = self.objects.server_pods(&self.name);
         let resized = servers.filter(|(_, pod)| need(pod, &wanted, resizable, now) == Need::Label);
@@ -204,7 +206,8 @@ impl Kube {
         mut patch: Value,
     ) -> Result<(), Error> {
         self.check_leadership()?;
-        let (api, params) = (self.api::<Pod>(), patch_params());
+        let api = self.api::<Pod>();
+        let params = patch_params();
         let mut pods = self.objects.pods.iter_mut();
         let found = pods.find(|pod| pod.metadata.name.as_deref() == Some(name));
         let Some(pod) = found else {

@@ -83,7 +83,8 @@ fn restricted_writes(cluster: &ConsulCluster) -> Option<String> {
 
 /// An anti-affinity replaces the default one, so it has to select the servers.
 fn foreign_anti_affinity(cluster: &ConsulCluster) -> Option<String> {
-    let (spec, name) = (&cluster.spec, cluster.name_any());
+    let spec = &cluster.spec;
+    let name = cluster.name_any();
     let rules = spec.affinity.as_ref()?.pod_anti_affinity.as_ref()?;
     let required = rules
         .required_during_scheduling_ignored_during_execution

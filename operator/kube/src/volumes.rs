@@ -61,7 +61,8 @@ pub(super) fn unusable(live: &KubeObjects, cluster: &ConsulCluster) -> Vec<Probl
         set.metadata.name.as_deref().filter(|_| *class != wanted)
     });
     let problem = |claim: &PersistentVolumeClaim| {
-        let (metadata, spec) = (&claim.metadata, claim.spec.as_ref()?);
+        let metadata = &claim.metadata;
+        let spec = claim.spec.as_ref()?;
         let creator = claim.labels().get(names::CLUSTER_UID)?;
         // A claim that is being restored from a backup has no volume yet either.
         let is_empty = claim.status.as_ref()?.phase.as_deref() == Some("Pending")
@@ -71,7 +72,8 @@ pub(super) fn unusable(live: &KubeObjects, cluster: &ConsulCluster) -> Vec<Probl
         let class = spec.storage_class_name.as_ref()?;
         let is_left =
             Some(creator) != cluster.metadata.uid.as_ref() && Some(class) != wanted.as_ref();
-        let (name, namespace) = (metadata.name.as_ref()?, metadata.namespace.as_ref()?);
+        let name = metadata.name.as_ref()?;
+        let namespace = metadata.namespace.as_ref()?;
         (is_empty && is_left).then(|| Problem::unbound_claim(namespace, name, class, stale_set))
     };
     live.claims.iter().filter_map(problem).collect()

@@ -51,8 +51,10 @@ impl Kube {
     }
 
     fn former_defaults(&self) -> Option<String> {
-        let (name, namespace) = (&self.name, &self.namespace);
-        let (key, release) = (names::DEFAULTS, defaults::RELEASE);
+        let name = &self.name;
+        let namespace = &self.namespace;
+        let key = names::DEFAULTS;
+        let release = defaults::RELEASE;
         (!defaults::are_noted(&self.cluster.metadata)).then(|| {
             format!(
                 "the servers lack the defaults of release {release}: resource requests, spreading over zones and a shutdown delay; to restart them with these, run: kubectl annotate consulcluster {name} --namespace {namespace} {key}={release}"

@@ -39,7 +39,8 @@ pub(super) fn check_ready(context: &KubeContext, cluster: &ConsulCluster) -> any
             && condition::is_true(&status.conditions, condition::READY)
     });
     if !is_ready {
-        let (name, namespace) = (cluster.name_any(), &context.namespace);
+        let name = cluster.name_any();
+        let namespace = &context.namespace;
         bail!(
             "\"{name}\" is not ready; wait for it with: kubectl wait consulcluster/{name} -n {namespace} --for=condition=Ready --timeout=10m"
         );

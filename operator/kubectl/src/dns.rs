@@ -10,7 +10,8 @@ use operator_api::names;
 /// Runs `dns`.
 pub(super) async fn run(context: &KubeContext, name: Option<&str>) -> anyhow::Result<()> {
     let cluster = context.cluster(name).await?;
-    let (name, namespace) = (cluster.name_any(), &context.namespace);
+    let name = cluster.name_any();
+    let namespace = &context.namespace;
     let patch = |dns: &str| {
         format!(
             r#"kubectl patch consulcluster {name} -n {namespace} --type merge -p '{{"spec":{{"dns":{dns}}}}}'"#

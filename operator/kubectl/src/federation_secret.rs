@@ -31,7 +31,9 @@ pub(super) struct ExportArgs {
 /// Runs `federation-secret`.
 pub(super) async fn run(context: &KubeContext, args: &ExportArgs) -> anyhow::Result<()> {
     let cluster = context.cluster(args.cluster.as_deref()).await?;
-    let (name, spec, secondary) = (cluster.name_any(), &cluster.spec, &args.datacenter);
+    let name = cluster.name_any();
+    let spec = &cluster.spec;
+    let secondary = &args.datacenter;
     let own = spec.agent_datacenter();
     if let Some(primary) = spec.secondary_of() {
         bail!("\"{name}\" is a secondary datacenter: run this for the ConsulCluster of {primary}");

@@ -29,7 +29,8 @@ pub(super) struct RemoveArgs {
 /// Runs `remove-datacenter`. Safe to repeat.
 pub(super) async fn run(context: &KubeContext, args: &RemoveArgs) -> anyhow::Result<()> {
     let cluster = context.cluster(args.cluster.as_deref()).await?;
-    let (name, removed) = (cluster.name_any(), args.datacenter.as_str());
+    let name = cluster.name_any();
+    let removed = args.datacenter.as_str();
     if let Some(primary) = cluster.spec.secondary_of() {
         bail!("\"{name}\" is a secondary datacenter: run this for the ConsulCluster of {primary}");
     }
@@ -74,7 +75,8 @@ pub(super) async fn run(context: &KubeContext, args: &RemoveArgs) -> anyhow::Res
         api.call(Method::DELETE, &format!("policy/{id}"), None)
             .await?;
     }
-    let (servers, tokens) = (members.len(), tokens.len());
+    let servers = members.len();
+    let tokens = tokens.len();
     let rotation = rotation_command(&name, &context.namespace, Timestamp::now());
     crate::print(&format!(
         "removed datacenter {removed}: servers {servers}, tokens {tokens}; its CA is no longer trusted\n\

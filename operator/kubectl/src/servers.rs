@@ -91,7 +91,8 @@ pub async fn replace_server(
         .await
         .with_context(|| format!("cannot read StatefulSet {set}"))?;
     let servers = Servers::ask(context, cluster).await?;
-    let (own, state) = (servers.cluster.name_any(), servers.state());
+    let own = servers.cluster.name_any();
+    let state = servers.state();
     let (number, slot) = servers.find(&args.server)?;
     let name = names::server_pod(&own, number);
     let pod = servers.pods.iter().find(|pod| pod.name_any() == name);
@@ -141,7 +142,8 @@ async fn delete(
 ) -> anyhow::Result<()> {
     let only = |uid| delete_params(uid, None);
     if let Some(claim) = claim {
-        let (claims, name) = (context.api::<PersistentVolumeClaim>(), claim.name_any());
+        let claims = context.api::<PersistentVolumeClaim>();
+        let name = claim.name_any();
         let deleted = claims.delete(&name, &only(claim.uid())).await;
         deleted.with_context(|| format!("cannot delete PersistentVolumeClaim {name}"))?;
     }

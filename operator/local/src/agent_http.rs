@@ -104,7 +104,8 @@ impl Fetch for AgentClient {
     }
 
     async fn readiness(&self) -> Result<(StatusCode, String), Error> {
-        let (path, body) = (agent_query::READY, Vec::new().into());
+        let path = agent_query::READY;
+        let body = Vec::new().into();
         let response = self.agent.request(Method::GET, path, body).await?;
         let text = String::from_utf8_lossy(&response.body).into_owned();
         Ok((response.status, text))

@@ -420,7 +420,8 @@ mod tests {
     #[test]
     fn only_the_owner_can_read_the_resource() {
         let dir = tempfile::tempdir().unwrap();
-        let (parent, dir) = (dir.path().join("a"), dir.path().join("a/c"));
+        let parent = dir.path().join("a");
+        let dir = dir.path().join("a/c");
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         let cluster_dir = ClusterDir::open(&dir).unwrap();
         cluster_dir.save(&State::default()).unwrap();

@@ -70,7 +70,8 @@ impl Tokens {
     /// # Errors
     /// What to do first.
     pub fn check_change(before: &ConsulClusterSpec, now: &ConsulClusterSpec) -> Result<(), Error> {
-        let (before, now) = (AgentAcl::of(before), AgentAcl::of(now));
+        let before = AgentAcl::of(before);
+        let now = AgentAcl::of(now);
         if !before.enabled || !now.denies() {
             return Ok(());
         }

@@ -223,7 +223,8 @@ pub fn repairs(observed: &Observed) -> Vec<ClusterEvent> {
             return None;
         }
 
-        let (what, damage) = (repair.kind.description(), &repair.damage);
+        let what = repair.kind.description();
+        let damage = &repair.damage;
         let note = format!("{server} {what} at {at:.0}; check its disk: {damage}");
         Some(warning("DataRepaired", note))
     };

@@ -218,7 +218,8 @@ fn decisions(status: &ConsulClusterStatus, access: &Access) -> Vec<Step> {
 
 /// The change of the spec after this text, and its note.
 fn remedy_steps(text: &str, remedy: &Remedy, access: &Access) -> [Step; 2] {
-    let (text, patch) = (sentence(text), remedy.patch(&access.new_token));
+    let text = sentence(text);
+    let patch = remedy.patch(&access.new_token);
     let change = match &access.resource {
         Some(resource) => Step::shell(
             format!("{text}:"),

@@ -91,7 +91,8 @@ pub(super) async fn run(args: Args) -> anyhow::Result<()> {
     health.ready.store(true, Ordering::Relaxed);
 
     let elector = args.leader_elect.then(|| {
-        let (namespace, name) = (&args.lease_namespace, &args.lease_name);
+        let namespace = &args.lease_namespace;
+        let name = &args.lease_name;
         Elector::new(client.clone(), namespace, name, &identity).watching(args.namespace.as_deref())
     });
     let held = elector.as_ref().map(Elector::held);

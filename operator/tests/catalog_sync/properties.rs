@@ -211,7 +211,8 @@ fn a_transaction_changes_nothing_after_the_node_got_another_owner() {
     kubernetes
         .slices
         .insert(0, (0, BTreeMap::from([(1, true)])));
-    let (mut catalog, mut slow) = (Catalog::default(), planner(OWNER, &kubernetes, KINDS.len()));
+    let mut catalog = Catalog::default();
+    let mut slow = planner(OWNER, &kubernetes, KINDS.len());
     slow.observe(catalog.read());
     catalog.settle(&mut planner(
         "other/shop/sync",
@@ -250,10 +251,8 @@ fn a_service_beyond_the_size_limits_is_cut_and_reported() {
         object["spec"]["externalIPs"] = (0..400)
             .map(|n| format!("10.0.{}.{}", n / 250, n % 250))
             .collect();
-        let (mut catalog, mut sync) = (
-            Catalog::default(),
-            planner(OWNER, &Kubernetes::default(), KINDS.len()),
-        );
+        let mut catalog = Catalog::default();
+        let mut sync = planner(OWNER, &Kubernetes::default(), KINDS.len());
         list(&mut sync, &settings(), "Service", &[object]);
         assert_eq!(catalog.settle(&mut sync), Step::Done);
         assert!(expected.contains(&catalog.services.len()), "{tag_bytes}");
@@ -268,8 +267,8 @@ fn a_refused_registration_keeps_no_dead_pod_passing() {
             services: [(0, 0)].into(),
             slices: [(0, (0, [(1, true), (2, true)].into()))].into(),
         };
-        let (mut catalog, mut sync) =
-            (Catalog::default(), planner(OWNER, &kubernetes, KINDS.len()));
+        let mut catalog = Catalog::default();
+        let mut sync = planner(OWNER, &kubernetes, KINDS.len());
         catalog.settle(&mut sync);
         (catalog.is_full, catalog.denied) = (is_full, (!is_full).then(|| "n0".to_owned()));
         let mut tagged = service(0, 0);
@@ -312,7 +311,8 @@ fn health_needs_no_transaction_and_bad_news_goes_first() {
         services: [(0, 0)].into(),
         slices: [(0, (0, [(1, false), (2, true), (3, true)].into()))].into(),
     };
-    let (mut catalog, mut sync) = (Catalog::default(), planner(OWNER, &kubernetes, KINDS.len()));
+    let mut catalog = Catalog::default();
+    let mut sync = planner(OWNER, &kubernetes, KINDS.len());
     catalog.settle(&mut sync);
     let changed = slice(0, &(0, [(1, true), (2, false), (4, true)].into()));
     list(&mut sync, &settings(), "EndpointSlice", &[changed]);

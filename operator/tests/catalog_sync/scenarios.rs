@@ -80,7 +80,8 @@ fn run(mut scenario: Scenario) {
         expect,
         ..
     } = &scenario;
-    let (mut failures, mut rows) = (Vec::<Failure>::new(), BTreeMap::new());
+    let mut failures = Vec::<Failure>::new();
+    let mut rows = BTreeMap::new();
     if let (Some(settings), Some(instances)) = (&spec.to_consul, &expect.instances) {
         let registered = &scenario.registered;
         let by = |rows: &[Value], id: &str| {

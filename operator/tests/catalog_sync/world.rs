@@ -89,7 +89,8 @@ impl Catalog {
 
     fn operate(&mut self, operation: &Value) -> Result<(), &'static str> {
         let (kind, operation) = operation.as_object().unwrap().iter().next().unwrap();
-        let (verb, row) = (text(&operation["Verb"]), &operation[kind]);
+        let verb = text(&operation["Verb"]);
+        let row = &operation[kind];
         let id = text(&row["ID"]) + &text(&row["CheckID"]);
         match (kind.as_str(), verb.as_str()) {
             ("Node", "cas") => {
@@ -160,7 +161,8 @@ impl Catalog {
             let status: String = checks
                 .map(|check| format!(" {}", text(&check["Status"])))
                 .collect();
-            let (name, address) = (text(&service["Service"]), text(&service["Address"]));
+            let name = text(&service["Service"]);
+            let address = text(&service["Address"]);
             format!("{name} {address}:{}{status}", service["Port"])
         };
         let mut all: Vec<String> = self.services.iter().map(line).collect();
@@ -214,7 +216,8 @@ pub(crate) struct Namespace(pub(crate) BTreeMap<(String, String), Value>);
 
 impl Namespace {
     pub(crate) fn add(&mut self, mut object: Value) {
-        let (kind, name) = (text(&object["kind"]), text(&object["metadata"]["name"]));
+        let kind = text(&object["kind"]);
+        let name = text(&object["metadata"]["name"]);
         object["metadata"]["uid"] = json!(format!("uid-{name}"));
         object["metadata"]["resourceVersion"] = json!("1");
         assert!(

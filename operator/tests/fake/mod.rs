@@ -102,7 +102,8 @@ pub(crate) struct Fake {
 
 impl Fake {
     pub(crate) fn new(desired: Desired) -> Self {
-        let (nodes, clusters) = (BTreeMap::new(), BTreeMap::new());
+        let nodes = BTreeMap::new();
+        let clusters = BTreeMap::new();
         Fake {
             desired,
             bootstrap: BootstrapState::Open,
@@ -522,7 +523,8 @@ impl Fake {
             }
             Step::RecoverQuorum(alone) => {
                 self.kill(&alone.server);
-                let (raft_id, index) = (&alone.raft_id, alone.last_log_index);
+                let raft_id = &alone.raft_id;
+                let index = alone.last_log_index;
                 assert!(
                     self.go_on_alone(&alone.server, raft_id, index),
                     "another log"

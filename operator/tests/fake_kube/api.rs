@@ -103,7 +103,8 @@ fn refuse_size(claim: &Value, body: &Value, may_grow: bool) -> Option<Answer> {
         let size = &object["spec"]["resources"]["requests"]["storage"];
         size.as_str()?.strip_suffix("Gi")?.parse::<u32>().ok()
     };
-    let (now, wanted) = (size(claim)?, size(body)?);
+    let now = size(claim)?;
+    let wanted = size(body)?;
     let name = &claim["metadata"]["name"];
     if wanted < now {
         let reason = format!(

@@ -17,7 +17,8 @@ impl World {
         let new: Vec<_> = self.list("services").filter(is_new).map(name).collect();
         for service in new {
             self.version += 1;
-            let (version, service) = (self.version, self.edit("services", &service));
+            let version = self.version;
+            let service = self.edit("services", &service);
             let ip = format!("172.16.{}.{}", version / 250 % 250, version % 250 + 1);
             service["status"] = json!({"loadBalancer": {"ingress": [{"ip": ip}]}});
             service["metadata"]["resourceVersion"] = json!(version.to_string());

@@ -213,7 +213,8 @@ impl World {
         }
         let orders = config["data"]["recovery.json"].as_str().unwrap_or("{}");
         let orders: Value = serde_json::from_str(orders).unwrap();
-        let (alone, aside) = (&orders["quorum_recovery"], &orders["raft_set_aside"]);
+        let alone = &orders["quorum_recovery"];
+        let aside = &orders["raft_set_aside"];
         if aside["node_name"] == pod {
             let token = aside["token"].as_str().unwrap();
             self.agents.move_aside_on(pod, token);

@@ -61,7 +61,8 @@ impl World {
 
     /// The pod ends when the test has set a result. One failure stands for all attempts of the Job.
     fn turn_copy(&mut self, job: &Value) {
-        let (job_name, pod_name) = (name(job), format!("{}-x", name(job)));
+        let job_name = name(job);
+        let pod_name = format!("{}-x", name(job));
         if !job["status"]["conditions"].is_null() {
             return;
         }
@@ -98,7 +99,8 @@ impl World {
     }
 
     fn turn_check(&mut self, job: &Value) {
-        let (job_name, pod_name) = (name(job), format!("{}-x", name(job)));
+        let job_name = name(job);
+        let pod_name = format!("{}-x", name(job));
         if let Some(pod) = self.shared("pods", &pod_name) {
             if self.schedule(&pod) {
                 self.run_check(&pod);

@@ -66,10 +66,8 @@ async fn only_namespaces_that_ask_have_a_copy_and_foreign_ones_stay() {
 #[tokio::test]
 async fn servers_use_a_new_ca_only_after_every_copy_has_had_it_for_the_delay() {
     let platform = with_a_copy().await;
-    let (old_ca, old) = (
-        secret(&platform, "ca.crt").unwrap(),
-        secret(&platform, "server.crt"),
-    );
+    let old_ca = secret(&platform, "ca.crt").unwrap();
+    let old = secret(&platform, "server.crt");
     annotate(&platform, "consulcluster.dev/rotate-authority", "1");
     for (forbidden, seconds, awaited) in [
         ("configmaps@shop", 400, "namespace shop"),

@@ -44,7 +44,8 @@ async fn stalls(platform: &FakeKube, expected: &[&str]) {
 async fn a_lost_secret_is_rebuilt_without_disconnecting_agents() {
     let platform = settled(json!({"servers": 3, "clients": 1})).await;
     rest(&platform).await;
-    let (before, running) = (cluster_secret(&platform), pods(&platform));
+    let before = cluster_secret(&platform);
+    let running = pods(&platform);
     lose(&platform, &[SECRET]);
     let writes = platform.world().writes.len();
     let operator = platform.operator();

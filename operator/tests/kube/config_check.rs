@@ -35,7 +35,8 @@ async fn a_mistake_reaches_no_server_and_all_of_them_can_restart() {
         ("extraArgs", json!([format!("-{TYPO}")]), TYPO),
     ] {
         let platform = start.fork();
-        let (before, files_before) = (pods(&platform), files(&platform));
+        let before = pods(&platform);
+        let files_before = files(&platform);
         platform.world().change(field, mistake);
         rounds(&platform, 10).await;
         let stalled = platform.world().condition("Stalled");

@@ -534,7 +534,8 @@ async fn resources_say_what_their_cluster_lacks() {
 
 #[tokio::test]
 async fn objects_stay_when_their_resources_go_with_a_crd_or_with_the_cluster() {
-    let (kind, path) = (ObjectKind::ConfigEntry, "/v1/config/service-defaults/web");
+    let kind = ObjectKind::ConfigEntry;
+    let path = "/v1/config/service-defaults/web";
     for terminating_crd in ["consulconfigentries", "consulclusters", ""] {
         let scene = Scene::with(unprotected(1)).await;
         scene.make(kind, "web", json!({"kind": "service-defaults"}));
@@ -696,7 +697,8 @@ async fn objects_are_created_once_despite_an_interruption_at_any_request() {
 
 #[tokio::test]
 async fn resources_of_a_secondary_datacenter_are_changed_and_deleted_in_the_primary() {
-    let (kind, path) = (ObjectKind::ConfigEntry, "/v1/config/service-intentions/db");
+    let kind = ObjectKind::ConfigEntry;
+    let path = "/v1/config/service-intentions/db";
     let scene = Scene::with(json!({"servers": 1})).await;
     let federation = json!({"primaryDatacenter": "east", "secretName": "east"});
     scene.platform.world().change("federation", federation);

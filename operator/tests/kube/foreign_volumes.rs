@@ -11,7 +11,8 @@ use crate::perturbation::{run_until, with_a_fault_in_any_request};
 const OWNER: &str = "consulcluster.dev/owner";
 
 fn owner(platform: &FakeKube, number: usize) -> Value {
-    let (world, name) = (platform.world(), format!("data-demo-server-{number}"));
+    let world = platform.world();
+    let name = format!("data-demo-server-{number}");
     world.get("persistentvolumeclaims", &name).unwrap()["metadata"]["annotations"][OWNER].clone()
 }
 
@@ -19,7 +20,8 @@ fn owner(platform: &FakeKube, number: usize) -> Value {
 async fn running_with_owner(owner: Option<&str>) -> FakeKube {
     let platform = settled(three()).await;
     for number in 0..3 {
-        let (mut world, name) = (platform.world(), format!("data-demo-server-{number}"));
+        let mut world = platform.world();
+        let name = format!("data-demo-server-{number}");
         let notes = &mut world.edit("persistentvolumeclaims", &name)["metadata"]["annotations"];
         let notes = notes.as_object_mut().unwrap();
         assert_eq!(notes.remove(OWNER), Some(json!("prod/demo")));

@@ -72,7 +72,8 @@ pub(crate) async fn with_a_fault_in_any_request<T: PartialEq + Debug>(
 /// Runs rounds until a step satisfies `is_end`. Another operator follows on each that ends, and works
 /// while a request is parked.
 pub(crate) async fn run_until(platform: &FakeKube, what: &str, is_end: impl Fn(&Step) -> bool) {
-    let (mut operator, other) = (platform.operator(), platform.operator());
+    let mut operator = platform.operator();
+    let other = platform.operator();
     for _ in 0..ROUNDS_MAX {
         match platform.round_beside(&operator, &other).await {
             Looked::Step(step) if is_end(&step) => return,

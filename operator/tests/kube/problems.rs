@@ -337,7 +337,8 @@ async fn a_port_that_is_no_longer_served_is_removed_from_the_services() {
 async fn the_remedy_for_a_claim_with_a_bad_class_keeps_it_from_returning() {
     let platform = settled(json!({"servers": 3, "storage": {"storageClassName": "typo"}})).await;
     crate::security::rest(&platform).await;
-    let (pod, claim) = ("demo-server-0", "data-demo-server-0");
+    let pod = "demo-server-0";
+    let claim = "data-demo-server-0";
     {
         // As after a move to the class "typo", and the creation of a resource with a working class.
         let mut world = platform.world();

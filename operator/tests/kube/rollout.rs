@@ -88,7 +88,8 @@ async fn an_unchecked_mistake_reaches_one_server_and_its_revert_leaves_nothing_b
         .world()
         .change("updatePolicy", json!({"progressDeadlineSeconds": 20}));
     for (field, mistake) in bad_edits() {
-        let (platform, what) = (start.fork(), format!("{field}: {mistake}"));
+        let platform = start.fork();
+        let what = format!("{field}: {mistake}");
         if field == "priorityClassName" {
             // Admission comes before the quota, so this check would have a result.
             platform.world().admission = Admission::NoJobPods;
@@ -123,7 +124,8 @@ async fn two_unchecked_mistakes_in_a_row_do_not_reach_two_servers() {
     start
         .world()
         .change("updatePolicy", json!({"checkImage": false}));
-    let (live, restart) = (json!({"log_level": BAD_LEVEL}), json!({TYPO: 1}));
+    let live = json!({"log_level": BAD_LEVEL});
+    let restart = json!({TYPO: 1});
     for mistakes in [[&restart, &live], [&live, &restart]] {
         let platform = start.fork();
         // So that another server is the first to reload.

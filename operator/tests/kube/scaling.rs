@@ -11,7 +11,8 @@ async fn a_server_that_has_left_does_not_vote_again() {
     platform.world().kubelet_delay = 8;
     platform.world().retry_join = true;
     platform.world().change("servers", json!(1));
-    let (operator, mut voters) = (platform.operator(), 3);
+    let operator = platform.operator();
+    let mut voters = 3;
     for _ in 0..50 {
         platform.round(&operator).await;
         let now = platform.world().agents.voters_anywhere();

@@ -162,11 +162,9 @@ async fn a_replaced_management_token_stays_revoked_after_a_restore_and_an_edit()
     let token = || platform.world().secret("demo-security", "token").unwrap();
     annotate(&platform, "consulcluster.dev/rotate-token", "1");
     rest(&platform).await;
-    let (old, encoded, before) = (
-        token(),
-        cluster_secret(&platform)["token"].take(),
-        pods(&platform),
-    );
+    let old = token();
+    let encoded = cluster_secret(&platform)["token"].take();
+    let before = pods(&platform);
     let snapshot = platform.world().consul.clone();
     assert!(snapshot.is_management(&old));
 

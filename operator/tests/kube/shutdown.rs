@@ -32,7 +32,8 @@ async fn shutdown_time(answer: fn(&http::Uri) -> Option<serde_json::Value>) -> D
         leads: Arc::new(|| true),
         catalog_sync: Default::default(),
     };
-    let (client, began) = (Client::new(service, "default"), Instant::now());
+    let client = Client::new(service, "default");
+    let began = Instant::now();
     let all = run(client, options, Arc::default(), sleep(SIGNAL));
     let _ = timeout(SIGNAL + SHUTDOWN_TIME_MAX, all).await;
     began.elapsed() - SIGNAL

@@ -151,7 +151,8 @@ impl Run {
 
     async fn round(&mut self) -> Looked {
         let first = if self.rivals { self.random.below(2) } else { 0 };
-        let (one, other) = (&self.operators[first], &self.operators[1 - first]);
+        let one = &self.operators[first];
+        let other = &self.operators[1 - first];
         let is_fresh =
             self.platform.world().sees_all() & !std::mem::take(&mut self.is_scaled_by_hand);
         let looked = self.platform.round_beside(one, other).await;
@@ -572,12 +573,11 @@ fn safety_rules_hold_under_random_faults() {
         return;
     }
     let mut broken = Vec::new();
-    let (first, seeds) = (
-        number("FIRST").unwrap_or(0),
-        number("SEEDS").unwrap_or(0).max(SEEDS),
-    );
+    let first = number("FIRST").unwrap_or(0);
+    let seeds = number("SEEDS").unwrap_or(0).max(SEEDS);
     let mut faults: BTreeMap<Fault, usize> = BTreeMap::new();
-    let (mut looks, mut writes) = (0, 0);
+    let mut looks = 0;
+    let mut writes = 0;
     for seed in first..first + seeds {
         let Ok(run) = catch_unwind(|| simulate(seed, false)) else {
             broken.push(seed);
@@ -611,7 +611,8 @@ fn safety_rules_hold_under_random_faults() {
 #[ignore = "make test-all"]
 fn the_same_seed_gives_the_same_run() {
     for seed in [1, 2, 3] {
-        let (one, other) = (simulate(seed, false), simulate(seed, false));
+        let one = simulate(seed, false);
+        let other = simulate(seed, false);
         assert_eq!(one.story, other.story, "seed {seed}");
         assert_eq!(one.platform.world().writes, other.platform.world().writes);
     }

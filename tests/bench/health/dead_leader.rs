@@ -20,7 +20,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_millis(500);
 const WATCH_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) fn measure() -> Vec<Row> {
-    let (mut ours, mut consuls) = (Vec::new(), Vec::new());
+    let mut ours = Vec::new();
+    let mut consuls = Vec::new();
     for pause in (1..=ROUNDS).map(|number| PAUSE * number) {
         ours.push(round(servers(), None, pause));
         consuls.extend(consul_servers().map(|cluster| round(cluster, consul().as_deref(), pause)));

@@ -34,7 +34,9 @@ pub(super) fn measure(services: usize) -> Vec<Row> {
         cluster
     });
     let first_term = consuls.as_ref().map(term);
-    let (mut own, mut streaming, mut querying) = (Vec::new(), Vec::new(), Vec::new());
+    let mut own = Vec::new();
+    let mut streaming = Vec::new();
+    let mut querying = Vec::new();
     for number in 0..ROUNDS {
         let service = name("D", number * services / ROUNDS);
         own.push(round(&ours, "E", &service));

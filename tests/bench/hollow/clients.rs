@@ -77,7 +77,8 @@ impl Clients {
             built.expect("a runtime")
         };
         let templates: Vec<Config> = (0..KINDS).map(|n| template(config, servers, n)).collect();
-        let (id, bind) = (Uuid::from_u128(1), (Ipv4Addr::UNSPECIFIED, PORT).into());
+        let id = Uuid::from_u128(1);
+        let bind = (Ipv4Addr::UNSPECIFIED, PORT).into();
         let settings = Settings {
             advertise: (FIRST_ADDRESS, PORT).into(),
             tags: Tags::from([("role", "node"), ("dc", "dc1"), ("ft_rpc", "1-9")]),
@@ -89,7 +90,8 @@ impl Clients {
             }),
             ..Settings::lan(name(0), id, bind, "/hub/snapshot".into())
         };
-        let (gossip, env) = (runtime(), environment(Arc::new(RealNet)));
+        let gossip = runtime();
+        let env = environment(Arc::new(RealNet));
         let pool = gossip.block_on(HollowPool::start(env, settings));
         let pool = pool.expect("the port is free in this network");
         let joined = gossip.block_on(pool.hub().join(&servers[0], 8301));
@@ -123,10 +125,8 @@ impl Clients {
                 ..self.templates[number % KINDS].clone()
             };
             let connections = self.connections.clone();
-            let (env, pool) = (
-                environment(Arc::new(OwnAddress { ip, connections })),
-                self.pool.clone(),
-            );
+            let env = environment(Arc::new(OwnAddress { ip, connections }));
+            let pool = self.pool.clone();
             let gossip = move |env, settings| pool.add(env, settings);
             let start = async move { (number, start_with_gossip(env, config, gossip).await) };
             self.runtime.spawn(start)

@@ -41,7 +41,9 @@ pub(super) fn measure(services: u64) -> [Row; 3] {
     env.wait_ready("c");
     allow_dns(&env);
 
-    let (before, mut peak, start) = (memory(operator.pid()), 0, Instant::now());
+    let before = memory(operator.pid());
+    let mut peak = 0;
+    let start = Instant::now();
     spec["catalogSync"] = json!({"toConsul": {"namespaceSuffix": false}});
     env.apply("c", spec);
     let endpoints = services * ENDPOINTS_PER_SERVICE;
@@ -139,7 +141,8 @@ fn allow_dns(env: &TestEnv) {
 
 fn create_services(env: &TestEnv, services: u64) {
     const THREADS: u64 = 4;
-    let (kube, namespace) = (&env.kube, &env.namespace);
+    let kube = &env.kube;
+    let namespace = &env.namespace;
     let create = |number: u64| {
         let name = format!("service-{number}");
         let service = json!({"metadata": {"name": name}, "spec": {"clusterIP": "None", "ports": [{"name": "http", "port": 80}]}});
@@ -174,7 +177,8 @@ fn create_services(env: &TestEnv, services: u64) {
 
 /// Milliseconds from the change of a pod's condition until a server's DNS no longer returns the pod.
 fn delays(env: &TestEnv) -> Vec<f64> {
-    let (kube, namespace) = (&env.kube, &env.namespace);
+    let kube = &env.kube;
+    let namespace = &env.namespace;
     kube.create("/api/v1/nodes", &json!({"metadata": {"name": namespace}}))
         .expect("a node");
     let security = json!({

@@ -22,7 +22,8 @@ pub(super) fn measure(rounds: u64) -> [Row; 3] {
     env.apply("c", json!({"servers": 3}));
     env.wait_ready("c");
     env.wait_pods_ready("c", 3);
-    let (mut rolled, mut gaps) = (Vec::new(), Vec::new());
+    let mut rolled = Vec::new();
+    let mut gaps = Vec::new();
     let mut scaled = Vec::new();
     for round in 0..rounds {
         let (took, gap) = roll(&env, round);

@@ -33,8 +33,10 @@ pub(super) fn measure(count: u64) -> [Row; 2] {
     let _agents = agents::serve(Arc::clone(&fleet));
     let stop = Arc::new(AtomicBool::new(false));
     let kubelet = std::thread::spawn({
-        let (kube, namespace) = (Arc::clone(&env.kube), env.namespace.clone());
-        let (fleet, stop) = (Arc::clone(&fleet), Arc::clone(&stop));
+        let kube = Arc::clone(&env.kube);
+        let namespace = env.namespace.clone();
+        let fleet = Arc::clone(&fleet);
+        let stop = Arc::clone(&stop);
         move || {
             while !stop.load(Ordering::Relaxed) {
                 start_pods(&kube, &namespace, &fleet);

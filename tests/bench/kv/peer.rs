@@ -110,7 +110,8 @@ pub(super) struct Etcd {
 
 impl Etcd {
     pub(super) fn start() -> Self {
-        let (program, block) = (build_etcd(), AddressBlock::take());
+        let program = build_etcd();
+        let block = AddressBlock::take();
         let folder = tempfile::Builder::new().prefix("etcd-").tempdir();
         let folder = folder.expect("a temporary folder");
         let mut hosts = vec![1, 2, 3];

@@ -138,7 +138,8 @@ impl Share {
             sent.push(Instant::now());
             send_next(stream)?;
         }
-        let (mut taken, mut buffer) = (Vec::new(), vec![0; ANSWER_BYTES]);
+        let mut taken = Vec::new();
+        let mut buffer = vec![0; ANSWER_BYTES];
         let mut events = Vec::with_capacity(streams.len());
         let mut answered = vec![0];
         let mut open = streams.len();
@@ -150,7 +151,8 @@ impl Share {
                 answered.extend(events.drain(..).map(|event| event.data.u64() as usize));
             }
             for number in &answered {
-                let (stream, sent) = (&mut streams[*number], &mut sent[*number]);
+                let stream = &mut streams[*number];
+                let sent = &mut sent[*number];
                 read_answer(stream, &mut buffer)?;
                 let now = Instant::now();
                 taken.push(now - *sent);

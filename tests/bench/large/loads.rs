@@ -25,7 +25,9 @@ pub(super) enum Load<'a> {
 impl Load<'_> {
     /// Runs until `stop`, and returns the number of answers.
     pub(super) fn run(self, server: Http, stop: &AtomicBool) -> usize {
-        let (mut reader, mut index, mut answers) = (None, 0, 0);
+        let mut reader = None;
+        let mut index = 0;
+        let mut answers = 0;
         while !stop.load(Ordering::Relaxed) {
             let path = match self {
                 Load::Watching(path) => format!("{path}?wait=2s&index={index}"),
@@ -88,8 +90,11 @@ pub(super) fn small_requests(server: &Agent) -> Seen {
         request();
         begun.elapsed().as_secs_f64() * 1e3
     };
-    let (mut reader, mut gets, mut queries) = (Reader::new(server.http()), Vec::new(), Vec::new());
-    let (begun, before) = (Instant::now(), cpu_with_ended_threads(server.pid()));
+    let mut reader = Reader::new(server.http());
+    let mut gets = Vec::new();
+    let mut queries = Vec::new();
+    let begun = Instant::now();
+    let before = cpu_with_ended_threads(server.pid());
     while begun.elapsed() < TIME {
         gets.push(timed(&mut || {
             assert!(reader.get("/v1/kv/small").expect("an answer") > 0)

@@ -110,7 +110,8 @@ impl Catalog {
 
     /// Repeats a write that the server could not complete, as during an election.
     fn put(&mut self, path: &str, body: &Value) -> Value {
-        let (path, body) = (format!("/v1/{path}"), body.to_string());
+        let path = format!("/v1/{path}");
+        let body = body.to_string();
         eventually(&format!("{path} {body}"), || {
             let reply = self.0.request("PUT", &path, body.as_bytes());
             let reply = reply.unwrap_or_else(|error| panic!("{path}: {error}"));

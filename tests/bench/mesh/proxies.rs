@@ -216,7 +216,8 @@ impl Client {
     ) -> anyhow::Result<Vec<DeltaDiscoveryRequest>> {
         let kind = Kind::of(&response.type_url).context("an unknown type")?;
         let replies = self.proxy.receive(kind, response);
-        let (mut status, now) = (lock(&self.status), Instant::now());
+        let mut status = lock(&self.status);
+        let now = Instant::now();
         if status.configured_at.is_none() && self.proxy.is_configured() {
             status.configured_at = Some(now);
         }

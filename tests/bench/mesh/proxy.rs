@@ -66,7 +66,8 @@ impl Proxy {
             if kind == Kind::Endpoints && one.name.split('.').next() == Some(COMMON) {
                 self.healthy = wire::healthy_endpoints(&bytes);
             }
-            let (version, references) = (one.version, wire::references(kind, &one.name, &bytes));
+            let version = one.version;
+            let references = wire::references(kind, &one.name, &bytes);
             resources.insert(
                 one.name,
                 Resource {

@@ -24,7 +24,8 @@ pub(super) fn paths() -> Vec<String> {
 
 /// Writes or deletes an entry.
 pub(super) fn change(random: &mut Random) -> Request {
-    let (kind, name) = (*random.pick(&KINDS), *random.pick(&SERVICES));
+    let kind = *random.pick(&KINDS);
+    let name = *random.pick(&SERVICES);
     if once_in(random, 8) {
         return writes("DELETE", &format!("config/{kind}/{name}"), &Value::Null);
     }

@@ -116,11 +116,13 @@ fn change(random: &mut Random) -> Request {
         9..11 => call(format!("check/deregister/{}", check_id(random, id))),
         11..18 => {
             let result = *random.pick(&["pass", "pass", "warn", "fail"]);
-            let (check, note) = (check_id(random, id), random.below(3));
+            let check = check_id(random, id);
+            let note = random.below(3);
             call(format!("check/{result}/{check}?note=n{note}"))
         }
         18 => {
-            let (enable, reason) = (once_in(random, 2), random.below(3));
+            let enable = once_in(random, 2);
+            let reason = random.below(3);
             call(format!(
                 "service/maintenance/{id}?enable={enable}&reason=r{reason}"
             ))
@@ -213,7 +215,8 @@ fn service(random: &mut Random, id: &str, id_field: &str) -> Value {
 
 /// A check that is registered by itself, for this service or for the node.
 fn check(random: &mut Random, service: &str) -> Value {
-    let (mut check, id) = (ttl(random), check_id(random, service));
+    let mut check = ttl(random);
+    let id = check_id(random, service);
     if id != "node" {
         check["service_id"] = json!(service);
     }

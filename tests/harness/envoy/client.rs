@@ -115,7 +115,8 @@ impl Client {
     }
 
     fn with_tls(&self, name: Option<&str>, roots: &str, own: Option<&str>) -> Self {
-        let (mut store, provider) = (RootCertStore::empty(), Arc::new(crypto_provider()));
+        let mut store = RootCertStore::empty();
+        let provider = Arc::new(crypto_provider());
         store.add_parsable_certificates(CertificateDer::pem_slice_iter(roots.as_bytes()).flatten());
         let verifier = ChainVerifier::new(store.into(), provider.clone(), name.is_some());
         let config = ClientConfig::builder_with_provider(provider)

@@ -42,8 +42,9 @@ impl Invariants {
             move |event| lock(&observed).pod(&prefix, event)
         });
         let poller = std::thread::spawn({
-            let (observed, stop, kube) =
-                (Arc::clone(&observed), Arc::clone(&stop), Arc::clone(kube));
+            let observed = Arc::clone(&observed);
+            let stop = Arc::clone(&stop);
+            let kube = Arc::clone(kube);
             let namespace = namespace.to_owned();
             move || {
                 while !stop.load(Ordering::Relaxed) {

@@ -79,7 +79,8 @@ impl KubeLoad {
             .map(|n| format!("{cluster}-server-{n}"))
             .collect();
         let writer = std::thread::spawn({
-            let (shared, namespace) = (Arc::clone(&shared), namespace.to_owned());
+            let shared = Arc::clone(&shared);
+            let namespace = namespace.to_owned();
             let address = kube.address();
             move || {
                 let mut connection = None;

@@ -149,12 +149,14 @@ impl TestEnv {
     /// If Helm fails.
     #[track_caller]
     pub fn helm(&self, verb: &str, more: &[String]) -> String {
-        let (operator, agent) = (image("operator"), image("agent"));
+        let operator = image("operator");
+        let agent = image("agent");
         let split = |image: &str| {
             let (repository, tag) = image.rsplit_once(':').expect("an image with a tag");
             (repository.to_owned(), tag.to_owned())
         };
-        let ((operator, tag), (agent, agent_tag)) = (split(&operator), split(&agent));
+        let (operator, tag) = split(&operator);
+        let (agent, agent_tag) = split(&agent);
         run_checked(
             Command::new("helm")
                 .args([verb, RELEASE])

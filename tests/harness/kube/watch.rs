@@ -44,7 +44,8 @@ impl Watch {
         let stop = Arc::new(AtomicBool::new(false));
         let events = Arc::new(Mutex::new(Vec::new()));
         let thread = std::thread::spawn({
-            let (stop, events) = (Arc::clone(&stop), Arc::clone(&events));
+            let stop = Arc::clone(&stop);
+            let events = Arc::clone(&events);
             move || {
                 let mut watcher = ListWatcher::new(address, path);
                 while !stop.load(Ordering::Relaxed) {

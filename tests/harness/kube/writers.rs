@@ -67,7 +67,8 @@ pub struct Writers {
 impl Writers {
     /// Writes to the first `servers` servers of `cluster`.
     pub fn start(kube: &Kube, namespace: &str, cluster: &str, servers: usize) -> Self {
-        let (namespace, cluster) = (namespace.to_owned(), cluster.to_owned());
+        let namespace = namespace.to_owned();
+        let cluster = cluster.to_owned();
         Self::with_paths(kube, servers, move |server, path| {
             vec![Kube::agent_path(
                 &namespace,
@@ -84,12 +85,15 @@ impl Writers {
         paths: impl Fn(usize, &str) -> Vec<String> + Send + Sync + 'static,
     ) -> Self {
         let paths = Arc::new(paths);
-        let (stop, acknowledged, attempts) = (Arc::default(), Arc::default(), Arc::default());
+        let stop = Arc::default();
+        let acknowledged = Arc::default();
+        let attempts = Arc::default();
         let thread = |server: usize| {
-            let (stop, acknowledged): (Arc<AtomicBool>, Arc<AtomicUsize>) =
-                (Arc::clone(&stop), Arc::clone(&acknowledged));
+            let stop: Arc<AtomicBool> = Arc::clone(&stop);
+            let acknowledged: Arc<AtomicUsize> = Arc::clone(&acknowledged);
             let attempts: Arc<Mutex<Vec<Attempt>>> = Arc::clone(&attempts);
-            let (address, paths) = (kube.address(), Arc::clone(&paths));
+            let address = kube.address();
+            let paths = Arc::clone(&paths);
             std::thread::spawn(move || {
                 let mut connection = None;
                 for serial in 0_usize.. {

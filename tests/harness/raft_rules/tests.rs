@@ -318,10 +318,8 @@ fn an_entry_must_not_pass_to_another_history() {
 
 #[test]
 fn each_side_of_an_allowed_fork_is_checked() {
-    let (first, second) = (
-        [entry(1, 1), entry(1, 2)],
-        [entry(1, 1), entry(2, 2), entry(2, 3)],
-    );
+    let first = [entry(1, 1), entry(1, 2)];
+    let second = [entry(1, 1), entry(2, 2), entry(2, 3)];
     let forked = || {
         let mut rules = rules_after([server(1).has(&first, 2).commits(2, 2)]);
         rules.allow_fork();

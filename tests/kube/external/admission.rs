@@ -105,7 +105,8 @@ fn a_federation_that_cannot_work_is_refused_with_a_remedy() {
             .retain(|_, value| !value.is_null());
         spec
     };
-    let (none, secret) = (Value::Null, Some("exported"));
+    let none = Value::Null;
+    let secret = Some("exported");
     let alone = spec("dc2", None, json!({"federation": null}));
     check(&[
         (

@@ -17,7 +17,8 @@ fn secret(env: &TestEnv, key: &str) -> String {
 
 /// Writes a key in another datacenter, and reads it there.
 fn check_write(from: &TestEnv, to: &TestEnv, datacenter: &str, key: &str) {
-    let (token, path) = (secret(from, "token"), format!("/v1/kv/{key}"));
+    let token = secret(from, "token");
+    let path = format!("/v1/kv/{key}");
     wait_for(&format!("{key} is written to {datacenter}"), || {
         put(
             from,
@@ -80,7 +81,8 @@ fn two_clusters_federate_rotate_their_keys_and_outlive_each_other() {
     check_write(&primary, &secondary, "dc2", "first");
     check_write(&secondary, &primary, "dc1", "first");
 
-    let (key, authority) = (secret(&primary, "gossip.key"), secret(&primary, "ca.crt"));
+    let key = secret(&primary, "gossip.key");
+    let authority = secret(&primary, "ca.crt");
     let annotations = json!({"consulcluster.dev/rotate-gossip-key": "1", "consulcluster.dev/rotate-authority": "1"});
     patch(&primary, &json!({"metadata": {"annotations": annotations}}));
     wait_for("no datacenter has the old key or trusts the old CA", || {

@@ -44,10 +44,8 @@ fn check_both_directions(env: &TestEnv, machine: &Machine, token: &str) {
     let agent = Process::start("vm-1", command);
 
     let client = ready_pod(env, "client-agent");
-    let (pod, pod_ip) = (
-        text(&client["metadata"]["name"]),
-        text(&client["status"]["podIP"]),
-    );
+    let pod = text(&client["metadata"]["name"]);
+    let pod_ip = text(&client["status"]["podIP"]);
     assert!(!machine.has_route(pod_ip));
     wait_for("a pod finds the service of the machine", || {
         let command = format!(
@@ -144,7 +142,8 @@ fn load_balancers_are_turned_on_and_off_without_losing_a_write() {
     let token = secret_value(&env, "c-security", "token").expect("a token");
     let refusal = plugin(&env, &["join-config", "--node", "vm-1"]).expect_err("it is refused");
     assert!(refusal.contains("set spec.externalAccess"), "{refusal}");
-    let (namespace, own) = (env.namespace.clone(), token.clone());
+    let namespace = env.namespace.clone();
+    let own = token.clone();
     let writers = Writers::with_paths(&env.kube, 3, move |server, path| {
         vec![Kube::secure_path(
             &namespace,

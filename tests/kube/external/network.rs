@@ -23,7 +23,8 @@ pub(super) struct LoadBalancers {
 impl LoadBalancers {
     pub(super) fn start(env: &TestEnv) -> Self {
         static NEXT: AtomicU8 = AtomicU8::new(1);
-        let (kube, namespace) = (Arc::clone(&env.kube), env.namespace.clone());
+        let kube = Arc::clone(&env.kube);
+        let namespace = env.namespace.clone();
         let stops = Arc::new(AtomicBool::new(false));
         let stop = Arc::clone(&stops);
         let thread = std::thread::spawn(move || {

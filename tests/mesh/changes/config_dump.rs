@@ -23,7 +23,8 @@ const ROUTES: &str = "dynamic_route_configs";
 
 /// The first difference between the resources of two Envoys, as an error.
 pub(super) fn compare(old: &Envoy, fresh: &Envoy) -> Result<(), String> {
-    let (mut old, fresh) = (resources(old), resources(fresh));
+    let mut old = resources(old);
+    let fresh = resources(fresh);
     for (key, wanted) in &fresh {
         match old.remove(key) {
             Some(found) if found == *wanted => {}

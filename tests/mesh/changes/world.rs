@@ -56,7 +56,8 @@ impl World {
         }
         server.entry(edge_entry(7000));
 
-        let (mut ips, mut backends) = (BTreeMap::new(), Vec::new());
+        let mut ips = BTreeMap::new();
+        let mut backends = Vec::new();
         let version = |name: &str| json!({"Meta": {"version": name}});
         for (agent, name, id, sidecar) in [
             (&server, "api", "api-1", version("v1")),

@@ -70,7 +70,8 @@ fn set_limits(cluster: &Cluster, config: &Value) {
 
 /// `limit` makes all agents refuse the token `ROOT`.
 fn bad_news_and_repairs_pass(limit: impl FnOnce(&Cluster)) {
-    let (cluster, none) = (&start_readable(""), &Value::Null);
+    let cluster = &start_readable("");
+    let none = &Value::Null;
     let external = |agent: &str, status: &str| json!({"Node": format!("x{agent}"), "Address": "192.0.2.1", "Check": {"Name": "c", "Status": status}});
     for agent in AGENTS {
         accepted(

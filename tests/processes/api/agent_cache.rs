@@ -105,7 +105,8 @@ fn identical_blocking_queries_of_a_client_are_one_at_the_server() {
     files.current = files.current.map(|current| current.max(4096));
     setrlimit(Resource::Nofile, files).expect("the hard limit allows it");
     let cluster = server_and_client("", "limits { http_max_conns_per_client = 2000 }");
-    let (server, client) = (&cluster["A"], cluster["B"].http());
+    let server = &cluster["A"];
+    let client = cluster["B"].http();
     register(server, 1);
     let index = server.get("/v1/health/service/web").index();
     let path = |wait: &str| format!("/v1/health/service/web?index={index}&wait={wait}");
@@ -140,7 +141,8 @@ fn identical_blocking_queries_of_a_client_are_one_at_the_server() {
 #[ignore = "make test-all"]
 fn a_watcher_that_shares_a_shorter_request_waits_for_its_own_time() {
     let cluster = server_and_client("", "");
-    let (server, client) = (&cluster["A"], cluster["B"].http());
+    let server = &cluster["A"];
+    let client = cluster["B"].http();
     server.put("/v1/kv/a", "1");
     let index = server.get("/v1/kv/a").index();
     let watch = |wait: &str| {
@@ -300,9 +302,11 @@ fn stale_if_error_does_not_wait_for_servers_that_are_known_to_be_away() {
 #[test]
 fn the_cache_answers_each_token_by_its_own_permissions_until_it_is_deleted() {
     let cluster = server_and_client(WITH_ACLS, "");
-    let (server, client) = (&cluster["A"], &cluster["B"]);
+    let server = &cluster["A"];
+    let client = &cluster["B"];
     register(server, 1);
-    let ((accessor, web), (_, db)) = (create_token(server, "web"), create_token(server, "db"));
+    let (accessor, web) = create_token(server, "web");
+    let (_, db) = create_token(server, "db");
     let read = |token: &str| client.get(&format!("{WEB}&token={token}"));
     assert_eq!(
         [&web, &db, "", &web].map(|token| instances(&read(token))),
@@ -330,7 +334,8 @@ fn the_cache_answers_each_token_by_its_own_permissions_until_it_is_deleted() {
 #[test]
 fn a_cached_blocking_query_returns_when_its_token_may_see_more() {
     let cluster = server_and_client(WITH_ACLS, "");
-    let (server, client) = (&cluster["A"], cluster["B"].http());
+    let server = &cluster["A"];
+    let client = cluster["B"].http();
     server.wait_for_token(MANAGEMENT);
     register(server, 1);
     let (accessor, secret) = create_token(server, "db");

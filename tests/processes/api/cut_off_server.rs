@@ -54,7 +54,8 @@ fn cache_and_watchers_of_a_client_leave_a_leader_that_is_cut_off() {
         return;
     }
     let cluster = with_client(r#"performance { rpc_hold_timeout = "60s" }"#);
-    let (client, leader) = (cluster["D"].http(), cluster.leader_among(&SERVERS));
+    let client = cluster["D"].http();
+    let leader = cluster.leader_among(&SERVERS);
     let others: Vec<_> = SERVERS.into_iter().filter(|name| *name != leader).collect();
     let index = register(&cluster[&*leader], 1);
     cluster.wait_until_equal(&SERVERS);
@@ -113,10 +114,8 @@ fn a_client_that_cannot_reach_the_leader_is_served_through_a_follower() {
     let mut cluster = Cluster::formed();
     let leader = cluster.leader_among(&SERVERS);
     cut(&cluster["D"], &cluster[&*leader]);
-    let (a, settings) = (
-        cluster.address("A"),
-        r#"performance { rpc_hold_timeout = "60s" }"#,
-    );
+    let a = cluster.address("A");
+    let settings = r#"performance { rpc_hold_timeout = "60s" }"#;
     cluster["D"].start(&["-retry-join", &a, "-hcl", settings]);
     let client = &cluster["D"];
     client.wait_for_leader();

@@ -67,7 +67,8 @@ fn a_command_that_has_closed_its_output_sends_heartbeats() {
 #[test]
 fn a_command_outlasts_failed_writes_of_its_output() {
     let cluster = start();
-    let (a, d) = (&cluster["A"], &cluster["D"]);
+    let a = &cluster["A"];
+    let d = &cluster["D"];
     let exec = exec(
         &cluster,
         &format!("echo started; {UNTIL_RELEASED}; echo ended"),

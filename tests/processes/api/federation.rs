@@ -216,7 +216,8 @@ fn one_join_connects_datacenters_and_they_stay_separate_clusters() {
 #[test]
 fn requests_are_forwarded_to_their_datacenter() {
     let both = Federation::joined();
-    let (here, there) = (&both.dc1[CLIENT], &both.dc2[CLIENT]);
+    let here = &both.dc1[CLIENT];
+    let there = &both.dc2[CLIENT];
     for (n, agent) in [&both.dc1["A"], &both.dc1["B"], &both.dc1["C"], here]
         .into_iter()
         .enumerate()

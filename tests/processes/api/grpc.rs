@@ -87,7 +87,8 @@ fn register_sidecar(agent: &Agent) {
 #[test]
 fn bootstrap_parameters_have_central_defaults_and_need_only_service_read() {
     let cluster = server_with_acls();
-    let (agent, client) = (&cluster["A"], Client::of(&cluster["A"]));
+    let agent = &cluster["A"];
+    let client = Client::of(&cluster["A"]);
     register_sidecar(agent);
     let defaults = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"envoy_stats_bind_addr": "0.0.0.0:9102"},
         "AccessLogs": {"Enabled": true, "TextFormat": "%START_TIME%"}});
@@ -146,7 +147,8 @@ fn bootstrap_parameters_have_central_defaults_and_need_only_service_read() {
 #[test]
 fn features_and_watches_need_any_token_for_as_long_as_they_last() {
     let cluster = server_with_acls();
-    let (agent, client) = (&cluster["A"], Client::of(&cluster["A"]));
+    let agent = &cluster["A"];
+    let client = Client::of(&cluster["A"]);
     for method in [FEATURES, WATCH_SERVERS, WATCH_ROOTS] {
         for token in ["", "anonymous", "unknown"] {
             let refused = client.open(method, token, EMPTY).next();
@@ -182,13 +184,12 @@ fn features_and_watches_need_any_token_for_as_long_as_they_last() {
 #[test]
 fn certificates_are_signed_for_writers_and_rotations_are_streamed() {
     let cluster = server_with_acls();
-    let (agent, client) = (&cluster["A"], Client::of(&cluster["A"]));
+    let agent = &cluster["A"];
+    let client = Client::of(&cluster["A"]);
     let (_, web) = token(agent, "web", r#"service "web" { policy = "write" }"#);
     let mut roots = client.open(WATCH_ROOTS, &web, EMPTY);
-    let (first, shown) = (
-        roots.next().expect("roots"),
-        agent.json("/v1/connect/ca/roots"),
-    );
+    let first = roots.next().expect("roots");
+    let shown = agent.json("/v1/connect/ca/roots");
     assert_eq!(first.text(1), shown["ActiveRootID"]);
     assert_eq!(first.text(2), shown["TrustDomain"]);
     assert_eq!(first.field(3).text(5), shown["Roots"][0]["RootCert"]);
@@ -228,7 +229,8 @@ fn certificates_are_signed_for_writers_and_rotations_are_streamed() {
 #[test]
 fn dns_over_grpc_has_the_permissions_of_its_token() {
     let cluster = server_with_acls();
-    let (agent, client) = (&cluster["A"], Client::of(&cluster["A"]));
+    let agent = &cluster["A"];
+    let client = Client::of(&cluster["A"]);
     register_sidecar(agent);
     let name = "web-proxy.service.consul.";
     let mut query = DnsMessage::query();
@@ -263,7 +265,8 @@ fn dns_over_grpc_has_the_permissions_of_its_token() {
 fn watchers_follow_the_servers_and_are_sent_away_by_one_that_leaves() {
     let mut cluster = server(r#"advertise_addr_wan = "127.0.0.99" ports { serf_wan = -1 }"#);
     let a = cluster.address("A");
-    let (a_ip, b_ip) = (cluster["A"].ip.to_string(), cluster["B"].ip.to_string());
+    let a_ip = cluster["A"].ip.to_string();
+    let b_ip = cluster["B"].ip.to_string();
     let addresses =
         |list: Message| -> Vec<String> { list.all(1).iter().map(|one| one.text(2)).collect() };
     let at_a = Client::of(&cluster["A"]);
@@ -394,10 +397,8 @@ fn grpc_over_tls_verifies_clients_and_drops_them_with_their_ca() {
     };
     let connect = |tls: &ClientTls| Client::tls(&cluster["A"], tls.load().expect("files"));
     assert!(connect(&anonymous).is_err());
-    let (secured, local) = (
-        connect(&identified).expect("accepted"),
-        Client::unix(&cluster.path("grpc.sock")),
-    );
+    let secured = connect(&identified).expect("accepted");
+    let local = Client::unix(&cluster.path("grpc.sock"));
     let [mut secured, mut local] =
         [&secured, &local].map(|client| client.open(WATCH_ROOTS, "", EMPTY));
     assert_eq!(secured.next().expect("roots"), local.next().expect("roots"));

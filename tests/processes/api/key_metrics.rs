@@ -95,7 +95,8 @@ fn server_measures_the_writes_of_a_client_and_the_client_its_failures() {
     let address = cluster.address("A");
     cluster["B"].start(&["-retry-join", &address, "-hcl", &settings]);
     cluster["B"].wait_for_leader();
-    let (server, client) = (&cluster["A"], &cluster["B"]);
+    let server = &cluster["A"];
+    let client = &cluster["B"];
 
     let before = ["consul_raft_apply", "consul_raft_commitTime_count"]
         .map(|series| (series, scrape(server, series)));

@@ -20,7 +20,8 @@ fn with_catalog(instances: usize, flags: &[&str]) -> (Cluster, LargeCatalog) {
     let a = cluster.address("A");
     cluster["B"].start(&["-retry-join", &a]);
     cluster["A"].wait_for_line("marking health alive: member=B");
-    let (nodes, services) = (instances / 10, 203);
+    let nodes = instances / 10;
+    let services = 203;
     let catalog = LargeCatalog {
         nodes,
         services,
@@ -87,7 +88,8 @@ fn no_read_load_makes_a_server_suspect_or_ends_a_session() {
 #[ignore = "make test-all"]
 fn a_long_list_is_the_same_however_it_is_sent_and_whoever_is_asked() {
     let (cluster, catalog) = with_catalog(1500, &[]);
-    let (server, client) = (&cluster["A"], &cluster["B"]);
+    let server = &cluster["A"];
+    let client = &cluster["B"];
     let reply = server.get(ALL_CHECKS);
     assert_eq!(reply.header("transfer-encoding"), Some("chunked"));
     assert_eq!(reply.json().as_array().unwrap().len(), 1502);
@@ -186,10 +188,8 @@ fn watchers_of_the_same_list_get_what_their_own_token_may_read() {
     let index = server.get("/v1/catalog/services").index();
     let seen = std::thread::scope(|scope| {
         let watchers = [&web, &db, MANAGEMENT, &also_web, ""].map(|token| {
-            let (http, path) = (
-                server.http(),
-                format!("/v1/catalog/services?index={index}&token={token}"),
-            );
+            let http = server.http();
+            let path = format!("/v1/catalog/services?index={index}&token={token}");
             scope.spawn(move || http.request_within(DEADLINE, "GET", &path, b"").unwrap())
         });
         wait_for_blocking_queries(server, watchers.len());

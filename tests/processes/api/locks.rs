@@ -17,7 +17,8 @@ fn a_free_lock_is_taken_with_any_timeout_but_not_the_key_of_a_semaphore() {
         a.cli(&["lock", limit, "-timeout=1ns", "job", "true"])
             .success();
     }
-    let (agent, address) = (binary("agent"), a.http().address);
+    let agent = binary("agent");
+    let address = a.http().address;
     let inner = format!("{} lock -http-addr={address} job true", agent.display());
     let output = a.cli(&["lock", "-n=2", "-child-exit-code", "job", &inner]);
     assert_eq!(output.code, Some(2), "{output:?}");

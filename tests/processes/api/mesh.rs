@@ -77,11 +77,9 @@ fn config_entries_from_files_are_written_once_and_stay_consistent() {
         cluster[name].start(&["-server", "-config-file", &file]);
         cluster[name].wait_until_up();
     }
-    let (a, b, c) = (
-        cluster.address("A"),
-        cluster.address("B"),
-        cluster.address("C"),
-    );
+    let a = cluster.address("A");
+    let b = cluster.address("B");
+    let c = cluster.address("C");
     cluster["A"].cli(&["join", &b, &c]).success();
     cluster.wait_for_voters(&SERVERS);
     cluster["D"].start(&["-retry-join", &a]);

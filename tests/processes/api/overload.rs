@@ -29,7 +29,8 @@ fn writes_over_the_limit_are_refused_at_once_and_not_applied() {
     let replies: Vec<_> = std::thread::scope(|scope| {
         let writers: Vec<_> = (0..WRITERS)
             .map(|number| {
-                let (value, refused) = (&value, &refused);
+                let value = &value;
+                let refused = &refused;
                 scope.spawn(move || {
                     let path = format!("/v1/kv/{number}");
                     let reply = http.request_within(TIMEOUT, "PUT", &path, value.as_bytes());
@@ -118,14 +119,17 @@ fn a_follower_passes_on_the_leaders_refusal_and_queues_nothing() {
     }
     let value = "x".repeat(500_000);
     let refused = AtomicUsize::new(0);
-    let (at_leader, at_follower) = (cluster["A"].http(), cluster["B"].http());
+    let at_leader = cluster["A"].http();
+    let at_follower = cluster["B"].http();
     let put = |http: &tests::Http, path: String| {
         let reply = http.request_within(TIMEOUT, "PUT", &path, value.as_bytes());
         reply.expect("an answer")
     };
     std::thread::scope(|scope| {
         for number in 0..WRITERS {
-            let (put, refused, at_leader) = (&put, &refused, &at_leader);
+            let put = &put;
+            let refused = &refused;
+            let at_leader = &at_leader;
             scope.spawn(move || {
                 if put(at_leader, format!("/v1/kv/leader/{number}")).status == 503 {
                     refused.fetch_add(1, Ordering::Relaxed);

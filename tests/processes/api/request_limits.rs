@@ -292,7 +292,8 @@ fn an_agent_over_its_rpc_rate_refuses_its_own_requests_only() {
     let file = limit(&cluster, "A", &json!({}));
     cluster["A"].start(&["-server", "-bootstrap", "-config-file", &file]);
     cluster["A"].wait_for_line("consul: cluster leadership acquired");
-    let (to_join, file) = (cluster.address("A"), limit(&cluster, "D", &json!({})));
+    let to_join = cluster.address("A");
+    let file = limit(&cluster, "D", &json!({}));
     cluster["D"].start(&["-retry-join", &to_join, "-config-file", &file]);
     cluster["D"].wait_until_up();
     eventually("the client reaches the leader", || {
@@ -341,7 +342,9 @@ fn connections_from_one_address_are_limited_and_closed_ones_free_their_slots() {
     cluster["A"].wait_for_line("consul: cluster leadership acquired");
     let server = cluster.block.socket(1, 8300);
     let open = || TcpStream::connect(server).expect("it listens");
-    let (first, _second, mut third) = (open(), open(), open());
+    let first = open();
+    let _second = open();
+    let mut third = open();
     assert_eq!(third.read(&mut [0]).expect("an end"), 0);
     cluster["A"].wait_for_line(
         "too many open connections: the limits are 2 from one address (limits.rpc_max_conns_per_client)",

@@ -50,7 +50,8 @@ fn agent_reports_its_state_and_runs_its_watches_until_it_ends() {
 #[ignore = "make test-e2e"]
 fn a_stuck_agent_says_so_gives_up_to_the_watchdog_and_still_ends_on_sigterm() {
     let mut cluster = Cluster::new();
-    let (notify, pipe) = (cluster.path("notify"), cluster.path("pipe"));
+    let notify = cluster.path("notify");
+    let pipe = cluster.path("pipe");
     let socket = UnixDatagram::bind(&notify).expect("a free name");
     socket.set_read_timeout(Some(DEADLINE)).expect("a socket");
     let mut messages = std::iter::from_fn(|| {

@@ -60,7 +60,8 @@ fn web_server(cluster: &Cluster) -> (String, Arc<AtomicU16>, Arc<AtomicUsize>) {
     let address = listener.local_addr().expect("bound").to_string();
     let status = Arc::new(AtomicU16::new(200));
     let requests = Arc::new(AtomicUsize::new(0));
-    let (cell, counter) = (status.clone(), requests.clone());
+    let cell = status.clone();
+    let counter = requests.clone();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let Ok(mut stream) = stream else { return };
@@ -357,7 +358,8 @@ fn https_checks_accept_the_servers_that_go_accepts() {
     let mut cluster = Cluster::new();
     let ip = cluster.block.ip(9);
     let key = |curve| format!("-newkey ec -pkeyopt ec_paramgen_curve:{curve} -nodes -subj /CN=a");
-    let (p256, p521) = (key("P-256"), key("P-521"));
+    let p256 = key("P-256");
+    let p521 = key("P-521");
     let named = format!("req -x509 -addext subjectAltName=IP:{ip}");
     for arguments in [
         format!("{named} {p256} -keyout trusted.key -out trusted.pem"),
@@ -374,10 +376,8 @@ fn https_checks_accept_the_servers_that_go_accepts() {
     cluster["A"].start(&["-server", "-bootstrap"]);
     cluster["A"].wait_for_leader();
 
-    let (cbc128, cbc256) = (
-        "-tls1_2 -cipher ECDHE-ECDSA-AES128-SHA",
-        "-tls1_2 -cipher ECDHE-ECDSA-AES256-SHA",
-    );
+    let cbc128 = "-tls1_2 -cipher ECDHE-ECDSA-AES128-SHA";
+    let cbc256 = "-tls1_2 -cipher ECDHE-ECDSA-AES256-SHA";
     // Certificate, flags of the server, `TLSSkipVerify`, and a part of the check's output.
     let cases = [
         ("trusted", "", false, "200 OK"),

@@ -12,7 +12,8 @@ const WAIT: Option<Duration> = Some(Duration::from_secs(60));
 
 /// The lines of a sink up to the first that has both parts. `receive` reads one datagram.
 fn lines_until(parts: [&str; 2], receive: impl Fn(&mut [u8]) -> io::Result<usize>) -> String {
-    let (mut all, mut buffer) = (String::new(), [0; 2048]);
+    let mut all = String::new();
+    let mut buffer = [0; 2048];
     eventually(&format!("a line with {parts:?}"), || {
         let bytes = receive(&mut buffer).expect("a datagram");
         assert!(bytes <= 1400, "{bytes} bytes");
@@ -26,7 +27,8 @@ fn lines_until(parts: [&str; 2], receive: impl Fn(&mut [u8]) -> io::Result<usize
 #[test]
 fn all_sinks_get_the_metrics_that_the_filter_allows() {
     let mut cluster = Cluster::new();
-    let (address, path) = (cluster.block.socket(9, 8125), cluster.path("dsd.socket"));
+    let address = cluster.block.socket(9, 8125);
+    let path = cluster.path("dsd.socket");
     let statsd = UdpSocket::bind(address).expect("a free port");
     let statsite = TcpListener::bind(address).expect("a free port");
     let dogstatsd = UnixDatagram::bind(&path).expect("a new socket");

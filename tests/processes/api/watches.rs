@@ -115,10 +115,8 @@ fn change_data(server: &Agent, random: &mut Random) {
 }
 
 fn policy(random: &mut Random) -> Value {
-    let (key, node) = (
-        random.pick(&["app/", "app/a", "app/1"]),
-        random.pick(&["", "host-1"]),
-    );
+    let key = random.pick(&["app/", "app/a", "app/1"]);
+    let node = random.pick(&["", "host-1"]);
     let rules = format!(
         r#"key_prefix "{key}" {{ policy = "read" }} node_prefix "{node}" {{ policy = "read" }} service "web" {{ policy = "read" }}"#
     );
@@ -147,7 +145,8 @@ fn two_datacenters() -> Cluster {
     let acls = format!(
         r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" default = "{ROOT}" }} }}"#
     );
-    let (a, e) = (cluster.address("A"), cluster.address("E"));
+    let a = cluster.address("A");
+    let e = cluster.address("E");
     for name in ["A", "B", "C", "D"] {
         cluster[name].set_common_flags(&[&acls, metrics, "-retry-join", &a]);
     }

@@ -40,7 +40,8 @@ fn catalog(agent: &Agent) -> Vec<String> {
 
 #[test]
 fn cloned_directories_are_a_new_cluster_with_the_most_complete_data() {
-    let (mut original, mut copies) = (Cluster::bootstrapped(), Cluster::new());
+    let mut original = Cluster::bootstrapped();
+    let mut copies = Cluster::new();
     let all = ["A", "B", "C", "D"];
     let alive = all.map(|name| (name, "alive"));
     let a = original.address("A");
@@ -76,7 +77,8 @@ fn cloned_directories_are_a_new_cluster_with_the_most_complete_data() {
     copies.wait_for_members("D", &alive);
     copies["D"].put("/v1/kv/key", "clone");
     for name in SERVERS {
-        let (old, new) = (ids(&original[name]), ids(&copies[name]));
+        let old = ids(&original[name]);
+        let new = ids(&copies[name]);
         assert!(old.iter().zip(&new).all(|(old, new)| old != new), "{new:?}");
         let value = copies[name].value("key", "consistent");
         assert_eq!(value.as_deref(), Some("clone"));

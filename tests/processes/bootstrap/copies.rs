@@ -126,7 +126,8 @@ fn servers_swap_their_addresses() {
     for name in ["B", "C"] {
         cluster[name].kill();
     }
-    let (b, c) = (cluster["B"].data.clone(), cluster["C"].data.clone());
+    let b = cluster["B"].data.clone();
+    let c = cluster["C"].data.clone();
     (cluster["B"].data, cluster["C"].data) = (c, b);
     let join = format!("-retry-join={}", cluster.address("A"));
     cluster["B"].start(&["-server", "-node", "C", &join]);

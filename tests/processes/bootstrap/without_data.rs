@@ -12,7 +12,8 @@ fn first_server_joins_after(remove: impl FnOnce(&std::path::Path)) {
     cluster.leader_among(&["B", "C"]);
     remove(&cluster["A"].data);
 
-    let (b, c) = (cluster.address("B"), cluster.address("C"));
+    let b = cluster.address("B");
+    let c = cluster.address("C");
     cluster["A"].start(&[
         "-server",
         "-bootstrap",
@@ -52,7 +53,8 @@ fn a_first_server_without_its_raft_folder_joins_the_existing_cluster() {
 #[ignore = "make test-all"]
 fn a_first_server_without_data_and_join_addresses_is_taken_back_by_the_others() {
     let mut cluster = Cluster::new();
-    let (a, flags) = (cluster.address("A"), ["-server", "-bootstrap-expect=3"]);
+    let a = cluster.address("A");
+    let flags = ["-server", "-bootstrap-expect=3"];
     cluster["A"].start(&flags);
     for name in ["B", "C"] {
         cluster[name].start(&[&flags[..], &["-retry-join", &a, "-retry-interval=1s"]].concat());

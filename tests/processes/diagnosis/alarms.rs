@@ -113,7 +113,8 @@ fn a_client_with_acls_moves_without_a_server_that_could_resolve_a_token() {
         )
     };
     let mut cluster = Cluster::new();
-    let (a, token) = (cluster.address("A"), format!("-token={TOKEN}"));
+    let a = cluster.address("A");
+    let token = format!("-token={TOKEN}");
     let server = ["-server", "-bootstrap", &acl("initial_management")];
     let client = ["-retry-join", &a, "-retry-interval=1s", &acl("agent")];
     cluster["A"].start(&server);

@@ -29,7 +29,8 @@ fn certificate(days: i64, uri: Option<&str>) -> (String, String) {
 #[test]
 fn a_tls_certificate_is_replaced_and_reloaded() {
     let mut cluster = Cluster::new();
-    let (cert, key) = (cluster.path("cert.pem"), cluster.path("key.pem"));
+    let cert = cluster.path("cert.pem");
+    let key = cluster.path("key.pem");
     let write = |days| {
         let pems = certificate(days, None);
         fs::write(&cert, pems.0).unwrap();

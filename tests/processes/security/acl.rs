@@ -260,7 +260,8 @@ impl AclServer {
 
     /// Creates a token with a new policy of this name and these rules.
     fn token(&self, name: &str, rules: &str) -> Token {
-        let (name, rules) = (format!("-name={name}"), format!("-rules={rules}"));
+        let name = format!("-name={name}");
+        let rules = format!("-rules={rules}");
         let policy = self.json(&["acl", "policy", "create", &name, &rules]);
         let id = format!("-policy-id={}", policy["ID"].as_str().expect("an id"));
         self.create_token(&["acl", "token", "create", &id])

@@ -79,7 +79,8 @@ fn records_say_who_did_what_and_have_no_secrets() {
     });
 
     for name in ["A", "D"] {
-        let (agent, path) = (&cluster[name], cluster.path(&format!("{name}.json")));
+        let agent = &cluster[name];
+        let path = cluster.path(&format!("{name}.json"));
         let mut stream = TcpStream::connect(agent.http().address).expect("the agent listens");
         let head = format!("Host: agent\r\nUser-Agent: a \"tool\"\r\nX-Consul-Token: {SECRET}");
         let put = format!(
@@ -113,7 +114,8 @@ fn records_say_who_did_what_and_have_no_secrets() {
         assert_eq!(refused["response"]["status"], "403");
     }
 
-    let (agent, path) = (&cluster["A"], cluster.path("A.json"));
+    let agent = &cluster["A"];
+    let path = cluster.path("A.json");
     for method in ["GET", "PUT", "DELETE", "OPTIONS"] {
         for start in ["/v1/acl/token/", "/v1/acl/info/", "/v1/agent/token/"] {
             status(
@@ -217,7 +219,8 @@ fn tokens_are_identified_beyond_the_rate_limit() {
     let acl = format!(
         r#"acl {{ enabled = true, tokens {{ initial_management = "{MANAGEMENT_TOKEN}" }} }}"#
     );
-    let (server, path) = (cluster.address("A"), cluster.path("audit.json"));
+    let server = cluster.address("A");
+    let path = cluster.path("audit.json");
     cluster["A"].start(&["-server", "-bootstrap", "-hcl", &acl]);
     cluster["A"].wait_for_token(MANAGEMENT_TOKEN);
     let limits = "limits { rpc_rate = 0.0001, rpc_max_burst = 1 }";

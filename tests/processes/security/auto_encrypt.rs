@@ -112,7 +112,8 @@ fn assert_no_access(agent: &Agent) {
 
 /// Runs `kv get` over the HTTPS port of an agent, with these roots trusted.
 fn over_https(agent: &Agent, roots: &Path) -> Output {
-    let (ip, roots) = (agent.ip, roots.display());
+    let ip = agent.ip;
+    let roots = roots.display();
     let arguments = [
         "kv".to_owned(),
         "get".to_owned(),
@@ -194,7 +195,8 @@ fn a_client_gets_a_certificate_and_renews_it_while_in_use() {
     assert!(refused.contains("UnknownIssuer"), "{refused}");
 
     // After a change of the root, the client gets a new certificate by itself.
-    let (mark, old) = (cluster["D"].mark(), active_root(&cluster["A"]));
+    let mark = cluster["D"].mark();
+    let old = active_root(&cluster["A"]);
     set_config(&cluster["B"], &json!({"PrivateKeyBits": 384}));
     cluster["D"].wait_for_line_after(mark, &named);
     let new = active_root(&cluster["D"]);

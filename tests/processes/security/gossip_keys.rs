@@ -54,7 +54,8 @@ fn keyrings(cluster: &Cluster, agent: &str) -> Vec<Value> {
 
 #[test]
 fn keys_are_rotated_under_load_without_losing_a_member() {
-    let (old, new) = (key(), key());
+    let old = key();
+    let new = key();
     let cluster = start_cluster(&format!("encrypt = \"{old}\""));
     let found = keyrings(&cluster, "A");
     assert_eq!(found.len(), 2, "{found:?}");
@@ -128,7 +129,8 @@ fn keys_are_rotated_under_load_without_losing_a_member() {
 
 #[test]
 fn agents_with_another_key_or_none_cannot_join_and_both_sides_log_why() {
-    let (ours, theirs) = (key(), key());
+    let ours = key();
+    let theirs = key();
     let mut cluster = start_cluster(&format!("encrypt = \"{ours}\""));
     let a = cluster.address("A");
     for (name, flags) in [("E", vec!["-encrypt", theirs.as_str()]), ("F", vec![])] {

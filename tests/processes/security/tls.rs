@@ -212,7 +212,8 @@ fn authorities_and_certificates_are_rotated_under_load_without_a_failed_request(
         reload(&cluster);
         // A restarted server has only new connections.
         cluster[follower].kill();
-        let (a, file) = (cluster.address(&leader), write_config(&cluster, follower));
+        let a = cluster.address(&leader);
+        let file = write_config(&cluster, follower);
         cluster[follower].start(&["-server", "-retry-join", &a, "-config-file", &file]);
         cluster.wait_for_voters(&SERVERS);
         done.store(true, Ordering::Relaxed);

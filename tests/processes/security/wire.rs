@@ -232,7 +232,8 @@ fn connections_to_servers_come_from_the_bind_address() {
     cluster["D"].wait_for_leader();
     // As /proc/net/tcp shows addresses.
     let hex = |name: &str| format!("{:08X}", u32::from_ne_bytes(cluster[name].ip.octets()));
-    let (client, server) = (hex("D"), format!("{}:{:04X}", hex("A"), 8300));
+    let client = hex("D");
+    let server = format!("{}:{:04X}", hex("A"), 8300);
     eventually("the client is connected from its own address", || {
         let table = fs::read_to_string("/proc/net/tcp").expect("the table of sockets");
         let rows = table

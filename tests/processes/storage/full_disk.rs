@@ -212,7 +212,9 @@ fn writes_that_wait_for_the_disk_complete_when_there_is_room() {
     let acknowledged: Vec<String> = std::thread::scope(|scope| {
         let writers: Vec<_> = (0..40)
             .map(|writer| {
-                let (http, value, stop) = (cluster["A"].http(), &value, &stop);
+                let http = cluster["A"].http();
+                let value = &value;
+                let stop = &stop;
                 scope.spawn(move || {
                     let mut done = Vec::new();
                     for serial in 0..50 {

@@ -66,7 +66,8 @@ fn an_invalid_peers_json_prevents_the_start_and_changes_nothing() {
 /// A `quorum_recovery` block for the log of a running server, with the last index moved `ahead`.
 fn quorum_recovery(agent: &tests::Agent, ahead: u64) -> String {
     let info = agent.json("/v1/agent/self");
-    let (raft, tags) = (&info["Stats"]["raft"], &info["Member"]["Tags"]);
+    let raft = &info["Stats"]["raft"];
+    let tags = &info["Member"]["Tags"];
     let text = |value: &serde_json::Value| value.as_str().expect("a text").to_owned();
     let index: u64 = text(&raft["last_log_index"]).parse().expect("a number");
     format!(
@@ -95,10 +96,8 @@ fn quorum_recovery_is_applied_once_and_only_to_the_log_that_it_names() {
             other => Err(format!("{other:?}")),
         }
     });
-    let (right, wrong) = (
-        quorum_recovery(&cluster["A"], 0),
-        quorum_recovery(&cluster["A"], 1),
-    );
+    let right = quorum_recovery(&cluster["A"], 0);
+    let wrong = quorum_recovery(&cluster["A"], 1);
     cluster["A"].kill();
     cluster["A"].start(&["-server", &wrong]);
     cluster["A"].wait_for_line("not applied");
@@ -169,14 +168,16 @@ fn raft_set_aside_moves_a_corrupt_folder_and_the_server_joins_again() {
 #[test]
 fn raft_set_aside_in_a_pod_moves_the_keyring_of_another_cluster() {
     let key = || format!("-encrypt={}", run("agent", &["keygen"]).success().trim());
-    let (ours, theirs) = (key(), key());
+    let ours = key();
+    let theirs = key();
     let mut cluster = Cluster::new();
     let pod = ["POD_NAMESPACE=prod", "POD_NAME=c-server-1", "POD_NUMBER=1"];
     cluster["B"].start_through(&[&["env"], &pod[..]].concat());
     cluster["A"].start(&["-server", "-bootstrap", &ours]);
     cluster["B"].start(&["-server", "-bootstrap", &theirs]);
     cluster["B"].wait_for_leader();
-    let (a, serf) = (cluster.address("A"), cluster["B"].data.join("serf"));
+    let a = cluster.address("A");
+    let serf = cluster["B"].data.join("serf");
     // The second order finds the keyrings of this cluster.
     for (token, expected) in [("t1", 2), ("t2", 0)] {
         cluster["B"].kill();

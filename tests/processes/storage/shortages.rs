@@ -172,7 +172,8 @@ fn an_agent_waits_for_threads_at_its_start_and_needs_no_new_ones_later() {
     const GIB: u64 = 1 << 30;
     let mut cluster = Cluster::new();
     // The stack of one thread is as large as the address space may be.
-    let (limit, stack) = (format!("--as={GIB}:"), format!("RUST_MIN_STACK={GIB}"));
+    let limit = format!("--as={GIB}:");
+    let stack = format!("RUST_MIN_STACK={GIB}");
     cluster["A"].start_through(&["prlimit", &limit, "env", &stack]);
     cluster["A"].start(&["-server", "-bootstrap"]);
     let agent = &cluster["A"];

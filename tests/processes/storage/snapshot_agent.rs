@@ -57,7 +57,8 @@ fn one_of_two_saves_changes_and_the_other_takes_over_and_a_failure_is_a_critical
             .then_some(())
             .ok_or(format!("{found:?}"))
     });
-    let (mark, mut names) = (one.mark(), snapshots(&cluster.path("one")));
+    let mark = one.mark();
+    let mut names = snapshots(&cluster.path("one"));
     names.retain(|name| !own.ends_with(name));
     fs::write(
         cluster.path("one").join(names.last().expect("a snapshot")),

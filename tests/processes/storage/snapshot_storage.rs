@@ -142,8 +142,10 @@ fn a_snapshot_is_saved_to_s3_and_restored() {
 fn a_role_takes_the_place_of_stored_keys() {
     let fixture = Fixture::new();
     let folder = fixture.cluster.folder();
-    let (file, faults) = (folder.join("token"), folder.join("buckets/faults"));
-    let (name, sts) = (file.display().to_string(), format!("http://{}", fixture.s3));
+    let file = folder.join("token");
+    let faults = folder.join("buckets/faults");
+    let name = file.display().to_string();
+    let sts = format!("http://{}", fixture.s3);
     let role = [
         ("AWS_ROLE_ARN", "arn:aws:iam::123456789012:role/backup"),
         ("AWS_WEB_IDENTITY_TOKEN_FILE", name.as_str()),
@@ -240,10 +242,8 @@ fn an_old_snapshot_is_only_replaced_by_a_verified_one() {
     let fixture = Fixture::new();
     let save = ["save", "s3://keep/nightly/one.snap"];
     let buckets = fixture.cluster.folder().join("buckets");
-    let (faults, object) = (
-        buckets.join("faults"),
-        buckets.join("keep/nightly/one.snap"),
-    );
+    let faults = buckets.join("faults");
+    let object = buckets.join("keep/nightly/one.snap");
     let content = || std::fs::read(&object).expect("the object");
     fixture.snapshot(&save).success();
     let old = content();

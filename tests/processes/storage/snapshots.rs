@@ -233,10 +233,8 @@ fn a_large_state_survives_a_snapshot_and_a_restart_reads_only_the_snapshot_and_t
 
     cluster["B"].kill();
     let raft = cluster["B"].data.join("raft");
-    let (snapshots, log) = (
-        bytes_in(&raft.join("snapshots")),
-        bytes_in(&raft.join("wal")),
-    );
+    let snapshots = bytes_in(&raft.join("snapshots"));
+    let log = bytes_in(&raft.join("wal"));
     cluster["B"].start(&flags);
     cluster.wait_until_equal(&SERVERS);
     let read = bytes_read(&cluster["B"]);

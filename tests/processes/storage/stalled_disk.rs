@@ -88,7 +88,8 @@ fn requests_that_wait_for_the_disk_hold_up_neither_gossip_nor_other_requests() {
     cluster["A"].start(&["-server", "-bootstrap", KEY, ACL]);
     cluster["B"].start(&[KEY]);
     cluster["B"].wait_until_up();
-    let (a, b) = (&cluster["A"], &cluster["B"]);
+    let a = &cluster["A"];
+    let b = &cluster["B"];
     a.wait_for_token("anonymous");
 
     let _stall = SlowDisk::stall(a.pid());

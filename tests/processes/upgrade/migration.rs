@@ -90,7 +90,8 @@ fn entries(agent: &Agent) -> Vec<(Value, Value, Value)> {
 #[test]
 fn everything_is_copied_once() {
     let cluster = two_clusters(&[]);
-    let (old, new) = (&cluster["D"], &cluster["E"]);
+    let old = &cluster["D"];
+    let new = &cluster["E"];
     fill(old);
     new.put("/v1/kv/own", "of the new side");
 
@@ -148,7 +149,8 @@ fn everything_is_copied_once() {
 #[test]
 fn queries_and_intentions_keep_their_ids_or_the_migration_fails() {
     let cluster = two_clusters(&[]);
-    let (old, new) = (&cluster["D"], &cluster["E"]);
+    let old = &cluster["D"];
+    let new = &cluster["E"];
     let query = |name: &str| json!({"Name": name, "Service": {"Service": "db"}});
     let intention =
         json!({"SourceName": "a", "DestinationName": "b", "Action": "allow", "Meta": {"k": "v"}});
@@ -161,7 +163,8 @@ fn queries_and_intentions_keep_their_ids_or_the_migration_fails() {
     }
     migrate(&cluster, &[]).success();
     for (path, object) in &objects {
-        let (original, copy) = (old.json(path), new.json(path));
+        let original = old.json(path);
+        let copy = new.json(path);
         assert!(original[0]["ID"].is_string(), "{original}");
         assert_eq!(copy[0]["ID"], original[0]["ID"], "{path}");
         assert_eq!(copy[0]["Meta"], object["Meta"], "{path}");
@@ -206,7 +209,8 @@ fn follow(cluster: &Cluster, flags: &[&str]) -> Process {
 #[test]
 fn changes_are_followed_until_the_cut_over() {
     let cluster = two_clusters(&[]);
-    let (old, new) = (&cluster["D"], &cluster["E"]);
+    let old = &cluster["D"];
+    let new = &cluster["E"];
     for key in ["changed", "deleted", "taken-over"] {
         old.put(&format!("/v1/kv/{key}"), "1");
     }
@@ -249,7 +253,8 @@ fn changes_are_followed_until_the_cut_over() {
 #[test]
 fn services_of_old_agents_are_found_until_they_have_moved() {
     let cluster = two_clusters(&[]);
-    let (old, new) = (&cluster["D"], &cluster["E"]);
+    let old = &cluster["D"];
+    let new = &cluster["E"];
     // The nodes where the new side finds the service.
     let nodes = || -> Vec<String> {
         let found = new.json("/v1/health/service/web?passing");
@@ -299,7 +304,8 @@ fn lock(agent: &Agent, key: &str, behavior: &str) {
 #[test]
 fn no_key_outlives_its_session_and_the_way_back_carries_deletions() {
     let cluster = two_clusters(&[]);
-    let (old, new) = (&cluster["D"], &cluster["E"]);
+    let old = &cluster["D"];
+    let new = &cluster["E"];
     lock(old, "leader", "delete");
     migrate(&cluster, &["-verify"]).success();
     lock(old, "released", "release");
@@ -408,7 +414,8 @@ fn tokens_keep_working() {
 
     let from = format!("-from-token={MANAGEMENT_TOKEN}");
     let copied = migrate(&cluster, &[&from, &to]);
-    let (stdout, stderr) = (copied.stdout.clone(), copied.stderr.clone());
+    let stdout = copied.stdout.clone();
+    let stderr = copied.stderr.clone();
     copied.success();
     assert!(
         ![stdout, stderr].concat().contains(WEB_TOKEN),
@@ -421,7 +428,8 @@ fn tokens_keep_working() {
 
     let _following = follow(&cluster, &[&from, &to]);
     let role = |side: &str| cluster[side].json(&path("/v1/acl/role/name/web"));
-    let (original, copy) = (role("D"), role("E"));
+    let original = role("D");
+    let copy = role("E");
     let id = original["Policies"][0]["ID"].as_str().expect("an ID");
     send(
         old,

@@ -90,7 +90,8 @@ fn a_client_of_the_last_release_reports_health() {
 #[test]
 #[ignore = "make test-e2e"]
 fn a_client_keeps_its_services_and_checks_through_upgrades_and_downgrades() {
-    let (old, new) = (released_agent(LAST_RELEASE), binary("agent"));
+    let old = released_agent(LAST_RELEASE);
+    let new = binary("agent");
     for (first, second) in [(&old, &new), (&new, &old)] {
         let mut cluster = start(&old, first);
         register_all(&cluster["B"]);

@@ -38,7 +38,8 @@ impl Writers {
     fn start(servers: &[Http]) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let threads = (0..WRITERS).map(|number| {
-            let (stop, servers) = (stop.clone(), servers.to_vec());
+            let stop = stop.clone();
+            let servers = servers.to_vec();
             thread::spawn(move || write(&stop, &servers, number))
         });
         Self {
@@ -168,7 +169,8 @@ fn version(agent: &Agent) -> String {
 #[test]
 #[ignore = "make test-e2e"]
 fn servers_are_upgraded_by_hand_under_load_and_can_go_back() {
-    let (old, new) = (released_agent(LAST_RELEASE), binary("agent"));
+    let old = released_agent(LAST_RELEASE);
+    let new = binary("agent");
     let mut cluster = Cluster::new();
     let config = cluster.path("config.json");
     fs::write(&config, SHORT_LOG).expect("a writable folder");

@@ -88,7 +88,8 @@ fn publishing_reports_the_digests_of_images_and_chart() {
     publish.env("PATH", format!("{}:{path}", folder.path().display()));
     publish.env("TAG", concat!("v", env!("CARGO_PKG_VERSION")));
     publish.env("REGISTRY", "registry.invalid/owner");
-    let (image, chart) = (digest("1"), digest("2"));
+    let image = digest("1");
+    let chart = digest("2");
     let expected = format!("agent={image}\noperator={image}\nconsul={image}\nchart={chart}\n");
     assert_eq!(output_of(publish.arg("index")), expected);
 }
@@ -218,7 +219,8 @@ fn archives_and_packages_are_reproducible() {
         files.sort();
         files
     };
-    let (first, second) = (build("first"), build("second"));
+    let first = build("first");
+    let second = build("second");
     assert_eq!(first.len(), 4);
     for (one, other) in first.iter().zip(&second) {
         assert!(one == other, "{:?} differs", one.0);
@@ -232,7 +234,8 @@ fn the_manifest_can_be_applied_by_the_client() {
     let mut count = 0;
     for document in serde_yaml::Deserializer::from_str(&text) {
         let object = Value::deserialize(document).expect("an object");
-        let (name, size) = (&object["metadata"]["name"], object.to_string().len());
+        let name = &object["metadata"]["name"];
+        let size = object.to_string().len();
         assert!(size < 250 * 1024, "{name} has {size} bytes");
         count += 1;
     }

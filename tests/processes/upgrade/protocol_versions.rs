@@ -196,7 +196,8 @@ fn raft_messages_of_another_version_are_refused() {
         .into_iter()
         .find(|(_, name)| **name != *leader)
         .expect("two of them follow");
-    let (follower, address) = (&cluster[name], cluster.block.socket(number, 8300));
+    let follower = &cluster[name];
+    let address = cluster.block.socket(number, 8300);
     let before = SERVERS.map(|name| idle_state(&cluster[name]));
     let route = route(follower, 1);
 

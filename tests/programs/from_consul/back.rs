@@ -76,7 +76,8 @@ fn a_client_that_was_not_swapped_cannot_write_until_the_copy_has_finished() {
     hosts.variables += "export ENFORCE_FILTER=1 PATH=$PATH:/usr/sbin:/sbin\n";
     // On loopback, Consul's gossip connections have the source address 127.0.0.1 instead of their host's.
     for (from, to) in [(FIRST_CLIENT, PRIMARY), (PRIMARY, FIRST_CLIENT)] {
-        let (from, to) = (hosts.address(from), hosts.address(to));
+        let from = hosts.address(from);
+        let to = hosts.address(to);
         let rule = format!("-d {to} -p tcp --dport 8301 -j SNAT --to-source {from}");
         hosts
             .run(&format!("iptables -t nat -A POSTROUTING {rule}"))
@@ -141,7 +142,8 @@ fn a_consul_that_has_lost_its_log_gets_all_data() {
 #[test]
 #[ignore = "make test-all"]
 fn a_cluster_that_has_lost_its_quorum_goes_back_only_with_a_confirmation() {
-    let (emptied, lost) = (2, 3);
+    let emptied = 2;
+    let lost = 3;
     let mut hosts = Hosts::start(3, 1);
     swap(&hosts);
     succeed(&hosts, PRIMARY, "agent kv put app/after 1");

@@ -85,7 +85,8 @@ fn swap_does_not_trust_an_outdated_arming() {
 #[ignore = "make test-all"]
 fn links_are_kept_and_checked_until_consul_is_removed() {
     let hosts = Hosts::start(1, 1);
-    let (agent_link, consul_link) = (hosts.path(SERVER, "agent"), hosts.path(SERVER, "consul"));
+    let agent_link = hosts.path(SERVER, "agent");
+    let consul_link = hosts.path(SERVER, "consul");
     symlink(binary("agent"), &agent_link).unwrap();
     symlink(consul(), &consul_link).unwrap();
     let use_link = r#"sed -i "s#=[^ ]* agent#=$ROOT/consul agent#" $ROOT/lib/systemd/system/consul.service && systemctl poweroff && systemctl boot"#;

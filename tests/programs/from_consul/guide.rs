@@ -294,7 +294,8 @@ fn leader_in(output: &str) -> u8 {
 #[test]
 #[ignore = "make test-all"]
 fn gradual_way_keeps_writes_and_maintenance_and_has_a_way_back() {
-    let (mut hosts, new) = (Hosts::start(3, 2), Secure::start());
+    let mut hosts = Hosts::start(3, 2);
+    let new = Secure::start();
     let [sides, copy, host, verify, back] = blocks("The gradual way")[..] else {
         panic!("the guide has other steps");
     };

@@ -116,7 +116,8 @@ impl Hosts {
     }
 
     fn config(&self, host: u8) -> Value {
-        let (address, is_server) = (self.address(host), self.servers.contains(&host));
+        let address = self.address(host);
+        let is_server = self.servers.contains(&host);
         let group = if is_server {
             &self.servers
         } else {
@@ -210,7 +211,8 @@ impl Hosts {
     /// A shell on the workstation, whose variables lead to the first server.
     pub(super) fn shell(&self, script: &str) -> Command {
         let mut command = self.secure.command("bash", &self.secure.management);
-        let (stand_ins, agent) = (source("from_consul/bin"), binary("agent"));
+        let stand_ins = source("from_consul/bin");
+        let agent = binary("agent");
         let binaries = agent.parent().expect("a directory").display();
         command.env(
             "PATH",

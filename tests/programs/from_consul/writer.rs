@@ -44,7 +44,8 @@ impl Writer {
         let acknowledged = Arc::new(Mutex::new(Vec::new()));
         let pause = PAUSE * agents.len() as u32;
         let start = |http: Http| {
-            let (list, token) = (Arc::downgrade(&acknowledged), token.to_owned());
+            let list = Arc::downgrade(&acknowledged);
+            let token = token.to_owned();
             thread::spawn(move || {
                 for number in 0_u64.. {
                     let key = format!("written/{name}/{}/{number}", http.address.ip());

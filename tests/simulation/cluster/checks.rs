@@ -182,7 +182,8 @@ impl Cluster {
         let next = shared.counter.value() + 1;
         let what = "no blocking query sleeps through a change";
         self.wait_until_within(NOTICE_TIMEOUT, what, |_| {
-            let (latest, counter) = (shared.counter.value(), &shared.counter);
+            let latest = shared.counter.value();
+            let counter = &shared.counter;
             if counter.behind(next).is_empty() {
                 Ok(())
             } else {

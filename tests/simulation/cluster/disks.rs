@@ -45,7 +45,8 @@ impl Backup {
         if identity(self) != identity(later) {
             return None;
         }
-        let (disk, raft) = (self.disk.copy(), data_dir().join("raft"));
+        let disk = self.disk.copy();
+        let raft = data_dir().join("raft");
         for name in later.disk.read_dir(&raft).unwrap_or_default() {
             let path = raft.join(name);
             if path.extension().is_some_and(|of| of == "json") {

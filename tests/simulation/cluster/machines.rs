@@ -129,10 +129,8 @@ impl Cluster {
 
     /// Whether the disk of a host has every committed entry of its cluster.
     pub(crate) fn has_all_committed(&self, number: u8) -> bool {
-        let (rules, disk) = (
-            &self.timeline_of(number).rules,
-            &self.hosts[&number].disk_number,
-        );
+        let rules = &self.timeline_of(number).rules;
+        let disk = &self.hosts[&number].disk_number;
         let raft = self.raft(number);
         raft.is_some_and(|raft| rules.has_all_committed(raft.id, disk.get()))
     }

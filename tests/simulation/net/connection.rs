@@ -165,7 +165,8 @@ impl Connection {
 impl NetworkState {
     /// Sends a segment from `end` of a connection.
     pub(super) fn send(&mut self, connection: &mut Connection, end: usize, segment: Segment) {
-        let (from, to) = (&connection.ends[end], &connection.ends[1 - end]);
+        let from = &connection.ends[end];
+        let to = &connection.ends[1 - end];
         if from.reset || self.is_powered_off(from.addr.ip()) {
             return;
         }
@@ -201,7 +202,8 @@ impl NetworkState {
 
     /// The time after which `end` is reset if nothing changes; `None` if the other end answers.
     fn timeout(&self, connection: &Connection, end: usize) -> Option<Duration> {
-        let (own, other) = (&connection.ends[end], &connection.ends[1 - end]);
+        let own = &connection.ends[end];
+        let other = &connection.ends[1 - end];
         if self.is_blocked(connection, end) || self.is_cut(other.addr.ip(), own.addr.ip()) {
             return Some(SILENCE_MAX);
         }
@@ -212,7 +214,8 @@ impl NetworkState {
     /// Whether the network drops the next segment of `end`.
     fn is_blocked(&self, connection: &Connection, end: usize) -> bool {
         let sender = &connection.ends[end];
-        let (from, to) = (sender.addr.ip(), connection.ends[1 - end].addr.ip());
+        let from = sender.addr.ip();
+        let to = connection.ends[1 - end].addr.ip();
         let is_firewalled = || self.hosts.get(&to).is_some_and(|host| host.firewalled);
         connection.silent
             || self.is_cut(from, to)

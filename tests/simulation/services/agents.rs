@@ -88,7 +88,8 @@ impl Run {
 
     /// Makes a call, and returns as soon as the agent shows its effect. The response may still wait for the sync.
     pub(super) fn tell(&mut self, host: u8, call: &Call) {
-        let (mut call, mut caller) = (call.clone(), Token::Root);
+        let mut call = call.clone();
+        let mut caller = Token::Root;
         // Other calls have their token in the body, so that the agent accepts what the servers will refuse.
         if let Call::BeginMaintenance(_, token) = &mut call {
             if !self.are_servers_absent && self.obstacles.accepts(host, *token, "") {
@@ -249,7 +250,8 @@ impl Run {
         } else {
             self.listen(host);
         }
-        let (at, is_open) = (self.soon(), self.agents[&host].port.is_some());
+        let at = self.soon();
+        let is_open = self.agents[&host].port.is_some();
         for model in self.agent(host).models() {
             model.set_port(is_open, &at);
         }
@@ -291,7 +293,8 @@ impl Run {
     pub(super) fn compare_agent(&mut self, host: u8) {
         let deadline = self.now() + SYNC_TIME;
         loop {
-            let (asked, is_answered) = (self.now(), self.agents[&host].calls.is_empty());
+            let asked = self.now();
+            let is_answered = self.agents[&host].calls.is_empty();
             let mut seen = match self.finish(read_agent(self.apis[&host].clone())) {
                 Ok(seen) => seen,
                 Err(error) => self.fail(Broken::WrongResponse, format!("n{host}: {error}")),
@@ -310,7 +313,8 @@ impl Run {
                 return;
             };
             if is_answered || self.now() + APPLY_TIME > deadline {
-                let (seen, wanted) = (seen.describe(&row), wanted.describe(&row));
+                let seen = seen.describe(&row);
+                let wanted = wanted.describe(&row);
                 let what = format!("{row:?} on n{host} is {seen} instead of {wanted}");
                 self.fail(Broken::AgentDiffers, what);
             }

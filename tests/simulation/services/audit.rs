@@ -193,8 +193,10 @@ impl Run {
         if self.agents[&host].is_disk_full {
             self.free_disk();
         }
-        let (model, obstacles) = (&self.agents[&host].model, &self.obstacles);
-        let (mut calls, mut edits) = (Vec::new(), Vec::new());
+        let model = &self.agents[&host].model;
+        let obstacles = &self.obstacles;
+        let mut calls = Vec::new();
+        let mut edits = Vec::new();
         for (service, source) in model.services.values() {
             if !obstacles.may_write(service.token, service.name) {
                 let mut service = service.clone();
@@ -210,10 +212,8 @@ impl Run {
         }
         for told in model.checks.values() {
             let mut check = told.definition.clone();
-            let (old, name) = (
-                check.token.replace(Token::Root),
-                model.name_of(check.service),
-            );
+            let old = check.token.replace(Token::Root);
+            let name = model.name_of(check.service);
             if check.kind != Kind::Maintenance
                 && old.is_some_and(|old| !obstacles.may_write(old, name))
             {

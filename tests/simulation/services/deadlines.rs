@@ -117,7 +117,8 @@ impl Run {
         }
         for (watch, (old, new)) in changes.into_iter().flatten() {
             for (host, new) in &new {
-                let (agent, old) = (&self.agents[host], old.get(host).unwrap_or(&EMPTY));
+                let agent = &self.agents[host];
+                let old = old.get(host).unwrap_or(&EMPTY);
                 if self.deadlines.restored_at.is_none()
                     && !agent.is_uncertain
                     && let Err((rule, what)) = agent.recent.check_change(old, new)
@@ -131,7 +132,9 @@ impl Run {
 
     /// Finds the differences, and fails if one is overdue.
     pub(super) fn judge(&mut self) {
-        let (now, mut open, mut refused) = (self.now(), Vec::new(), Vec::new());
+        let now = self.now();
+        let mut open = Vec::new();
+        let mut refused = Vec::new();
         for host in self.hosts() {
             let wanted = self.wanted(host);
             let agent = self.agents.get_mut(&host).expect("a host with services");
@@ -210,6 +213,7 @@ impl Run {
 }
 
 fn difference(host: u8, row: &Row, seen: &View, wanted: &View) -> String {
-    let (seen, wanted) = (seen.describe(row), wanted.describe(row));
+    let seen = seen.describe(row);
+    let wanted = wanted.describe(row);
     format!("{row:?} of n{host} is {seen} instead of {wanted}")
 }

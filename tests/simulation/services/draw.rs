@@ -98,7 +98,8 @@ impl Draw {
         };
         let tokens = [Token::Person, Token::Expiring, Token::Web, Token::Db];
         let tokens = tokens.into_iter().filter(|_| setup.agent_token.is_some());
-        let (alias, remote) = (Kind::Alias(""), Kind::RemoteAlias(""));
+        let alias = Kind::Alias("");
+        let remote = Kind::RemoteAlias("");
         let kinds = [Kind::Ttl(SHORT_TTL), Kind::Tcp, alias, remote];
         let stops = [Stop::Terminate, Stop::Leave, Stop::Kill, Stop::PowerLoss];
         Self {
@@ -268,7 +269,8 @@ impl Draw {
     }
 
     fn service(&self) -> Service {
-        let (id, token) = (self.service_id(), self.pick(&self.tokens));
+        let id = self.service_id();
+        let token = self.pick(&self.tokens);
         let checks = some(&self.random, 4, CHECK_IDS).into_iter();
         Service {
             id,

@@ -205,7 +205,8 @@ impl Model {
                 let mut check = old.clone();
                 let new = self.checks.get(id);
                 if let Some(new) = new.filter(|new| new.definition == old.definition) {
-                    let (one, other) = (&old.next.0, &new.next.0);
+                    let one = &old.next.0;
+                    let other = &new.next.0;
                     check.health = old.health.or(new.health);
                     check.next.0 = one.start.min(other.start)..one.end.max(other.end);
                 }
@@ -222,7 +223,8 @@ impl Model {
             _ => check.health(at),
         };
         let services = self.services.values().map(|(service, _)| {
-            let (name, version) = (service.name.to_owned(), service.version);
+            let name = service.name.to_owned();
+            let version = service.version;
             (service.id.to_owned(), ServiceRow { name, version })
         });
         let checks = self.checks.iter().map(|(id, check)| {
@@ -252,7 +254,8 @@ impl Model {
 
     /// The tokens that may report a failure of a check and take it back, in order, each with the name that it must write.
     pub(super) fn reporters(&self, id: &str, agent: Token) -> Vec<(Token, &'static str)> {
-        let (told, check) = (&self.checks[id], &self.checks[id].definition);
+        let told = &self.checks[id];
+        let check = &self.checks[id].definition;
         let tokens = [
             Some(self.token_of(check)),
             told.has_lent_token.then_some(Token::Root),
@@ -314,7 +317,8 @@ impl Model {
 
 impl ToldCheck {
     fn health(&self, at: &Span) -> Health {
-        let (change, after) = (&self.next.0, Health::exactly(self.next.1));
+        let change = &self.next.0;
+        let after = Health::exactly(self.next.1);
         match self.definition.kind {
             Kind::Alias(_) | Kind::RemoteAlias(_) => Health::ANY,
             _ if at.end < change.start => self.health,

@@ -59,7 +59,8 @@ pub(super) async fn follow(api: Client, watch: Watch, answers: Sender<(Watch, Op
         Watch::Catalog(host) => format!("/v1/internal/ui/node/n{host}"),
         Watch::Service(name) => format!("/v1/health/service/{name}"),
     };
-    let (api, mut index) = (api.with_timeout(WAIT * 2), 0);
+    let api = api.with_timeout(WAIT * 2);
+    let mut index = 0;
     loop {
         let path = format!("{path}?index={index}&wait={WAIT:?}");
         let response = api.get(&path).await.ok();

@@ -215,7 +215,8 @@ impl Recent {
         for (id, row) in &new.services {
             let views = self.views.iter().map(|(view, _)| view);
             let mut views = views.filter(|view| view.services.contains_key(id));
-            let (checks, is_new) = (new.checks_of(id), old.services.get(id) != Some(row));
+            let checks = new.checks_of(id);
+            let is_new = old.services.get(id) != Some(row);
             if is_new && !is_permitted(id) {
                 return Err((Broken::NoRight, format!("{id} is registered")));
             }

@@ -79,7 +79,8 @@ impl Run {
             self.command(Method::PUT, "/v1/acl/policy", body.to_string());
             json!({"Policies": [{"Name": name}]})
         };
-        let (all, node) = (json!([{"Name": "global-management"}]), format!("n{CLIENT}"));
+        let all = json!([{"Name": "global-management"}]);
+        let node = format!("n{CLIENT}");
         let mut body = match token {
             Token::Root => return,
             Token::Person => json!({"Policies": all}),
@@ -130,7 +131,8 @@ impl Run {
             Some(Limit::Token(token)) => json!([{"AccessorID": token.accessor(), "Rate": 0}]),
             Some(Limit::Host(host)) => json!([{"Address": ip(host), "Rate": 0}]),
         };
-        let (kind, name) = (rate_limit::KIND, rate_limit::NAME);
+        let kind = rate_limit::KIND;
+        let name = rate_limit::NAME;
         let entry = json!({"Kind": kind, "Name": name, "config": {"Clients": clients}});
         self.command(Method::PUT, "/v1/config", entry.to_string());
         self.obstacles.limit = limit;
@@ -235,7 +237,9 @@ impl Run {
 
     /// Sends a request of the operator to a server, which must succeed.
     fn command(&mut self, method: Method, path: &str, body: impl Into<Bytes>) -> Bytes {
-        let (api, target, body) = (self.apis[&SERVER].clone(), path.to_owned(), body.into());
+        let api = self.apis[&SERVER].clone();
+        let target = path.to_owned();
+        let body = body.into();
         match self.finish(async move { api.request(method, &target, body).await?.success() }) {
             Ok(response) => response.body,
             Err(error) => self.fail(Broken::WrongResponse, format!("{path}: {error}")),

@@ -75,7 +75,8 @@ impl View {
         checks: impl IntoIterator<Item = CheckJson>,
     ) {
         for json in services.into_iter().filter(|one| one.service != "consul") {
-            let (name, version) = (json.service, version_in(json.meta).unwrap_or(0));
+            let name = json.service;
+            let version = version_in(json.meta).unwrap_or(0);
             self.services.insert(json.id, ServiceRow { name, version });
         }
         for json in checks {
@@ -198,7 +199,8 @@ impl fmt::Debug for ServiceRow {
 impl fmt::Debug for CheckRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Health { best, worst } = self.health;
-        let (service, name) = (&self.service, &self.service_name);
+        let service = &self.service;
+        let name = &self.service_name;
         write!(f, "v{} of {service:?} ({name}) {best:?}", self.version)?;
         if best != worst {
             write!(f, " to {worst:?}")?;

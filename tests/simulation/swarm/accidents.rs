@@ -18,7 +18,8 @@ const DELETE_TIME_MAX: Duration = Duration::from_secs(120);
 impl Swarm {
     /// Writes a key, deletes it, and undoes that. A request that fails ends it.
     pub(super) fn delete_and_undo(&mut self) -> Option<()> {
-        let (prefix, value) = (format!("undone/{}/", self.now().as_millis()), "first");
+        let prefix = format!("undone/{}/", self.now().as_millis());
+        let value = "first";
         let key = format!("/v1/kv/{prefix}a");
         self.send(Method::PUT, key.clone(), value.into())?;
         self.send(

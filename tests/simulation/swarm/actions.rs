@@ -16,7 +16,8 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(6);
 
 impl Swarm {
     pub(super) fn carry_out(&mut self, event: &Event) {
-        let (action, lasts) = (event.action, event.lasts);
+        let action = event.action;
+        let lasts = event.lasts;
         let hosts = self.resolve(&event.target);
         self.note(format!("{} {hosts:?} for {lasts:?}", word(action)));
         let Some(&first) = hosts.first() else {
@@ -54,7 +55,8 @@ impl Swarm {
 
     fn resolve(&self, target: &Target) -> Vec<u8> {
         let leader = self.leader.as_ref().map_or(1, |leader| leader.host);
-        let (mut hosts, agents) = (self.topology.servers(), self.topology.agents());
+        let mut hosts = self.topology.servers();
+        let agents = self.topology.agents();
         match target {
             Target::Leader => hosts.retain(|host| *host == leader),
             Target::Followers => hosts.retain(|host| *host != leader),

@@ -93,7 +93,8 @@ impl Swarm {
 
     /// `agent operator raft verify`.
     pub(super) fn verify(&mut self, via: u8) {
-        let (api, was_calm) = (self.api(via), self.faults.0.is_empty());
+        let api = self.api(via);
+        let was_calm = self.faults.0.is_empty();
         let Ok(comparison) = self.call(async move { api.raft_verify().await }) else {
             return;
         };
@@ -102,7 +103,8 @@ impl Swarm {
             let Some(host) = self.host_named(&server.node) else {
                 continue;
             };
-            let (result, detail) = (server.files, &server.files_detail);
+            let result = server.files;
+            let detail = &server.files_detail;
             self.note(format!("the files of n{host}: {result:?} {detail}"));
 
             match result {

@@ -208,14 +208,17 @@ impl Draw {
 
     /// Disks are copied and put back, often while something happens to the other servers.
     fn rollback(&mut self, kind: Action, at: u64) {
-        let (all, majority) = (self.topology.servers, self.topology.servers / 2 + 1);
+        let all = self.topology.servers;
+        let majority = self.topology.servers / 2 + 1;
         let (hosts, others) = self.servers(self.pick(&[1, majority, majority, majority, all]));
-        let (hosts, others) = (Target::Hosts(hosts), Target::Hosts(others));
+        let hosts = Target::Hosts(hosts);
+        let others = Target::Hosts(others);
         // Without it, they return to an earlier copy, which may be from the bootstrap.
         if self.topology.formation != Formation::Manual || !self.one_in(3) {
             self.add(at, Action::BackUp, hosts.clone(), 0);
         }
-        let (back, down) = (at + self.between(3000, 7000), self.between(0, 500));
+        let back = at + self.between(3000, 7000);
+        let down = self.between(0, 500);
         self.add(back, kind, hosts.clone(), down);
         match self.between(0, 4) {
             0 => self.add(at + 100, Action::Move, others, 0),

@@ -124,7 +124,8 @@ impl Swarm {
             self.run(STATUS_INTERVAL);
             let _ = self.wait(PATIENCE, Self::check_well);
         }
-        let (why, reports) = (self.check_well().err().unwrap_or_default(), self.reports());
+        let why = self.check_well().err().unwrap_or_default();
+        let reports = self.reports();
         let what = format!("{why}: {}{}", self.describe(), print(&reports));
         self.fail(Broken::DeadEnd, what);
     }
@@ -238,7 +239,8 @@ impl Swarm {
     fn check_members(&self, host: u8, agents: &[u8]) -> Result<(), String> {
         let members = self.cluster.ask(host, lan_members).unwrap_or_default();
         for other in agents {
-            let (id, address) = (self.cluster.node_id(*other), self.cluster.address(*other));
+            let id = self.cluster.node_id(*other);
+            let address = self.cluster.address(*other);
             let mut alive = members.iter().filter(|of| of.status == MemberStatus::Alive);
             if !alive.any(|member| Some(member.id) == id && member.addr.ip() == address) {
                 return Err(format!("n{host} does not list n{other} as alive"));
@@ -248,7 +250,8 @@ impl Swarm {
     }
 
     fn check_kept_writes(&mut self) {
-        let (kept, api) = (self.losses.kept.clone(), self.api(1));
+        let kept = self.losses.kept.clone();
+        let api = self.api(1);
         let found = self.call(async move {
             let keys = api.kv_keys(WRITES, "", &[("consistent", None)]).await?;
             Ok::<_, Error>((keys, api.get(BASE_KEY).await?.status == 200))
@@ -274,7 +277,8 @@ impl Swarm {
     /// The state of the servers of the primary datacenter, for the message of a failure.
     pub(super) fn describe(&self) -> String {
         let describe = |host: u8| {
-            let (raft, error) = (self.cluster.raft(host), self.probes.errors.get(&host));
+            let raft = self.cluster.raft(host);
+            let error = self.probes.errors.get(&host);
             let not_ready = self.cluster.ask(host, |node| node.own_health().not_ready());
             format!("\n  n{host}: {raft:?}\n    not ready: {not_ready:?}; last error: {error:?}")
         };

@@ -31,7 +31,8 @@ pub(super) struct Faults(pub(super) Vec<Fault>);
 impl Fault {
     /// Whether it drops the packets from one host to another.
     fn cuts(&self, from: u8, to: u8) -> bool {
-        let (sender, receiver) = (self.hosts.contains(&from), self.hosts.contains(&to));
+        let sender = self.hosts.contains(&from);
+        let receiver = self.hosts.contains(&to);
         match self.action {
             Action::Isolate => sender != receiver,
             Action::CutLinks => sender && receiver && from != to,

@@ -166,7 +166,8 @@ impl Swarm {
     }
 
     fn watch_strays(&mut self) {
-        let (now, is_drilling) = (self.now(), self.cluster.has_process(DRILL));
+        let now = self.now();
+        let is_drilling = self.cluster.has_process(DRILL);
         if self.faults.0.is_empty() {
             return;
         }

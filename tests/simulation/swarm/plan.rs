@@ -132,7 +132,8 @@ impl fmt::Display for Event {
             Target::Leader => "leader".to_owned(),
             Target::Followers => "followers".to_owned(),
         };
-        let (at, lasts) = (self.at.as_millis(), self.lasts.as_millis());
+        let at = self.at.as_millis();
+        let lasts = self.lasts.as_millis();
         write!(f, "{at} {} {target} {lasts}", word(self.action))
     }
 }

@@ -89,7 +89,8 @@ impl Swarm {
             if now >= agent.next_write {
                 agent.next_write = now + INTERVAL;
                 self.probes.serial += 1;
-                let (key, era) = (format!("{WRITES}{}", self.probes.serial), self.losses.era);
+                let key = format!("{WRITES}{}", self.probes.serial);
+                let era = self.losses.era;
                 due.push((host, Probe::Write { key, era }));
                 due.extend((self.topology.remote > 0).then_some((host, Probe::OtherDatacenter)));
             }
@@ -110,10 +111,8 @@ impl Swarm {
     }
 
     fn send_probe(&self, host: u8, probe: Probe) {
-        let (api, answers) = (
-            self.probes.agents[&host].api.clone(),
-            Rc::clone(&self.probes.answers),
-        );
+        let api = self.probes.agents[&host].api.clone();
+        let answers = Rc::clone(&self.probes.answers);
         let token = if self.topology.acls { READER_TOKEN } else { "" };
         self.outside.spawn(async move {
             let read = async |path: &str| api.with_token(token)?.get(path).await;

@@ -59,7 +59,8 @@ impl Swarm {
         let states = running.filter_map(|host| Some((host, self.cluster.raft(host)?)));
         let leaders = states.filter(|(_, raft)| raft.leads);
         if let Some((host, raft)) = leaders.max_by_key(|(_, raft)| raft.term) {
-            let (cluster, voters) = (raft.cluster, raft.voters);
+            let cluster = raft.cluster;
+            let voters = raft.voters;
             self.leader = Some(Leader {
                 host,
                 cluster,
@@ -112,7 +113,8 @@ impl Swarm {
     }
 
     fn check_writes(&mut self) {
-        let (now, written) = (self.now(), self.last_write());
+        let now = self.now();
+        let written = self.last_write();
         let before = std::mem::take(&mut self.progress.majorities);
         // Only the time since the last write counts.
         if now - written <= CHECK_INTERVAL {
@@ -132,7 +134,8 @@ impl Swarm {
     }
 
     fn check_readiness(&mut self) {
-        let (now, written) = (self.now(), self.last_write());
+        let now = self.now();
+        let written = self.last_write();
         for host in self.topology.servers() {
             if self.faults.has(host, Action::Freeze) || !self.is_ready(host) {
                 self.progress.ready.remove(&host);
@@ -181,11 +184,9 @@ impl Swarm {
             let mut others = self.topology.servers().into_iter();
             let other = others.find(|host| !fault.hosts.contains(host) && self.is_working(*host));
             if let Some(host) = other.filter(|_| self.progress.asked.insert(fault.since)) {
-                let (api, missed, since) = (
-                    self.api(host),
-                    Rc::clone(&self.progress.missed),
-                    fault.since,
-                );
+                let api = self.api(host);
+                let missed = Rc::clone(&self.progress.missed);
+                let since = fault.since;
                 self.outside.spawn(async move {
                     if status(api)
                         .await

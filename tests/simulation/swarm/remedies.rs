@@ -35,7 +35,9 @@ impl Swarm {
                 _ => self.run_command(asked, step),
             };
             if outcome != Ok(false) {
-                let (kind, text, command) = (problem.kind, &step.text, &step.command);
+                let kind = problem.kind;
+                let text = &step.text;
+                let command = &step.command;
                 self.note(format!(
                     "n{asked} shows {kind:?}: {text} {command} -> {outcome:?}"
                 ));
@@ -98,14 +100,12 @@ impl Swarm {
             self.restore();
             Ok(true)
         } else if has("run `agent join -wan` with it") {
-            let (api, other) = (
-                self.api(asked),
-                if is_remote(asked) {
-                    1
-                } else {
-                    self.topology.remote()[0]
-                },
-            );
+            let api = self.api(asked);
+            let other = if is_remote(asked) {
+                1
+            } else {
+                self.topology.remote()[0]
+            };
             let joined = self.call(async move { api.join_wan(&name(other)).await });
             joined.map(|()| true).map_err(|error| error.to_string())
         } else if has("run `agent join` with the address") {
@@ -237,7 +237,8 @@ impl Swarm {
     }
 
     fn join_datacenter(&mut self, host: u8) -> Outcome {
-        let (api, best) = (self.api(host), self.best_server(host));
+        let api = self.api(host);
+        let best = self.best_server(host);
         if best == host {
             return Ok(false);
         }

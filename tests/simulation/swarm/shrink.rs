@@ -36,7 +36,8 @@ pub(crate) fn shrink(seed: u64) {
     if !SHRUNK.lock().expect("no user panics").insert(kind.clone()) {
         return println!("swarm: seed {seed}: add --shrink to cut its plan down");
     }
-    let (mut next, mut has_shrunk) = (0, false);
+    let mut next = 0;
+    let mut has_shrunk = false;
     let mut tried = BTreeSet::new();
     loop {
         let Some(candidate) = simpler(&plan).into_iter().nth(next) else {

@@ -31,7 +31,8 @@ impl Swarm {
         let Some(host) = host.filter(|_| !self.losses.is_rebuilt) else {
             return;
         };
-        let (api, keys) = (self.api(host), self.losses.kept.keys().cloned().collect());
+        let api = self.api(host);
+        let keys = self.losses.kept.keys().cloned().collect();
         if let Ok(response) = self.call(async move { api.get(PATH).await?.success() }) {
             self.snapshot = Some(Snapshot {
                 index: response.index().expect("a snapshot has an index"),
@@ -117,12 +118,14 @@ impl Swarm {
         body: Bytes,
         limit: Duration,
     ) -> Result<(u8, usize), String> {
-        let (until, mut attempts) = (self.now() + limit, 0);
+        let until = self.now() + limit;
+        let mut attempts = 0;
         let mut last = "no agent is ready".to_owned();
         for &host in hosts.iter().cycle() {
             if self.is_working(host) && self.is_ready(host) {
                 attempts += 1;
-                let (api, body) = (self.api(host), body.clone());
+                let api = self.api(host);
+                let body = body.clone();
                 match self.call(async move { api.put(path, body).await?.success() }) {
                     Ok(_) => return Ok((host, attempts)),
                     Err(error) => last = error.to_string(),

@@ -165,7 +165,9 @@ impl Topology {
 
 impl fmt::Display for Topology {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (servers, clients, remote) = (self.servers, self.clients, self.remote);
+        let servers = self.servers;
+        let clients = self.clients;
+        let remote = self.remote;
         let formation = word(self.formation);
         let acls = if self.acls { " acls" } else { "" };
         let log = if self.short_log { " short-log" } else { "" };

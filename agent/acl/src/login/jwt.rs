@@ -212,7 +212,8 @@ fn time(claims: &Claims, name: &str) -> Result<Option<i64>, String> {
 
 fn check_times(claims: &Claims, settings: &Jwt, unix_s: u64) -> Result<(), String> {
     let seconds = |leeway: Duration| i64::try_from(leeway.as_secs()).unwrap_or(i64::MAX);
-    let (issued, begins) = (time(claims, "iat")?, time(claims, "nbf")?);
+    let issued = time(claims, "iat")?;
+    let begins = time(claims, "nbf")?;
     let ends = time(claims, "exp")?;
     if issued.or(begins).or(ends).is_none() {
         return Err("it has no time claim (iat, nbf, exp)".to_owned());
@@ -277,7 +278,8 @@ pub fn identity_of(claims: &Claims, settings: &Jwt) -> Result<Identity, Error> {
     let wrong = |name: &str, what: &str| {
         format!("its claim {name:?} is not {what}: values must be strings, numbers or booleans")
     };
-    let (mut values, mut lists) = (Map::new(), Map::new());
+    let mut values = Map::new();
+    let mut lists = Map::new();
     let mut variables = BTreeMap::new();
     for (name, field) in &settings.claims {
         // As in Consul, an absent claim is empty in bind names, and absent for selectors.

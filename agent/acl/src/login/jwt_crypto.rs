@@ -101,7 +101,8 @@ impl Verifier<Vec<u8>> for RingVerifier {
     fn verify(&self, message: &[u8], signed: &Vec<u8>) -> std::result::Result<(), Error> {
         let verified = match (&self.verify, self.key.kind()) {
             (Verify::Rsa(parameters), DecodingKeyKind::RsaModulusExponent { n, e }) => {
-                let (n, e) = (without_zeros(n), without_zeros(e));
+                let n = without_zeros(n);
+                let e = without_zeros(e);
                 RsaPublicKeyComponents { n, e }.verify(parameters, message, signed)
             }
             (Verify::Point(algorithm), DecodingKeyKind::SecretOrDer(point)) => {

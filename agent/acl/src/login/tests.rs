@@ -142,7 +142,8 @@ fn examples_of_the_rfc_verify() {
 
 #[test]
 fn key_set_yields_only_usable_keys() {
-    let (one, other) = (Issuer::new(), Issuer::new());
+    let one = Issuer::new();
+    let other = Issuer::new();
     let mut to_encrypt = other.jwk("enc");
     to_encrypt["use"] = json!("enc");
     let mut torn = other.jwk("torn");

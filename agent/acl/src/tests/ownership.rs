@@ -102,10 +102,8 @@ fn the_id_of_another_services_check_needs_the_right_to_deregister_that_check() {
         verb: CatalogVerb::Set,
         check: Box::new(check.clone()),
     };
-    let (db_only, both) = (
-        writes("service", &["db"]),
-        writes("service", &["db", "web"]),
-    );
+    let db_only = writes("service", &["db"]);
+    let both = writes("service", &["db", "web"]);
     let with_node = format!("{db_only} {}", writes("node", &["n1"]));
     for (rules, wanted) in [(&db_only, false), (&both, true), (&with_node, true)] {
         for services in [Vec::new(), vec![db.clone()]] {

@@ -160,7 +160,8 @@ fn leaf_certificate_expires_no_later_than_the_intermediate() {
 fn secondary_follows_rotation_and_expiry_of_the_primarys_roots() {
     let mut datacenters = Datacenters::new();
     datacenters.follow(NOW);
-    let (old, before) = (datacenters.primary.root(), datacenters.leaf(NOW));
+    let old = datacenters.primary.root();
+    let before = datacenters.leaf(NOW);
     let later = NOW + HOUR_MS;
     assert_eq!(
         datacenters
@@ -172,7 +173,8 @@ fn secondary_follows_rotation_and_expiry_of_the_primarys_roots() {
         datacenters.follow(later),
         "the primary datacenter has a different root"
     );
-    let (new, after) = (datacenters.primary.root(), datacenters.leaf(later));
+    let new = datacenters.primary.root();
+    let after = datacenters.leaf(later);
     assert_eq!(datacenters.secondary.store.ca_roots().len(), 2);
     let known = [new.root_cert.as_str(), old.root_cert.as_str()];
     for leaf in [&before, &after] {
@@ -297,7 +299,8 @@ fn invalid_requests_for_an_intermediate_are_refused() {
 #[test]
 fn a_datacenter_with_a_user_provided_root_signs_as_a_secondary() {
     let mut datacenters = Datacenters::new();
-    let (key, cert) = (include_str!("own-ca.key"), include_str!("own-ca.pem"));
+    let key = include_str!("own-ca.key");
+    let cert = include_str!("own-ca.pem");
     datacenters.secondary = TestCa::new(json!({"PrivateKey": key, "RootCert": cert}));
     datacenters.follow(NOW);
     let root = datacenters.primary.root().root_cert;

@@ -152,7 +152,8 @@ pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> C
     | Command::Update(flags)) = &command;
     flags.format.check()?;
     let call = Call::new(&flags.api, &flags.server, io)?;
-    let (name, format) = (&flags.name, &flags.format);
+    let name = &flags.name;
+    let format = &flags.format;
     if name.is_empty() && !matches!(&command, Command::List(_)) {
         return Err(Failure::Usage("Missing required '-name' flag".into()));
     }

@@ -109,7 +109,8 @@ pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> C
     | Command::Read(flags)
     | Command::Update(flags)) = &command;
     flags.format.check()?;
-    let (call, format) = (Call::new(&flags.api, &flags.server, io)?, &flags.format);
+    let call = Call::new(&flags.api, &flags.server, io)?;
+    let format = &flags.format;
     match command {
         Command::Create(_) => {
             if flags.name.is_empty() {

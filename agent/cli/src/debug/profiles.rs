@@ -19,10 +19,8 @@ pub(super) async fn capture(plan: &Plan, end: Instant) -> Result<(), String> {
     one(plan, "heap", "heap.prof", SLACK).await?;
     let seconds = plan.duration.as_secs();
     let long = plan.duration + SLACK;
-    let (profile, trace) = (
-        format!("profile?seconds={seconds}"),
-        format!("trace?seconds={seconds}"),
-    );
+    let profile = format!("profile?seconds={seconds}");
+    let trace = format!("trace?seconds={seconds}");
     let (profile, trace, regular) = tokio::join!(
         one(plan, &profile, "profile.prof", long),
         one(plan, &trace, "trace.out", long),

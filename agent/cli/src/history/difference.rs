@@ -220,7 +220,9 @@ pub(crate) async fn write(
     let count = differences.len();
     let mut left: Vec<_> = differences.iter().collect();
     loop {
-        let (attempted, mut failed, mut sent) = (left.len(), Vec::new(), 0);
+        let attempted = left.len();
+        let mut failed = Vec::new();
+        let mut sent = 0;
         for part in left.chunks(PROGRESS_KEYS) {
             for batch in part.chunks(BATCH_KEYS_MAX) {
                 failed.extend(write_batch(client, batch).await);

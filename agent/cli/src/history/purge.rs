@@ -10,7 +10,8 @@ use agent_client::{Client, Error};
 
 /// Purges the history, and says where the old values that the user may have meant are still readable.
 pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> CommandResult {
-    let (failed, name) = ("Error purging the history", &target.name);
+    let failed = "Error purging the history";
+    let name = &target.name;
     let was_there = may_have_history(client, target).await;
     let purged = client
         .delete_json::<bool>(&target.path("history", &[]))

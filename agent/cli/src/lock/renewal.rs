@@ -31,7 +31,8 @@ impl Renewal {
     pub(super) fn start(client: Client, session: &str, created: Instant) -> Self {
         let path = format!("/v1/session/renew/{session}");
         Self::with(created, move || {
-            let (client, path) = (client.clone(), path.clone());
+            let client = client.clone();
+            let path = path.clone();
             async move {
                 let response = client.put(&path, Bytes::new()).await;
                 response.is_ok_and(|response| response.status.is_success())

@@ -86,7 +86,8 @@ impl Semaphore {
 
     /// Waits until the session has lost its slot, and returns the reason.
     pub(super) async fn lost(&self, retries: u32) -> String {
-        let (mut index, mut failures) = (0, 0);
+        let mut index = 0;
+        let mut failures = 0;
         loop {
             let looked = self.look(index).await.map_err(AcquireError::from);
             let holders = looked.and_then(|(pairs, next)| Ok((self.holders(&pairs)?.0, next)));

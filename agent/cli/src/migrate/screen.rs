@@ -69,7 +69,8 @@ impl<'a> Screen<'a> {
         self.print(&format!(
             "{replaced} objects of the new cluster will be replaced or deleted. Continue? [y/N] "
         ));
-        let (mut answer, mut byte) = (Vec::new(), [0]);
+        let mut answer = Vec::new();
+        let mut byte = [0];
         while matches!(input.read(&mut byte), Ok(1)) && byte != *b"\n" {
             answer.extend(byte);
         }
@@ -86,13 +87,15 @@ impl Observer for Screen<'_> {
             return;
         }
         let is_done = done >= total;
-        let (verb, name) = (self.verb.get(), kind.objects());
+        let verb = self.verb.get();
+        let name = kind.objects();
         if is_done {
             return self.print(&format!("{verb} {name}: {done}\n"));
         }
         let width = done * BAR_WIDTH / total;
         if self.is_terminal && self.bar.replace(Some((kind, width))) != Some((kind, width)) {
-            let (full, empty) = ("#".repeat(width), " ".repeat(BAR_WIDTH - width));
+            let full = "#".repeat(width);
+            let empty = " ".repeat(BAR_WIDTH - width);
             self.write(&format!(
                 "\r{name:<26} [{full}{empty}] {done} of {total}\u{1b}[K"
             ));

@@ -136,7 +136,9 @@ fn add_omissions(text: &mut String, tallies: &Tallies) {
                     0 => String::new(),
                     more => format!(" and {more} more"),
                 };
-                let (kind, names, reason) = (kind.name(), shown.join(", "), escape::line(reason));
+                let kind = kind.name();
+                let names = shown.join(", ");
+                let reason = escape::line(reason);
                 let _ = writeln!(text, "{what}: {kind} {names}{more}: {reason}");
             }
         }

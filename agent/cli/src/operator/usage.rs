@@ -48,7 +48,8 @@ struct Counts {
 
 /// Runs the command.
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
-    let (billable, connect) = (flags::on(flags.billable), flags::on(flags.connect));
+    let billable = flags::on(flags.billable);
+    let connect = flags::on(flags.connect);
     if billable && connect {
         let text = "Cannot specify both -billable and -connect flags";
         return Err(Failure::Message(text.into()));

@@ -99,7 +99,8 @@ fn file_lines(comparison: &StateComparison) -> Vec<String> {
 }
 
 fn summary(comparison: &StateComparison) -> String {
-    let (index, servers) = (comparison.index, &comparison.servers);
+    let index = comparison.index;
+    let servers = &comparison.servers;
     let agreeing = servers
         .iter()
         .filter(|one| one.result == StateResult::Agrees);

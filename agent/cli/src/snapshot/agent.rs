@@ -162,7 +162,8 @@ impl SnapshotAgent {
 
     /// Returns the number of failures in a row, when that is the limit.
     async fn save_at_interval(&self, storage: &mut Storage, io: &mut Io<'_>) -> u32 {
-        let (interval, mut failures) = (self.settings.interval.0, 0);
+        let interval = self.settings.interval.0;
+        let mut failures = 0;
         loop {
             let result = self.save(storage).await;
             failures = match result {

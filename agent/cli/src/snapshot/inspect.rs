@@ -128,7 +128,8 @@ fn own(bytes: &Bytes, flags: &Flags) -> Result<Contents, String> {
 
 /// The sizes are those of Consul's records, as its own command prints them.
 fn of_consul(bytes: &Bytes, flags: &Flags) -> Result<Contents, String> {
-    let (mut kinds, mut groups) = (Sizes::default(), Sizes::default());
+    let mut kinds = Sizes::default();
+    let mut groups = Sizes::default();
     let snapshot = consul_snapshot::read_with(bytes, |record| {
         kinds.add(record.type_name().into_owned(), record.size());
         if let Some(group) = record.key().and_then(|key| group(key, flags)) {

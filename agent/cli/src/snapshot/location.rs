@@ -143,7 +143,8 @@ impl Location {
         let wanted = sha256(&bytes);
         let (about, left_over) = match self {
             Location::File(path) => {
-                let (path, wanted) = (path.clone(), wanted.clone());
+                let path = path.clone();
+                let wanted = wanted.clone();
                 (
                     blocking(move || write_file(&path, bytes, &wanted, folders)).await?,
                     None,

@@ -94,7 +94,8 @@ async fn compare(
         let pair = pairs.entry(entry.key().to_owned()).or_default();
         pair[side] = Some(entry);
     }
-    let (mut differences, mut locked) = (Vec::new(), Vec::new());
+    let mut differences = Vec::new();
+    let mut locked = Vec::new();
     for (name, pair) in pairs {
         match pair {
             [Some(a), Some(b)] if a.value() == b.value() && a.meta().flags == b.meta().flags => {}

@@ -143,7 +143,8 @@ impl S3 {
 
     /// The names of the objects in a folder, without its `prefix`. Names with characters that XML escapes stay escaped.
     pub(super) async fn names(&self, prefix: &str) -> Result<Vec<String>, String> {
-        let (mut names, mut next): (_, Option<String>) = (Vec::new(), None);
+        let mut names = Vec::new();
+        let mut next: Option<String> = None;
         loop {
             let sign = |keys: &Credentials| {
                 let mut action = self.bucket.get_object(Some(keys), "");
@@ -248,8 +249,10 @@ impl S3 {
 
     /// The message about a refused request, with advice where there is some.
     fn refused(&self, verb: &str, key: &str, answer: &Answer) -> String {
-        let (bucket, endpoint) = (self.bucket.name(), &self.endpoint);
-        let (status, place) = (answer.status.as_u16(), answer.right_place());
+        let bucket = self.bucket.name();
+        let endpoint = &self.endpoint;
+        let status = answer.status.as_u16();
+        let place = answer.right_place();
         let message = answer.text("Message").map_or_else(String::new, |text| {
             let text: String = text.chars().take(MESSAGE_CHARS_MAX).collect();
             format!(": {text:?}")

@@ -228,7 +228,8 @@ fn check_client(host: &Host<'_>) -> Result<(), Failure> {
 
 /// Starts this agent, and waits until it has joined `cluster`, or any cluster if that is unknown.
 async fn switch(host: &mut Host<'_>, cluster: Option<Uuid>) -> Result<String, Failure> {
-    let (node, unit) = (host.record.node.clone(), host.unit);
+    let node = host.record.node.clone();
+    let unit = host.unit;
     let mut stays_stopped = host.record.phase == Phase::Armed && unit.is_inactive()?;
     host.enter(Phase::Swapping)?;
     if stays_stopped {

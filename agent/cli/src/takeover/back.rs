@@ -252,7 +252,8 @@ fn consul_count(seen: &[Seen]) -> usize {
 
 /// Writes a snapshot with the whole log of the stopped agent. `None` if the agent has not replaced Consul's data.
 async fn save_state(host: &Host<'_>) -> Result<Option<Report>, Failure> {
-    let (env, directory) = (&host.env, &host.record.directory);
+    let env = &host.env;
+    let directory = &host.record.directory;
     let _lock = data_dir::lock(directory, "stop it first")?;
     if !takeover::has_former_raft(directory) || !data_dir::has_raft(directory) {
         return Ok(None);

@@ -82,7 +82,8 @@ impl Consul {
     pub(super) async fn find(client: Client, given: Option<&Path>) -> Result<Self, Failure> {
         let own: Value = get(&client, "/v1/agent/self").await?;
         let text = |block: &str, key: &str| own[block][key].as_str().unwrap_or_default();
-        let (node, id) = (text("Config", "NodeName"), text("Config", "NodeID"));
+        let node = text("Config", "NodeName");
+        let id = text("Config", "NodeID");
         if is_this_agent(&client).await {
             let text = format!("{node} does not run Consul any more: see 'agent status'.");
             return Err(Failure::Message(text));
@@ -123,7 +124,9 @@ impl Consul {
             )));
         }
         let members = self.living_members().await?;
-        let (mut leader, mut followers, mut non_voters) = (None, Vec::new(), Vec::new());
+        let mut leader = None;
+        let mut followers = Vec::new();
+        let mut non_voters = Vec::new();
 
         for peer in self.peers().await? {
             let member = members.iter().find(|one| one.name == peer.node);

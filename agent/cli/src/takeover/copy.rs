@@ -121,7 +121,8 @@ async fn take_turn(
     own: &Report,
     cluster: Uuid,
 ) -> Result<bool, Failure> {
-    let (board, node) = (Board(consul), &host.record.node);
+    let board = Board(consul);
+    let node = &host.record.node;
     let (returned, reports): (Vec<_>, Vec<_>) =
         board.exchange(node, own).await?.into_iter().unzip();
     let mut members = consul

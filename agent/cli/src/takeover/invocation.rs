@@ -102,7 +102,8 @@ mod tests {
     fn own_path_is_the_link_that_leads_to_this_binary() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path().canonicalize().unwrap();
-        let (target, link) = (directory.join("agent-1"), directory.join("agent"));
+        let target = directory.join("agent-1");
+        let link = directory.join("agent");
         fs::write(&target, "").unwrap();
         std::os::unix::fs::symlink(&target, &link).unwrap();
 

@@ -45,7 +45,8 @@ pub(super) async fn save_snapshot(
     consul: &Consul,
     mut plan: Plan,
 ) -> Result<(u64, Fence), Failure> {
-    let (node, directory) = (&consul.node, &consul.directory);
+    let node = &consul.node;
+    let directory = &consul.directory;
     plan.fenced_by = probe::waiting_followers(env, &plan)
         .await?
         .into_keys()
@@ -69,7 +70,8 @@ pub(super) async fn save_snapshot(
         } else {
             Fence::SameLog(raft_of(directory)?.fingerprint()?)
         };
-        let (index, raft) = (snapshot.about.index, consul.raft().await?);
+        let index = snapshot.about.index;
+        let raft = consul.raft().await?;
         let needed = match fence {
             // After a restart, Consul applies its log only once it has a quorum.
             Fence::NoQuorum if raft.commit_index == 0 => {

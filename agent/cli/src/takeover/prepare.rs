@@ -35,7 +35,8 @@ async fn rehearse(
     is_forced: bool,
     io: &mut Io<'_>,
 ) -> Result<String, Failure> {
-    let (node, directory) = (&consul.node, &consul.directory);
+    let node = &consul.node;
+    let directory = &consul.directory;
     let registrations =
         Registrations::read(directory).map_err(Failure::because(&format!("Error on {node}")))?;
     let plan = if consul.is_server {

@@ -81,7 +81,8 @@ async fn meet(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
     }
 
     let plan = begin(host, step).await?;
-    let (board, node) = (Board(&step.client), &host.record.node);
+    let board = Board(&step.client);
+    let node = &host.record.node;
     let all_present = retry(host.wait, async || {
         let mut missing = board.meet(node, &plan).await?;
         if missing.is_empty() {
@@ -201,7 +202,8 @@ async fn check_again(host: &Host<'_>, consul: &Consul, plan: &Plan) -> Result<()
 
 /// Checks that the new agent can start. On the leader, that needs the last snapshot.
 async fn make_ready(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Failure> {
-    let (env, directory) = (&host.env, &host.record.directory);
+    let env = &host.env;
+    let directory = &host.record.directory;
     let mode = host.mode()?;
     if takeover::has_former_raft(directory) || mode == Some(Mode::Agent) {
         return Ok(());

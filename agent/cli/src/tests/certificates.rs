@@ -60,9 +60,11 @@ fn certificate_that_agents_would_refuse_is_not_created() {
         made.expect("a certificate")
     });
     assert_eq!(issue::has_own_key(&own), Ok(true));
-    let (ca, key) = (dir.path().join("ca.pem"), dir.path().join("key.pem"));
+    let ca = dir.path().join("ca.pem");
+    let key = dir.path().join("key.pem");
     std::fs::write(&ca, &own.cert).expect("written");
-    let (ca, key_name) = (ca.display(), key.display());
+    let ca = ca.display();
+    let key_name = key.display();
     for (signer, wanted) in [
         (
             &other,

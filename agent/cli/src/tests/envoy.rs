@@ -115,7 +115,8 @@ fn tls_to_the_agent_needs_a_ca_and_copies_no_private_key() {
     let ca = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap();
     let path = directory.path().join("ca.pem");
     std::fs::write(&path, ca.signing_key.serialize_pem() + &ca.cert.pem()).unwrap();
-    let (file, directory) = (path.display(), directory.path().display());
+    let file = path.display();
+    let directory = directory.path().display();
     for (flags, has_tls) in [
         (
             format!("-grpc-addr https://localhost:1 -grpc-ca-path {directory}"),

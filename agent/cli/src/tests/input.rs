@@ -210,12 +210,14 @@ fn line_end_after_an_id_a_token_or_a_key_is_ignored() {
 fn login_makes_an_existing_sink_private() {
     use std::os::unix::fs::PermissionsExt as _;
     let folder = tempfile::tempdir().expect("a folder");
-    let (bearer, sink) = (folder.path().join("bearer"), folder.path().join("sink"));
+    let bearer = folder.path().join("bearer");
+    let sink = folder.path().join("sink");
     std::fs::write(&bearer, "b").expect("written");
     std::fs::write(&sink, "an older secret").expect("written");
     let everybody = std::fs::Permissions::from_mode(0o644);
     std::fs::set_permissions(&sink, everybody).expect("changed");
-    let (bearer, file) = (bearer.display(), sink.display());
+    let bearer = bearer.display();
+    let file = sink.display();
     let line = format!("login -method=m -token-sink-file={file} -bearer-token-file={bearer}");
     good(&line, &[(200, r#"{"SecretID": "s"}"#)]);
     assert_eq!(std::fs::read_to_string(&sink).expect("readable"), "s");

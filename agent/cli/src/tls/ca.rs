@@ -33,10 +33,8 @@ pub(crate) struct Flags {
 /// Runs the command.
 pub(super) fn run(given: Flags, io: &mut Io<'_>) -> CommandResult {
     let domain = given.domain.trim_matches('.');
-    let (cert, key) = (
-        format!("{domain}-agent-ca.pem"),
-        format!("{domain}-agent-ca-key.pem"),
-    );
+    let cert = format!("{domain}-agent-ca.pem");
+    let key = format!("{domain}-agent-ca-key.pem");
     must_be_new(&cert)?;
     must_be_new(&key)?;
     let made = issue::authority(&authority(&given, domain)?)

@@ -125,7 +125,8 @@ impl Listener {
 impl Chain {
     fn parse(chain: &Value) -> Self {
         let ranges = items(&chain["filter_chain_match"]["prefix_ranges"]).map(|range| {
-            let (prefix, length) = (text(&range["address_prefix"]), range["prefix_len"].as_u64());
+            let prefix = text(&range["address_prefix"]);
+            let length = range["prefix_len"].as_u64();
             match (prefix.contains(':'), length.unwrap_or(0)) {
                 (false, 32) | (true, 128) => prefix,
                 (_, length) => format!("{prefix}/{length}"),
@@ -197,10 +198,8 @@ impl Envoy {
             let found = get(&format!("/stats?format=json&filter={name}")).await?;
             Ok::<_, Failure>(found["stats"][0]["value"].as_u64().unwrap_or(0))
         };
-        let (dump, hosts) = (
-            get("/config_dump").await?,
-            get("/clusters?format=json").await?,
-        );
+        let dump = get("/config_dump").await?;
+        let hosts = get("/clusters?format=json").await?;
         Ok(Self {
             is_connected: stat("control_plane.connected_state").await? > 0,
             has_rejected_listener: stat("listener_manager.lds.update_rejected").await? > 0,

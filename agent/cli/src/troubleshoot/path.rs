@@ -126,7 +126,8 @@ pub(super) fn intention(
     destination: &ServiceId,
     decision: Result<Decision, agent_client::Error>,
 ) -> Check {
-    let (from, to) = (&source.service, &destination.service);
+    let from = &source.service;
+    let to = &destination.service;
     let arguments = format!("{} {}", quote(from), quote(to));
     let allow = format!("agent intention create -allow -replace {arguments}");
     let (outcome, found, remedy) = match decision {
@@ -294,7 +295,8 @@ fn short_name(cluster: &str) -> &str {
 
 /// Checks the endpoints of a cluster. Also returns the one that gets its traffic: with a failover, one of its members.
 fn endpoints<'a>(envoy: &'a Envoy, name: &str) -> (Check, Option<&'a Cluster>) {
-    let (stage, target) = ("endpoints", short_name(name));
+    let stage = "endpoints";
+    let target = short_name(name);
     let Some(own) = envoy.clusters.get(name) else {
         return (
             Check::failed(

@@ -105,7 +105,8 @@ impl SigningKey for DraftKey<'_> {
 /// The elements of a DER sequence, with their headers.
 fn elements(sequence: &[u8]) -> Result<Vec<&[u8]>, Error> {
     let read = |der| Any::from_der(der).map_err(|_| Error::CouldNotParseCertificate);
-    let (mut rest, mut found) = (read(sequence)?.1.data, Vec::new());
+    let mut rest = read(sequence)?.1.data;
+    let mut found = Vec::new();
     while !rest.is_empty() {
         let (after, _) = read(rest)?;
         found.push(&rest[..rest.len() - after.len()]);

@@ -58,7 +58,8 @@ pub fn validity_of(certificate: &CertificateDer<'_>) -> Result<Validity, String>
 /// # Errors
 /// When a certificate cannot be parsed.
 pub fn trusted_until(authorities: &str, chain: &str) -> Result<i64, String> {
-    let (trusted, chain) = (trust::parse(authorities)?, certificates(chain)?);
+    let trusted = trust::parse(authorities)?;
+    let chain = certificates(chain)?;
     let own = validity_of(&chain[0])?.ends;
     if trusted.iter().all(|one| one.validity.ends >= own) {
         return Ok(own);
@@ -128,7 +129,8 @@ fn verify(
     chain: &[CertificateDer<'static>],
     now: i64,
 ) -> Result<(), String> {
-    let (own, between) = (&chain[0], &chain[1..]);
+    let own = &chain[0];
+    let between = &chain[1..];
     let at = UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(now).unwrap_or(0)));
     let roots = trust::roots_for(trusted, own, at);
     if roots.is_empty() {
@@ -194,7 +196,8 @@ mod tests {
 
     #[test]
     fn no_certificate_is_lost_in_a_file_that_was_joined_or_copied() {
-        let (one, other) = (ca().cert, ca().cert);
+        let one = ca().cert;
+        let other = ca().cert;
         let joined = |before: &str, between: &str| format!("{before}{one}{between}{other}");
         let good = joined("", "");
         assert_eq!(normalize(&good), good);
@@ -216,7 +219,8 @@ mod tests {
 
     #[test]
     fn invalid_pairs_are_refused_without_showing_the_key() {
-        let (one, other) = (ca(), ca());
+        let one = ca();
+        let other = ca();
         let good = server(&one);
         let now = validity(&good.cert).unwrap().begins + 60;
         let name = vec!["server.dc1.consul".to_owned()];

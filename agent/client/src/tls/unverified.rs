@@ -26,10 +26,8 @@ const MAC_LEN: usize = 20;
 /// The CBC suites that Go's client offers. They differ from a GCM suite only in the protection of records.
 static CBC_SUITES: LazyLock<Vec<Tls12CipherSuite>> = LazyLock::new(|| {
     use CipherSuite as S;
-    let (rsa, ecdsa) = (
-        S::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
-        S::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
-    );
+    let rsa = S::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256;
+    let ecdsa = S::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256;
     let suites: [(S, S, &'static Cbc); 4] = [
         (S::TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA, ecdsa, &Cbc(16)),
         (S::TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA, rsa, &Cbc(16)),

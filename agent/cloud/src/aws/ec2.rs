@@ -56,7 +56,8 @@ pub(super) async fn addresses(
         ("MaxResults", "500"),
     ];
     let headers = [("content-type", FORM.to_owned())];
-    let (mut addresses, mut next) = (Vec::new(), None::<String>);
+    let mut addresses = Vec::new();
+    let mut next = None::<String>;
     for _ in 0..PAGES_MAX {
         let body = api::form(
             fields
@@ -83,7 +84,9 @@ struct Page {
 
 /// `None` if it is no whole response to DescribeInstances.
 fn parse(xml: &str, address_type: AddressType) -> Option<Page> {
-    let (mut reader, mut path, mut page) = (Reader::from_str(xml), String::new(), Page::default());
+    let mut reader = Reader::from_str(xml);
+    let mut path = String::new();
+    let mut page = Page::default();
     loop {
         match reader.read_event().ok()? {
             Event::Start(start) => {

@@ -58,7 +58,8 @@ pub(super) fn sign_post(
     let key = parts
         .into_iter()
         .fold(format!("AWS4{}", keys.secret()).into_bytes(), mac);
-    let (id, signature) = (keys.key(), hex(&mac(key, &text)));
+    let id = keys.key();
+    let signature = hex(&mac(key, &text));
     headers.push((
         "authorization",
         format!(

@@ -90,10 +90,8 @@ async fn with_file(
     mut file: Value,
     answers: &[ScriptedAnswer],
 ) -> (Result<Vec<String>, String>, ScriptedServer) {
-    let (mock, dir) = (
-        ScriptedServer::start(answers).await,
-        tempfile::tempdir().unwrap(),
-    );
+    let mock = ScriptedServer::start(answers).await;
+    let dir = tempfile::tempdir().unwrap();
     if file["token_uri"].is_null() {
         file["token_uri"] = format!("http://{}/token", mock.address).into();
     }

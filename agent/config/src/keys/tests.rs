@@ -71,7 +71,8 @@ fn old_names_have_the_effect_of_the_new_ones() {
             r#", "tls": {"defaults": {"ca_file": "d"}}"#,
         ),
     ] {
-        let ((config, warnings), (wanted, none)) = (loaded(old), loaded(new));
+        let (config, warnings) = loaded(old);
+        let (wanted, none) = loaded(new);
         assert_eq!(config, wanted, "{old}");
         assert!(!warnings.is_empty() && none.is_empty(), "{old}");
     }

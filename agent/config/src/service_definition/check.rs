@@ -379,7 +379,8 @@ fn kind(fields: &Fields) -> Result<Kind, Error> {
         server_name: fields.tlsservername.clone(),
     };
     Ok(if alias {
-        let (node, service) = (fields.aliasnode.clone(), fields.aliasservice.clone());
+        let node = fields.aliasnode.clone();
+        let service = fields.aliasservice.clone();
         Kind::Alias { node, service }
     } else if !is_run {
         Kind::Ttl(ttl)
@@ -400,13 +401,15 @@ fn kind(fields: &Fields) -> Result<Kind, Error> {
             tls: tls(),
         })
     } else if !fields.tcp.is_empty() {
-        let (address, tls) = (fields.tcp.clone(), fields.tcpusetls.then(tls));
+        let address = fields.tcp.clone();
+        let tls = fields.tcpusetls.then(tls);
         Kind::Tcp { address, tls }
     } else if !fields.udp.is_empty() {
         let address = fields.udp.clone();
         Kind::Udp { address }
     } else if !fields.grpc.is_empty() {
-        let (address, tls) = (fields.grpc.clone(), fields.grpcusetls.then(tls));
+        let address = fields.grpc.clone();
+        let tls = fields.grpcusetls.then(tls);
         Kind::Grpc { address, tls }
     } else if !fields.h2ping.is_empty() {
         // As in Consul, TLS is the default for this kind.
@@ -424,7 +427,8 @@ fn kind(fields: &Fields) -> Result<Kind, Error> {
                 "check {:?}: Shell has no effect, Args are executed directly", fields.name
             );
         }
-        let (container, args) = (fields.dockercontainerid.clone(), args.clone());
+        let container = fields.dockercontainerid.clone();
+        let args = args.clone();
         Kind::Docker { container, args }
     } else {
         Kind::Script { args: args.clone() }
@@ -433,7 +437,8 @@ fn kind(fields: &Fields) -> Result<Kind, Error> {
 
 /// The contradiction between a check's settings, in Consul's words where Consul has the same check.
 fn contradiction(fields: &Fields, is_run: bool, alias: bool) -> Option<&'static str> {
-    let (Time(interval), Time(ttl)) = (fields.interval, fields.ttl);
+    let Time(interval) = fields.interval;
+    let Time(ttl) = fields.ttl;
     Some(match (is_run, alias) {
         _ if !fields.dockercontainerid.is_empty()
             && fields.args.is_empty()

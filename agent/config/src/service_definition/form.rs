@@ -108,7 +108,8 @@ fn time(value: &Value) -> Result<Value, String> {
             Duration::from_nanos(nanoseconds.ok_or("the duration is out of range")?)
         }
         other => {
-            let (wanted, found) = (Form::Time.name(), kind(other));
+            let wanted = Form::Time.name();
+            let found = kind(other);
             return Err(format!("expected {wanted}, found {found}"));
         }
     };

@@ -110,7 +110,8 @@ pub(crate) fn from_fields(proxy: Option<&Value>, connect: Option<&Value>) -> Opt
         Some(value @ Value::Object(fields)) if !fields.is_empty() => value.to_string(),
         _ => String::new(),
     };
-    let (proxy_text, connect_text) = (to_text(proxy), to_text(connect));
+    let proxy_text = to_text(proxy);
+    let connect_text = to_text(connect);
     if proxy_text.is_empty() && connect_text.is_empty() {
         return None;
     }

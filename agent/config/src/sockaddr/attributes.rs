@@ -46,7 +46,8 @@ pub(super) fn calculate(address: Prefix, operation: &str, operand: &str) -> Resu
 /// An attribute, as `attr` and `join` give it.
 pub(super) fn attribute(of: &InterfaceAddress, name: &str) -> Result<String, String> {
     let address = &of.address;
-    let (number, host_bits) = (address.number(), address.width() - address.length);
+    let number = address.number();
+    let host_bits = address.width() - address.length;
     let print = |number: u128| address.address(number).to_string();
     // Networks of one or two IPv4 addresses, and those of IPv6, have no address for themselves and for all.
     let reserved = u128::from(address.ip.is_ipv4() && host_bits > 1);

@@ -114,7 +114,8 @@ fn join(links: &[u8], addresses: &[u8]) -> Vec<InterfaceAddress> {
         |fields: &[u8], at: usize| Some(u32::from_ne_bytes(*fields.get(at..)?.first_chunk()?));
     let links = messages(links).filter(|(kind, _)| *kind == LINK);
     let links = links.filter_map(|(_, link)| {
-        let (index, flags) = (number(link, 4)?, number(link, 8)?);
+        let index = number(link, 4)?;
+        let flags = number(link, 8)?;
         let name = attribute(link.get(LINK_BYTES..)?, LINK_NAME)?;
         let name = name.strip_suffix(&[0]).unwrap_or(name);
         Some((index, flags, String::from_utf8_lossy(name).into_owned()))

@@ -48,7 +48,8 @@ impl Filter {
             "name" => Filter::Name(regex(wanted)?),
             "port" => Filter::Port(regex(wanted)?),
             "flag" | "flags" => {
-                let (mut all, mut any) = (0, Vec::new());
+                let mut all = 0;
+                let mut any = Vec::new();
                 for part in parts {
                     let (flags, condition) = flag(&part.to_lowercase())?;
                     all |= flags;

@@ -43,7 +43,8 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, network: &Network) -> Resu
             Value::Text(joined(&by_size(found)))
         }
         "include" | "exclude" => {
-            let (selector, wanted) = (arguments.text()?, arguments.text()?);
+            let selector = arguments.text()?;
+            let wanted = arguments.text()?;
             let mut found = arguments.addresses()?;
             let filter = Filter::new(&selector, &wanted)?;
             found.retain(|of| filter.matches(of) == (name == "include"));
@@ -86,7 +87,8 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, network: &Network) -> Resu
             Value::Addresses(found.split_off(skipped))
         }
         "math" => {
-            let (operation, operand) = (arguments.text()?, arguments.text()?);
+            let operation = arguments.text()?;
+            let operand = arguments.text()?;
             let mut found = arguments.addresses()?;
             for of in &mut found {
                 of.address = calculate(of.address, &operation, &operand)?;
@@ -101,7 +103,8 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, network: &Network) -> Resu
             }
         }
         "join" => {
-            let (attribute_name, separator) = (arguments.text()?, arguments.text()?);
+            let attribute_name = arguments.text()?;
+            let separator = arguments.text()?;
             let found = arguments.addresses()?;
             let texts = found.iter().map(|of| attribute(of, &attribute_name));
             Value::Text(
@@ -116,12 +119,14 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, network: &Network) -> Resu
             _ => return Err("len takes a list or a string".to_owned()),
         },
         "eq" | "ne" => {
-            let (first, second) = (arguments.next()?, arguments.next()?);
+            let first = arguments.next()?;
+            let second = arguments.next()?;
             Value::Bool((first == second) == (name == "eq"))
         }
         "not" => Value::Bool(!arguments.next()?.is_true()),
         "and" | "or" => {
-            let (first, second) = (arguments.next()?, arguments.next()?);
+            let first = arguments.next()?;
+            let second = arguments.next()?;
             if first.is_true() == (name == "or") {
                 first
             } else {

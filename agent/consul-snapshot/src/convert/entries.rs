@@ -122,10 +122,8 @@ impl Intentions {
 /// The config entry of a destination.
 fn combined(destination: &str, intentions: Vec<Json>) -> Json {
     let index = |name: &str, of: &[Json]| of.iter().map(|old| number(old, name)).max();
-    let (created, modified) = (
-        index("CreateIndex", &intentions),
-        index("ModifyIndex", &intentions),
-    );
+    let created = index("CreateIndex", &intentions);
+    let modified = index("ModifyIndex", &intentions);
     let sources = intentions.into_iter().map(|mut old| {
         json!({
             "Name": remove(&mut old, "SourceName"),

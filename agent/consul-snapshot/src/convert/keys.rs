@@ -15,7 +15,8 @@ pub(super) fn entry(value: Value) -> Result<KvEntry, Refused> {
     let Value::Map(fields) = value else {
         return Err(Refused(UNREADABLE, String::new()));
     };
-    let (mut key, mut content) = (String::new(), Bytes::new());
+    let mut key = String::new();
+    let mut content = Bytes::new();
     let mut meta = KvMeta::default();
     for (name, value) in fields {
         let number = value.as_u64().unwrap_or_default();

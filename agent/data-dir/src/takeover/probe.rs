@@ -50,7 +50,8 @@ pub async fn waiting_followers(
         .followers
         .iter()
         .map(|server| wait_for(env, plan, server));
-    let (mut peers, mut missing) = (BTreeMap::new(), Vec::new());
+    let mut peers = BTreeMap::new();
+    let mut missing = Vec::new();
     for (server, response) in plan.followers.iter().zip(join_all(responses).await) {
         match response {
             Some(raft_id) => drop(peers.insert(raft_id, peer(server))),

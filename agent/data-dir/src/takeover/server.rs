@@ -19,7 +19,8 @@ pub(super) const UNFINISHED: &str = "raft.takeover";
 
 /// The plan, if the directory has Raft data of Consul that is to be replaced. Completes an interrupted replacement.
 pub(super) fn pending_plan(env: &Env, directory: &Path) -> Result<Option<Plan>, Error> {
-    let (new, raft) = (directory.join(UNFINISHED), directory.join(RAFT));
+    let new = directory.join(UNFINISHED);
+    let raft = directory.join(RAFT);
     if new.exists() && !raft.exists() && has_former_raft(directory) {
         rename(env, &new, &raft)?;
     }
@@ -105,7 +106,8 @@ async fn write_leader(
     if !plan.fenced_by.iter().all(|id| followers.contains_key(id)) {
         return Err(Error::NotSaved);
     }
-    let (new, own) = (directory.join(UNFINISHED), probe::peer(&plan.leader));
+    let new = directory.join(UNFINISHED);
+    let own = probe::peer(&plan.leader);
     let written =
         agent_raft::clone::write_founder(env, &new, plan.cluster(), store, own, followers);
     written.await.map_err(failed("write", &new))
@@ -119,7 +121,8 @@ pub fn first_state(archive: &[u8], unix_ms: u64) -> io::Result<Store> {
         tracing::warn!(target: "agent", %item, "Not restored from the Consul snapshot");
     }
     let bytes = bytes::Bytes::from(snapshot.store.encode());
-    let (id, crc32c) = (uuid::Uuid::nil(), crc32c::crc32c(&bytes));
+    let id = uuid::Uuid::nil();
+    let crc32c = crc32c::crc32c(&bytes);
     let restore = [
         RestoreCommand::Part {
             id,

@@ -234,7 +234,9 @@ async fn client_believes_only_a_known_server_with_its_gossip_key() {
             .map(|letter| format!("{letter}{}==", "A".repeat(21)));
         json!(keys.collect::<Vec<_>>()).to_string()
     };
-    let (host, client, env) = (Host::new(true), Host::new(false), Env::real());
+    let host = Host::new(true);
+    let client = Host::new(false);
+    let env = Env::real();
     let mut plan = host.prepare(2, 3, None);
     serve(&mut plan, 1, &host.config).await;
     let known = &plan.followers[0];
@@ -261,7 +263,8 @@ async fn client_believes_only_a_known_server_with_its_gossip_key() {
 
 #[tokio::test]
 async fn client_with_tls_believes_only_a_server_of_its_ca() {
-    let (mut host, mut client) = (Host::new(true), Host::new(false));
+    let mut host = Host::new(true);
+    let mut client = Host::new(false);
     for name in ["own", "other"] {
         let issued = rcgen::generate_simple_self_signed(["server.dc1.consul".to_owned()]).unwrap();
         host.write(name, issued.cert.pem());
@@ -373,7 +376,8 @@ async fn no_service_is_taken_over_without_its_check() {
 
 #[tokio::test]
 async fn client_looks_for_the_prepared_servers_until_it_has_a_cluster() {
-    let (host, servers) = (Host::new(false), [server(1).gossip]);
+    let host = Host::new(false);
+    let servers = [server(1).gossip];
     undo(&Env::real(), host.path()).unwrap();
     plan::write_servers(&Env::real(), host.path(), &servers).unwrap();
     assert!(host.start().await.unwrap().starts_with(&servers));

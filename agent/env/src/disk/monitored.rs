@@ -42,7 +42,8 @@ impl DiskActivity {
 
 impl fmt::Display for PendingCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (operation, directory) = (self.operation, self.directory.display());
+        let operation = self.operation;
+        let directory = self.directory.display();
         let seconds = self.age.as_secs();
         write!(
             f,
@@ -117,7 +118,8 @@ impl<D> MonitoredDisk<D> {
     }
 
     fn monitor(&self, file: Arc<dyn File>, path: &Path) -> Arc<dyn File> {
-        let (directory, calls) = (parent(path).into(), Arc::clone(&self.calls));
+        let directory = parent(path).into();
+        let calls = Arc::clone(&self.calls);
         Arc::new(MonitoredFile {
             file,
             directory,
@@ -246,7 +248,8 @@ mod tests {
     fn the_oldest_call_is_reported_until_it_returns() {
         let disk = MonitoredDisk::new(RealDisk);
         let oldest = || disk.activity().oldest_call.map(|call| call.operation);
-        let (calls, path) = (&disk.calls, Path::new("/data"));
+        let calls = &disk.calls;
+        let path = Path::new("/data");
         let inner = || calls.record("write", path, || Ok(oldest()));
         assert_eq!(calls.record("sync", path, inner).unwrap(), Some("sync"));
         assert_eq!(oldest(), None);

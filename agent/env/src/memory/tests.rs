@@ -147,7 +147,8 @@ fn zeros_use_no_memory_and_corruption_flips_one_byte() {
 
 #[test]
 fn a_copy_is_durable_and_independent() {
-    let (disk, path) = (disk_with("/d/f", b"synced"), Path::new("/d/f"));
+    let disk = disk_with("/d/f", b"synced");
+    let path = Path::new("/d/f");
     let file = disk.open(path).unwrap();
     file.write_all_at(b"cached", 0).unwrap();
     let copy = disk.copy();
@@ -160,7 +161,8 @@ fn a_copy_is_durable_and_independent() {
 
 #[test]
 fn without_descriptors_only_open_files_work() {
-    let (disk, path) = (disk_with("/d/f", b"x"), Path::new("/d/f"));
+    let disk = disk_with("/d/f", b"x");
+    let path = Path::new("/d/f");
     let file = disk.open(path).unwrap();
     disk.set_out_of_descriptors(true);
     let failures = [

@@ -82,7 +82,8 @@ impl Loads {
     pub(super) fn record(&mut self, thread: usize, load: Load, now: Instant) -> usize {
         self.measured[thread] = Some((load, now));
         let Load { running, waiting } = self.total(now);
-        let (all, half) = (self.in_use as f64, self.in_use.div_ceil(2));
+        let all = self.in_use as f64;
+        let half = self.in_use.div_ceil(2);
         if running > COMFORTABLE * half as f64 {
             self.needed_at = now;
         }

@@ -142,7 +142,8 @@ fn poll_on<T: Send + 'static>(
     context: &Context<'_>,
 ) -> oneshot::Receiver<Result<T, BoxFuture<'static, T>>> {
     let (back, returned) = oneshot::channel();
-    let (waker, runtime) = (context.waker().clone(), Handle::current());
+    let waker = context.waker().clone();
+    let runtime = Handle::current();
     let main = MAIN_RUNTIME.with_borrow(Clone::clone);
     pool.run(Box::new(move || {
         MAIN_RUNTIME.set(main);

@@ -100,7 +100,8 @@ impl RequestThreads {
 
     /// Records the load of the calling thread if its window is over. Returns the number of threads in use.
     pub(super) fn measure(&self) -> usize {
-        let (now, start) = (Instant::now(), WINDOW_START.get());
+        let now = Instant::now();
+        let start = WINDOW_START.get();
         if let Some(role @ (Role::Requests(index) | Role::Streams(index))) = ROLE.get()
             && role == (self.role)(index)
             && start.is_none_or(|(at, _)| now >= at + WINDOW)

@@ -273,13 +273,16 @@ impl<'a> Reader<'a> {
         if self.0.len() > ITEM_MAX {
             return Err(DecodeError::TooLong("user event"));
         }
-        let (id, ltime) = (self.uuid()?, self.u64()?);
+        let id = self.uuid()?;
+        let ltime = self.u64()?;
         let text = |reader: &mut Self| {
             let length = reader.u16()?.into();
             Ok(reader.text(length)?.to_owned())
         };
-        let (name, node) = (text(self)?, text(self)?);
-        let (service, tag) = (text(self)?, text(self)?);
+        let name = text(self)?;
+        let node = text(self)?;
+        let service = text(self)?;
+        let tag = text(self)?;
         let length = self.u16()?.into();
         Ok(UserEvent {
             id,

@@ -144,7 +144,8 @@ impl Driver {
     /// Compares the state with that of `with`. If it differs, both send the differing part.
     pub(super) fn compare(&mut self, with: Identity) {
         (self.comparisons.changes, self.comparisons.deaths) = (0, 0);
-        let (sent, addr) = (self.digest(), with.addr);
+        let sent = self.digest();
+        let addr = with.addr;
         let request = self.request_with(sent, with.id);
         let purpose = ExchangePurpose::Compare { with, sent };
         self.send_request(request, addr, FrameKind::Sync, purpose);
@@ -175,7 +176,8 @@ impl Driver {
             return response.with_paging(Paging::Page(page));
         }
         let own = self.digest();
-        let (states, events) = (theirs.states != own.states, theirs.events != own.events);
+        let states = theirs.states != own.states;
+        let events = theirs.events != own.events;
         let is_partial = states && request.paging.is_some() && self.has_large_list();
         let response = Exchange {
             digest: Some(own),
@@ -222,7 +224,8 @@ impl Driver {
         let members = self.members_between(first, Uuid::max());
         let page = Page::request(first, self.hashes(&members), self.settings.page_size());
         let request = self.own_state(Some(with.id));
-        let (request, addr) = (request.with_paging(Paging::Page(page)), with.addr);
+        let request = request.with_paging(Paging::Page(page));
+        let addr = with.addr;
         let purpose = ExchangePurpose::Page { with, number };
         self.send_request(request, addr, FrameKind::Sync, purpose);
     }
@@ -265,7 +268,8 @@ impl Driver {
         // Most members share their tags, and reading the cluster from them costs more than the hash.
         let mut checked: Option<Tags> = None;
         members.iter().filter_map(move |member| {
-            let (who, metadata) = (member.id(), self.metadata.lock());
+            let who = member.id();
+            let metadata = self.metadata.lock();
             let record = metadata.record(who.id);
             if let Some(Record { tags, .. }) = record.filter(|one| one.generation >= who.generation)
                 && !checked.as_ref().is_some_and(|one| one.is_shared_with(tags))
@@ -300,7 +304,8 @@ impl Driver {
 
     fn own_hash(&self) -> u64 {
         let own = self.own_entry().member;
-        let (id, metadata) = (own.id().id, self.metadata.lock());
+        let id = own.id().id;
+        let metadata = self.metadata.lock();
         digest_of(&own, metadata.record(id), metadata.intent(id))
     }
 

@@ -465,7 +465,8 @@ impl Driver {
         kind: FrameKind,
         purpose: ExchangePurpose,
     ) {
-        let (env, requests) = (self.env.clone(), self.requests_in.clone());
+        let env = self.env.clone();
+        let requests = self.requests_in.clone();
         let shared = Arc::clone(&self.shared);
         self.tasks.spawn(async move {
             let result = sync::exchange(&env, &shared, addr, kind, &request).await;

@@ -78,7 +78,8 @@ impl Driver {
         self.gossip();
         self.phase = Phase::Left;
         self.snapshots += 1;
-        let (number, snapshot) = (self.snapshots, self.snapshot());
+        let number = self.snapshots;
+        let snapshot = self.snapshot();
         let writer = self.writer.clone();
         self.tasks.spawn(async move {
             if let Err(e) = writer.write(number, &snapshot).await {
@@ -93,8 +94,10 @@ impl Driver {
     fn notify_members(&mut self, limit: Duration) -> impl Future<Output = ()> + Send + 'static {
         let mut receipts: FuturesUnordered<_> = (self.shuffled_members().take(NOTIFIED_MEMBERS))
             .map(|member| {
-                let (env, shared) = (self.env.clone(), std::sync::Arc::clone(&self.shared));
-                let (request, addr) = (self.request(FrameKind::Push, Some(member.id)), member.addr);
+                let env = self.env.clone();
+                let shared = std::sync::Arc::clone(&self.shared);
+                let request = self.request(FrameKind::Push, Some(member.id));
+                let addr = member.addr;
                 async move {
                     let kind = FrameKind::Push;
                     sync::exchange(&env, &shared, addr, kind, &request).await
@@ -128,7 +131,8 @@ impl Driver {
         } else {
             Intent::Forced
         };
-        let (id, generation) = (member.id, member.generation);
+        let id = member.id;
+        let generation = member.generation;
         if self.metadata.lock().learn_intent(id, generation, intent) {
             self.broadcast(Item::Intent(id, generation, intent));
             self.gossip();
@@ -150,8 +154,10 @@ impl Driver {
         }
         self.snapshot_due = false;
         self.snapshots += 1;
-        let (number, snapshot) = (self.snapshots, self.snapshot());
-        let (writer, requests) = (self.writer.clone(), self.requests_in.clone());
+        let number = self.snapshots;
+        let snapshot = self.snapshot();
+        let writer = self.writer.clone();
+        let requests = self.requests_in.clone();
         self.tasks.spawn(async move {
             let result = writer.write(number, &snapshot).await;
             let _ = requests.send(Command::SnapshotWritten(result)).await;
@@ -182,7 +188,8 @@ impl Driver {
     /// Remembers the living members. Of a large pool, those are the ones whose node ids follow this node's: so all
     /// members find each other if they restart together.
     fn update_known_members(&mut self) {
-        let (own, most) = (self.settings.id, self.settings.large_pool);
+        let own = self.settings.id;
+        let most = self.settings.large_pool;
         let now = self.env.clock.unix_ms();
         let next = self.view.alive_after(own).take(most);
         for id in Vec::from_iter(next.map(|who| who.id)) {

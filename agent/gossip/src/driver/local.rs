@@ -101,7 +101,8 @@ impl Driver {
 
     /// Writes a new version of this node's record and broadcasts it.
     pub(super) fn write_own_record(&mut self, tags: Tags) {
-        let (id, generation) = (self.settings.id, self.identity.generation);
+        let id = self.settings.id;
+        let generation = self.identity.generation;
         let record = {
             let mut metadata = self.metadata.lock();
             let version = match metadata.record(id) {
@@ -121,7 +122,8 @@ impl Driver {
 
     /// Broadcasts an intent of this node.
     pub(super) fn announce_intent(&mut self, intent: Intent) {
-        let (id, generation) = (self.settings.id, self.identity.generation);
+        let id = self.settings.id;
+        let generation = self.identity.generation;
         self.metadata.lock().set_own_intent(generation, intent);
         self.broadcast(Item::Intent(id, generation, intent));
     }

@@ -74,8 +74,10 @@ impl Driver {
 
     /// Probes `moves`, and then goes on with `waiting`, the command that brought them.
     pub(super) fn probe_moves(&mut self, mut moves: Vec<Move>, waiting: Option<Command>) {
-        let (env, settings) = (self.env.clone(), Arc::clone(&self.settings));
-        let (sealer, requests) = (self.shared.sealer.clone(), self.requests_in.clone());
+        let env = self.env.clone();
+        let settings = Arc::clone(&self.settings);
+        let sealer = self.shared.sealer.clone();
+        let requests = self.requests_in.clone();
         self.tasks.spawn(async move {
             let prober = &Prober {
                 env: &env,
@@ -113,9 +115,11 @@ impl Driver {
 
     /// Handles the end of [`Self::probe_moves`].
     pub(super) fn probed(&mut self, moves: Vec<Move>, waiting: Option<Command>) {
-        let (mut released, mut refusal) = (Vec::new(), None);
+        let mut released = Vec::new();
+        let mut refusal = None;
         for one in &moves {
-            let (holder, claimant) = (&one.holder, one.claim.member.id());
+            let holder = &one.holder;
+            let claimant = one.claim.member.id();
             match one.outcome {
                 Outcome::Moved => released.push(holder.clone()),
                 Outcome::Duplicate => {

@@ -40,13 +40,15 @@ impl Driver {
     /// Remembers a listed member for the next start, if it is another one and alive.
     pub(super) fn remember_member(&mut self, id: Uuid, seen: u64) {
         if let Some(member) = self.view.member(id).filter(|_| self.is_other_active(id)) {
-            let (name, addr) = (member.name.clone(), member.addr);
+            let name = member.name.clone();
+            let addr = member.addr;
             (self.known_members).insert(id, KnownMember { name, addr, seen });
         }
     }
 
     fn remember_server(&mut self, event: &Event, unix_ms: u64) {
-        let (member, view) = (event.member(), &self.view);
+        let member = event.member();
+        let view = &self.view;
         match event {
             _ if member.id == self.settings.id => {}
             // Only `reconnect_timeout` has passed. A member that was pruned, replaced or is foreign keeps its state.

@@ -49,7 +49,8 @@ impl Driver {
     /// Removes members that have been down for too long.
     pub(super) fn reap(&mut self) {
         self.set_timer(self.reap_interval(), Due::Reap);
-        let (limit, now) = (self.settings.reconnect_timeout, self.now());
+        let limit = self.settings.reconnect_timeout;
+        let now = self.now();
         for who in self.view.expired(limit, now) {
             self.view.forget(who.id);
             self.touched.insert(who.id);

@@ -40,8 +40,10 @@ fn open(by: &Sealer, sealed: &[u8]) -> Result<Vec<u8>, OpenError> {
 
 #[test]
 fn datagram_is_encrypted_and_accepted_only_once() {
-    let (a, b) = (sealer(1, "dc1", 7), sealer(2, "dc1", 7));
-    let (one, other) = (a.seal(b"node-name"), a.seal(b"node-name"));
+    let a = sealer(1, "dc1", 7);
+    let b = sealer(2, "dc1", 7);
+    let one = a.seal(b"node-name");
+    let other = a.seal(b"node-name");
     assert!(one.len() == b"node-name".len() + DATAGRAM_OVERHEAD);
     assert!(!one.windows(9).any(|part| part == b"node-name"));
     assert_eq!(open(&b, &other), Ok(b"node-name".to_vec()));
@@ -52,7 +54,8 @@ fn datagram_is_encrypted_and_accepted_only_once() {
 
 #[test]
 fn modified_datagram_is_rejected_and_its_number_stays_unused() {
-    let (a, b) = (sealer(1, "dc1", 7), sealer(2, "dc1", 7));
+    let a = sealer(1, "dc1", 7);
+    let b = sealer(2, "dc1", 7);
     let sealed = a.seal(b"plain");
     for at in 0..sealed.len() {
         let mut wrong = sealed.clone();
@@ -90,7 +93,8 @@ fn datagrams_of_other_keys_and_pools_are_rejected() {
 
 #[test]
 fn key_rotation_loses_no_datagrams_and_removed_keys_are_rejected() {
-    let (a, b) = (sealer(1, "dc1", 7), sealer(2, "dc1", 7));
+    let a = sealer(1, "dc1", 7);
+    let b = sealer(2, "dc1", 7);
     let op = |op: fn(KeyText) -> KeyringOp| op(KeyText(key(8)));
     let before = a.seal(b"before");
     for each in [&a, &b] {
@@ -158,9 +162,11 @@ fn no_datagram_makes_decryption_panic() {
 
 #[tokio::test]
 async fn encrypted_stream_needs_the_key_and_cannot_be_replayed() {
-    let (a, b) = (sealer(1, "dc1", 7), sealer(2, "dc1", 7));
+    let a = sealer(1, "dc1", 7);
+    let b = sealer(2, "dc1", 7);
     let (ours, theirs) = tokio::io::duplex(4096);
-    let (mut ours, mut theirs): (BoxStream, BoxStream) = (Box::new(ours), Box::new(theirs));
+    let mut ours: BoxStream = Box::new(ours);
+    let mut theirs: BoxStream = Box::new(theirs);
     let answering = async {
         let mut first = [0; 4];
         theirs.read_exact(&mut first).await.unwrap();
@@ -182,7 +188,8 @@ async fn encrypted_stream_needs_the_key_and_cannot_be_replayed() {
         sealed
     };
     let (ours, theirs) = tokio::io::duplex(4096);
-    let (mut ours, mut theirs): (BoxStream, BoxStream) = (Box::new(ours), Box::new(theirs));
+    let mut ours: BoxStream = Box::new(ours);
+    let mut theirs: BoxStream = Box::new(theirs);
     let replaying = async {
         ours.write_all(&[1; ID_BYTES]).await.unwrap();
         let length = recorded.len() as u32;

@@ -160,7 +160,8 @@ fn unnoticed_restart_is_an_update() {
 
 #[test]
 fn name_belongs_to_its_first_holder_until_that_fails() {
-    let (first, second) = (identity(2, "B", 1), identity(3, "b", 1));
+    let first = identity(2, "B", 1);
+    let second = identity(3, "b", 1);
     let mut fixture = Fixture::with_member(&first);
     fixture.learn_record(&second, 0);
     assert!(fixture.up(&second).is_empty());
@@ -200,7 +201,8 @@ fn entry(who: &Identity, state: State) -> Entry {
 
 #[test]
 fn names_collide_only_if_both_members_are_alive_at_different_addresses() {
-    let (a, b) = (identity(1, "A", 1), identity(2, "B", 1));
+    let a = identity(1, "A", 1);
+    let b = identity(2, "B", 1);
     let newcomer = identity(3, "C", 1);
     let other_b = identity(4, "b", 1);
     let mut fixture = Fixture::with_member(&a);

@@ -63,7 +63,8 @@ struct Switch {
 
 /// Two connected ends.
 pub(super) fn relay() -> (Relay, Relay) {
-    let (one, other) = (mpsc::channel(QUEUE), mpsc::channel(QUEUE));
+    let one = mpsc::channel(QUEUE);
+    let other = mpsc::channel(QUEUE);
     let end = |outgoing, incoming| Relay {
         outgoing,
         incoming: Mutex::new(incoming),
@@ -94,7 +95,8 @@ impl Datagrams for Relay {
 
 /// Connects the hub with the socket of all hollow members, until the hub stops.
 pub(super) async fn run(pool: HollowPool, socket: Arc<dyn Datagrams>, hub: Relay) {
-    let (mut events, mut from_hub) = (pool.hub().events(), hub.incoming.into_inner());
+    let mut events = pool.hub().events();
+    let mut from_hub = hub.incoming.into_inner();
     let mut probes = interval(pool.hub().settings.probe_interval);
     probes.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut switch = Switch {
@@ -126,11 +128,13 @@ pub(super) async fn run(pool: HollowPool, socket: Arc<dyn Datagrams>, hub: Relay
 
 impl Switch {
     fn follow(&mut self, event: &Event) {
-        let (listed, who) = (event.member(), identity_of(event.member()));
+        let listed = event.member();
+        let who = identity_of(event.member());
         if matches!(event, Event::Reaped(_)) || !is_active(listed.status) {
             self.real.remove(&who.id);
         } else if self.pool.is_real(&who) {
-            let (member, silent_since) = (Member::alive(who), None);
+            let member = Member::alive(who);
+            let silent_since = None;
             self.real.insert(
                 listed.id,
                 RealMember {
@@ -157,7 +161,8 @@ impl Switch {
     }
 
     async fn receive(&mut self, datagram: Datagram, from: SocketAddr) {
-        let (hub, sender) = (identity_of(&self.pool.hub().local()), datagram.sender.id());
+        let hub = identity_of(&self.pool.hub().local());
+        let sender = datagram.sender.id();
         if let Some(real) = self.real.get_mut(&sender.id) {
             real.member = datagram.sender.clone();
             (real.silent_since).take_if(|_| matches!(datagram.message, Message::Ack(_)));

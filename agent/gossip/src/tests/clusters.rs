@@ -45,11 +45,9 @@ async fn wait_for_names(peer: &Peer, names: &[&str]) {
 
 #[tokio::test]
 async fn client_that_joins_two_clusters_at_once_ends_up_in_one() {
-    let (a, b, client) = (
-        server("A", 1).await,
-        server("B", 2).await,
-        client("C").await,
-    );
+    let a = server("A", 1).await;
+    let b = server("B", 2).await;
+    let client = client("C").await;
     let joined = tokio::join!(client.join(&a), client.join(&b));
     let (own, other) = match joined {
         (Ok(_), Err(_)) => (&a, &b),
@@ -75,11 +73,9 @@ async fn pool_splits_when_two_clusters_are_formed_in_it() {
 
 #[tokio::test]
 async fn client_belongs_to_its_cluster_until_it_leaves() {
-    let (a, b, client) = (
-        server("A", 1).await,
-        server("B", 2).await,
-        client("C").await,
-    );
+    let a = server("A", 1).await;
+    let b = server("B", 2).await;
+    let client = client("C").await;
     client.join(&a).await.unwrap();
     a.gossip.shutdown().await;
     let client = restart_client(&client).await;
@@ -97,7 +93,8 @@ async fn client_belongs_to_its_cluster_until_it_leaves() {
 
 #[tokio::test]
 async fn name_of_a_stopped_server_is_reserved_until_it_is_forced_to_leave() {
-    let (a, b) = (server("A", 1).await, server("B", 1).await);
+    let a = server("A", 1).await;
+    let b = server("B", 1).await;
     b.join(&a).await.unwrap();
     b.gossip.shutdown().await;
     a.wait_for_status(&b, Status::Failed).await;
@@ -111,7 +108,8 @@ async fn name_of_a_stopped_server_is_reserved_until_it_is_forced_to_leave() {
 #[tokio::test]
 async fn restarted_client_tries_its_servers_before_it_follows_a_restore() {
     for is_snapshot_of_0_3 in [false, true] {
-        let (production, drill) = (server("A", 1).await, restored("B", 2, 1).await);
+        let production = server("A", 1).await;
+        let drill = restored("B", 2, 1).await;
         let client = client("C").await;
         client.join(&production).await.unwrap();
         client.gossip.shutdown().await;
@@ -130,7 +128,8 @@ async fn restarted_client_tries_its_servers_before_it_follows_a_restore() {
 
 #[tokio::test]
 async fn client_follows_no_restore_while_its_server_may_be_frozen() {
-    let (production, drill) = (server("A", 1).await, restored("B", 2, 1).await);
+    let production = server("A", 1).await;
+    let drill = restored("B", 2, 1).await;
     let client = client("C").await;
     client.join(&production).await.unwrap();
     production.gossip.shutdown().await;
@@ -144,7 +143,8 @@ async fn client_follows_no_restore_while_its_server_may_be_frozen() {
 
 #[tokio::test]
 async fn client_follows_a_second_restore_of_the_same_snapshot_and_no_other() {
-    let (mut own, mut client) = (server("A", 1).await, client("C").await);
+    let mut own = server("A", 1).await;
+    let mut client = client("C").await;
     client.join(&own).await.unwrap();
     let unrelated = restored("X", 8, 9).await;
     for cluster in [2, 3] {
@@ -160,7 +160,8 @@ async fn client_follows_a_second_restore_of_the_same_snapshot_and_no_other() {
 
 #[tokio::test]
 async fn server_that_returns_in_another_cluster_is_reported_by_both_sides() {
-    let (a, b) = (server("A", 1).await, server("B", 1).await);
+    let a = server("A", 1).await;
+    let b = server("B", 1).await;
     b.join(&a).await.unwrap();
     b.gossip.shutdown().await;
     a.wait_for_status(&b, Status::Failed).await;

@@ -28,7 +28,8 @@ async fn request_state(peer: &Peer, digest: Option<Digest>) -> Exchange {
         events: Vec::new(),
         digest,
     };
-    let (env, address) = (Env::real(), peer.settings.advertise);
+    let env = Env::real();
+    let address = peer.settings.advertise;
     let shared = &peer.gossip.shared;
     sync::exchange(&env, shared, address, FrameKind::Sync, &request)
         .await

@@ -51,7 +51,8 @@ async fn copy_of_an_earlier_release_asks_other_members_for_its_address() {
 #[tokio::test]
 async fn living_member_keeps_its_address_and_a_stopped_one_moves() {
     let peers = pool(&["A", "B"]).await;
-    let (a, b) = (&peers[0], &peers[1]);
+    let a = &peers[0];
+    let b = &peers[1];
     let (settings, folder) = copy_of(b);
     let copy = Peer::start(settings, folder).await;
     let refusal = copy.join(a).await.unwrap_err().to_string();
@@ -70,7 +71,8 @@ async fn living_member_keeps_its_address_and_a_stopped_one_moves() {
 async fn third_member_does_not_bring_a_copy_into_the_pool() {
     let peers = pool(&["A", "B"]).await;
     let (settings, folder) = copy_of(&peers[1]);
-    let (copy, newcomer) = (Peer::start(settings, folder).await, Peer::new("C").await);
+    let copy = Peer::start(settings, folder).await;
+    let newcomer = Peer::new("C").await;
     newcomer.join(&copy).await.unwrap();
     let refusal = newcomer.join(&peers[0]).await.unwrap_err().to_string();
     assert!(refusal.contains("is in use by 'B'"), "{refusal}");
@@ -81,7 +83,8 @@ async fn third_member_does_not_bring_a_copy_into_the_pool() {
 async fn member_moves_although_its_old_address_still_leads_to_it() {
     // No probe of SWIM declares the old address dead.
     let slow = |s: &mut Settings| s.probe_interval = Duration::from_secs(600);
-    let (a, b) = (Peer::with("A", slow).await, Peer::with("B", slow).await);
+    let a = Peer::with("A", slow).await;
+    let b = Peer::with("B", slow).await;
     b.join(&a).await.unwrap();
     b.gossip.shutdown().await;
     let public = tokio::net::TcpListener::bind((b.settings.bind.ip(), 0));

@@ -21,7 +21,8 @@ async fn members_know_each_other_with_their_tags() {
 
 #[tokio::test]
 async fn joining_node_knows_the_members_when_join_returns() {
-    let (a, b) = (Peer::new("A").await, Peer::new("B").await);
+    let a = Peer::new("A").await;
+    let b = Peer::new("B").await;
     assert_eq!(a.join(&b).await.unwrap(), 1);
     // Not a wait: the exchange has already updated A.
     assert_eq!(a.status_of(&b), Some(Status::Alive));
@@ -30,7 +31,8 @@ async fn joining_node_knows_the_members_when_join_returns() {
 
 #[tokio::test]
 async fn only_members_in_the_allowed_networks_can_join_or_be_joined() {
-    let (inside, outside) = (Peer::new("B").await, Peer::new("C").await);
+    let inside = Peer::new("B").await;
+    let outside = Peer::new("C").await;
     let network = format!("{}/32", inside.settings.advertise.ip());
     let a = Peer::with("A", |settings| {
         settings.allowed_cidrs = vec![network.parse().unwrap()]
@@ -49,7 +51,8 @@ async fn only_members_in_the_allowed_networks_can_join_or_be_joined() {
 
 #[tokio::test]
 async fn join_merges_two_pools() {
-    let (left, right) = (pool(&["A", "B"]).await, pool(&["C", "D"]).await);
+    let left = pool(&["A", "B"]).await;
+    let right = pool(&["C", "D"]).await;
     left[1].join(&right[1]).await.unwrap();
     for peer in left.iter().chain(&right) {
         peer.wait_until("all four are there", |me| me.gossip.members().len() == 4)

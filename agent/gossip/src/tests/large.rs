@@ -59,7 +59,8 @@ fn empty_request(peer: &Peer) -> Exchange {
 }
 
 async fn send(peer: &Peer, kind: FrameKind, request: Exchange) -> Exchange {
-    let (env, address) = (Env::real(), peer.settings.advertise);
+    let env = Env::real();
+    let address = peer.settings.advertise;
     let answer = sync::exchange(&env, &peer.gossip.shared, address, kind, &request).await;
     answer.expect("an answer")
 }
@@ -84,7 +85,8 @@ async fn a_join_brings_a_sample_unless_the_other_side_cannot_fetch_the_rest() {
 #[tokio::test]
 async fn the_response_to_a_page_does_not_ask_for_the_own_entry() {
     let peer = Peer::with("A", large).await;
-    let (states, events) = (0, 0);
+    let states = 0;
+    let events = 0;
     let comparison = Exchange {
         digest: Some(Digest { states, events }),
         ..empty_request(&peer)
@@ -94,7 +96,8 @@ async fn the_response_to_a_page_does_not_ask_for_the_own_entry() {
         .await
         .digest;
     let page = |hashes| {
-        let (first, last) = (Uuid::nil(), Uuid::max());
+        let first = Uuid::nil();
+        let last = Uuid::max();
         Paging::Page(Page {
             first,
             last,

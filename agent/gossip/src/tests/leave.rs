@@ -138,7 +138,8 @@ async fn force_leave_has_no_effect_on_a_living_member() {
 #[tokio::test]
 async fn failed_members_are_reaped_after_the_reconnect_timeout() {
     let short = |s: &mut Settings| s.reconnect_timeout = Duration::from_millis(500);
-    let (a, b) = (Peer::with("A", short).await, Peer::with("B", short).await);
+    let a = Peer::with("A", short).await;
+    let b = Peer::with("B", short).await;
     a.join(&b).await.unwrap();
     let mut events = a.gossip.events();
     b.gossip.shutdown().await;

@@ -26,7 +26,8 @@ async fn unnoticed_restart_is_reported_as_an_update() {
         s.probe_interval = Duration::from_secs(60);
         s.probe_timeout = Duration::from_secs(30);
     };
-    let (a, b) = (Peer::with("A", slow).await, Peer::with("B", slow).await);
+    let a = Peer::with("A", slow).await;
+    let b = Peer::with("B", slow).await;
     a.join(&b).await.unwrap();
     b.wait_for_status(&a, Status::Alive).await;
     let before = a.member(&b).unwrap().generation;
@@ -60,7 +61,8 @@ async fn member_that_left_returns_when_it_joins_again() {
 #[tokio::test]
 async fn member_that_left_rejoins_at_start_only_with_rejoin_after_leave() {
     let option = |s: &mut Settings| s.rejoin_after_leave = true;
-    let (a, b) = (Peer::new("A").await, Peer::with("B", option).await);
+    let a = Peer::new("A").await;
+    let b = Peer::with("B", option).await;
     b.join(&a).await.unwrap();
     b.gossip.leave().await;
     b.gossip.shutdown().await;
@@ -125,14 +127,16 @@ async fn node_returns_to_its_pool_after_a_year() {
     peers[1].gossip.shutdown().await;
     let mut env = Env::real();
     env.clock = Arc::new(NextYear);
-    let (settings, folder) = (peers[1].settings.clone(), Arc::clone(&peers[1].folder));
+    let settings = peers[1].settings.clone();
+    let folder = Arc::clone(&peers[1].folder);
     let b = Peer::start_in(env, settings, folder).await;
     assert_eq!(b.gossip.rejoin().await, 1);
 }
 
 #[tokio::test]
 async fn rejoin_ignores_another_node_at_a_known_address() {
-    let (a, b) = (Peer::new("A").await, Peer::new("B").await);
+    let a = Peer::new("A").await;
+    let b = Peer::new("B").await;
     a.join(&b).await.unwrap();
     a.gossip.shutdown().await;
     b.gossip.shutdown().await;
@@ -158,7 +162,8 @@ async fn node_finds_a_server_that_was_down_during_its_rejoin() {
 
 #[tokio::test]
 async fn node_with_a_keyring_restarts_on_a_full_disk() {
-    let (disk, mut env) = (Arc::new(agent_env::MemoryDisk::new()), Env::real());
+    let disk = Arc::new(agent_env::MemoryDisk::new());
+    let mut env = Env::real();
     env.disk = disk.clone();
     env.disk.create_dir_all("/serf".as_ref()).unwrap();
     let mut settings = settings("A", &tempfile::tempdir().unwrap());

@@ -70,7 +70,8 @@ async fn restarted_member_does_not_receive_an_event_again() {
 
 #[tokio::test]
 async fn member_that_is_joined_by_the_pool_receives_no_earlier_events() {
-    let (a, b) = (Peer::new("A").await, Peer::new("B").await);
+    let a = Peer::new("A").await;
+    let b = Peer::new("B").await;
     let mut receiver = b.gossip.user_events();
     a.gossip.fire(event(1)).await;
     a.join(&b).await.unwrap();

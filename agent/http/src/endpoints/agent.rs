@@ -245,7 +245,8 @@ pub(crate) fn metrics<A: Api>(server: &Server<A>, request: &Request) -> Response
 
 /// `GET /v1/agent/metrics/stream`: [`metrics`] at once, then at the end of each interval.
 pub(crate) fn metrics_stream<A: Api>(server: &Server<A>) -> Response {
-    let (metrics, gauges) = (server.shared_metrics(), server.api().later_gauges());
+    let metrics = server.shared_metrics();
+    let gauges = server.api().later_gauges();
     let state = (metrics, gauges, true);
     let lines = futures::stream::unfold(state, |(metrics, gauges, first)| async move {
         if !first {

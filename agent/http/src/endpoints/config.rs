@@ -42,7 +42,9 @@ pub(crate) async fn apply<A: Api>(
         Some(_) => request.params.number("cas")?,
         None => None,
     };
-    let (kind, name, warning) = (entry.kind.clone(), entry.name.clone(), warning(&entry));
+    let kind = entry.kind.clone();
+    let name = entry.name.clone();
+    let warning = warning(&entry);
     let entry = Box::new(entry);
     let written = change(server, ConfigEntryCommand::Set { entry, cas }).await?;
     let mut response = server.json(&request.params, &written);

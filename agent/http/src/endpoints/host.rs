@@ -64,8 +64,11 @@ fn memory(text: &str) -> Value {
         let number = line.and_then(|line| line.strip_prefix(':')?.split_whitespace().next());
         number.and_then(|n| n.parse::<u64>().ok()).unwrap_or(0) * 1024
     };
-    let (total, free, available) = (field("MemTotal"), field("MemFree"), field("MemAvailable"));
-    let (buffers, cached) = (field("Buffers"), field("Cached") + field("SReclaimable"));
+    let total = field("MemTotal");
+    let free = field("MemFree");
+    let available = field("MemAvailable");
+    let buffers = field("Buffers");
+    let cached = field("Cached") + field("SReclaimable");
     let used = total.saturating_sub(free + buffers + cached);
     json!({
         "total": total,
@@ -144,10 +147,8 @@ fn host(unix_ms: u64) -> io::Result<Value> {
 
 fn disk(path: &str) -> io::Result<Value> {
     let found = rustix::fs::statvfs(path)?;
-    let (total, free) = (
-        found.f_blocks * found.f_frsize,
-        found.f_bavail * found.f_frsize,
-    );
+    let total = found.f_blocks * found.f_frsize;
+    let free = found.f_bavail * found.f_frsize;
     let used = (found.f_blocks - found.f_bfree) * found.f_frsize;
     Ok(json!({
         "path": path,

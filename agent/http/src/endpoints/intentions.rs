@@ -152,7 +152,8 @@ fn unknown() -> Error {
 
 async fn show_exact<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
     let (source, destination) = ends(&request.params)?;
-    let (kind, name) = (intentions::KIND.to_owned(), destination.to_owned());
+    let kind = intentions::KIND.to_owned();
+    let name = destination.to_owned();
     let read = |query| read_intentions(server, &request.params, query);
     let (found, headers) = match read(Query::Entry { kind, name }).await {
         // As with `match`, a permission for the source is enough.
@@ -172,7 +173,8 @@ async fn show_exact<A: Api>(server: &Server<A>, request: &Request) -> Result<Res
 
 async fn put_exact<A: Api>(server: &Server<A>, mut request: Request) -> Result<Response, Error> {
     let (source, destination) = ends(&request.params)?;
-    let (source, destination) = (source.to_owned(), destination.to_owned());
+    let source = source.to_owned();
+    let destination = destination.to_owned();
     let body = decode(server, &mut request).await?;
     let mut meta = Map::new();
     if !body.meta.is_empty() {
@@ -453,7 +455,8 @@ async fn remove<A: Api>(
 
 /// Fails if a destination has an entry that the token cannot read, because its name has another letter case.
 async fn refuse_hidden<A: Api>(server: &Server<A>, destination: &str) -> Result<(), Error> {
-    let (kind, name) = (intentions::KIND.to_owned(), destination.to_owned());
+    let kind = intentions::KIND.to_owned();
+    let name = destination.to_owned();
     let reply = server
         .api()
         .read(Query::Entry { kind, name }, ReadOptions::default())

@@ -89,7 +89,8 @@ fn refuse_errors(pools: &[PoolKeys]) -> Result<(), Error> {
         } else {
             format!("{} (LAN)", pool.datacenter)
         };
-        let (failed, all) = (pool.errors.len(), pool.nodes);
+        let failed = pool.errors.len();
+        let all = pool.nodes;
         errors.push(format!(
             "{name} error: {failed}/{all} nodes reported failure"
         ));

@@ -95,7 +95,8 @@ fn show<A: Api>(server: &Server<A>, params: &Params, form: &KvForm, page: KvPage
         deleted: page.deleted,
     };
 
-    let (pretty, memory) = (server.is_pretty(params), server.memory());
+    let pretty = server.is_pretty(params);
+    let memory = server.memory();
     match form {
         KvForm::Entries => json_in_object(&head, "Entries", page.entries, pretty, memory),
         KvForm::Keys { .. } => json_in_object(&head, "Keys", page.keys, pretty, memory),

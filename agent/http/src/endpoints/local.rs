@@ -127,10 +127,8 @@ pub(crate) async fn register_service<A: Api>(
     check_scope(server.settings(), &request.params)?;
     let body = read_json(server, &mut request).await?;
     let (raw, unknown) = RawDefinition::service(body).map_err(local::Error::from)?;
-    let (raw, unknown) = (
-        raw.with_default_token(&request.token),
-        unknown.into_iter().collect(),
-    );
+    let raw = raw.with_default_token(&request.token);
+    let unknown = unknown.into_iter().collect();
     for service in raw.services().map_err(local::Error::from)? {
         if let Some(conflict) =
             agent_xds::upstream_conflict(&service.service, &server.settings().datacenter)
@@ -200,10 +198,8 @@ pub(crate) async fn register_check<A: Api>(
     check_scope(server.settings(), &request.params)?;
     let body = read_json(server, &mut request).await?;
     let (raw, unknown) = RawDefinition::check(body).map_err(local::Error::from)?;
-    let (raw, unknown) = (
-        raw.with_default_token(&request.token),
-        unknown.into_iter().collect(),
-    );
+    let raw = raw.with_default_token(&request.token);
+    let unknown = unknown.into_iter().collect();
     raw.to_check().map_err(local::Error::from)?;
     let registrant = registrant(server, &request, &raw).await?;
     let local = registrant.as_ref().unwrap_or(server).local();
@@ -325,7 +321,8 @@ pub(crate) fn health_by_name<A: Api>(
     check_scope(server.settings(), params)?;
     let name = named(name, "Missing service Name")?;
     let found = server.local().health_by_name(&name)?;
-    let (mut code, mut why) = (404, format!("ServiceName {name} Not Found"));
+    let mut code = 404;
+    let mut why = format!("ServiceName {name} Not Found");
     let mut shown = Vec::new();
     for health in &found {
         let (its_code, word) = aggregate_status(health);

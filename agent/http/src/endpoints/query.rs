@@ -242,7 +242,8 @@ async fn execute<A: Api>(
     if !server.is_remote_datacenter() {
         executed.sort(&mut reader, origin).await?;
     }
-    let (query, mut found) = (&executed.query, executed.instances);
+    let query = &executed.query;
+    let mut found = executed.instances;
     found.truncate(if limit == 0 { usize::MAX } else { limit });
     let executed = Executed {
         service: &query.service.service,

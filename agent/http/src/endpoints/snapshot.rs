@@ -154,7 +154,8 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
         },
         _ => error,
     })?;
-    let (token, acl) = (request.token.0.clone(), server.settings().acl);
+    let token = request.token.0.clone();
+    let acl = server.settings().acl;
     let initial_token = server.api().initial_token();
     let checked = run_blocking(server.wants_threads(), move || {
         check(&body, bytes_max, &token, acl, initial_token)

@@ -107,7 +107,9 @@ async fn invalid<A: Api>(
     request: &Request,
     ops: Vec<Result<TxnOp, String>>,
 ) -> Result<Response, Error> {
-    let (mut valid, mut positions, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    let mut valid = Vec::new();
+    let mut positions = Vec::new();
+    let mut errors = Vec::new();
     for (op_index, op) in ops.into_iter().enumerate() {
         match op {
             Ok(op) => {

@@ -182,7 +182,8 @@ struct Health<'a> {
 impl<'a> Overview<'a> {
     fn of(infos: &'a [NodeInfo]) -> Self {
         let mut nodes = Health::default();
-        let (mut services, mut checks) = (BTreeMap::new(), BTreeMap::new());
+        let mut services = BTreeMap::new();
+        let mut checks = BTreeMap::new();
         for info in infos {
             // A node may have thousands of services.
             let mut by_service: BTreeMap<&str, CheckStatus> = BTreeMap::new();

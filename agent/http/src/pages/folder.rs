@@ -41,7 +41,8 @@ pub(super) fn read(folder: &Path, name: &str) -> Result<Option<File>, Error> {
         return Ok(None);
     }
     if about.len() > FILE_BYTES_MAX {
-        let (size, max) = (about.len(), FILE_BYTES_MAX);
+        let size = about.len();
+        let max = FILE_BYTES_MAX;
         return Err(failed(&format!("it has {size} bytes, more than {max}")));
     }
     let bytes = fs::read(&path).map_err(|error| failed(&error))?;

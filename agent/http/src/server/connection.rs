@@ -110,7 +110,9 @@ async fn requests<A: Api>(
                 return linger(http1).await;
             }
         };
-        let (http10, asked, gzip) = (head.http10, head.keep_alive, head.gzip);
+        let http10 = head.http10;
+        let asked = head.keep_alive;
+        let gzip = head.gzip;
         let without_body = head.method == Method::HEAD;
         let Some(mut response) = answer(server, http1, head, *from).await else {
             return Ok(());
@@ -204,7 +206,8 @@ async fn send_list(
     if compressed {
         http1.write_in_time(chunk(framing, &gzip::START)).await?;
     }
-    let (mut next, mut checksum) = (Some(0), flate2::Crc::new());
+    let mut next = Some(0);
+    let mut checksum = flate2::Crc::new();
     while let Some(first) = next {
         agent_env::move_to_pool().await;
         let framed = {

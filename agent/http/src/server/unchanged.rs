@@ -124,7 +124,8 @@ impl Digests {
     }
 
     fn insert(&self, question: u64, index: u64, digest: u64) {
-        let (key, mut generations) = ((question, index), self.lock());
+        let key = (question, index);
+        let mut generations = self.lock();
         let known = generations.iter().find_map(|one| one.get(&key));
         let digest = Some(digest).filter(|_| known.is_none_or(|known| *known == Some(digest)));
         let [newest, older] = &mut *generations;
@@ -195,7 +196,8 @@ impl<A: Api> Server<A> {
     ) -> Result<Response, Error> {
         let mut request = routed.request.without_body();
         loop {
-            let (to, rest) = (routed.to.clone(), routed.rest.clone());
+            let to = routed.to.clone();
+            let rest = routed.rest.clone();
             let response = self
                 .dispatch_routed(routed.route, to, "GET", request, rest)
                 .await?;
@@ -243,7 +245,8 @@ mod tests {
 
     #[test]
     fn the_oldest_generation_is_dropped() {
-        let (digests, generation) = (Digests::default(), GENERATION_MAX as u64);
+        let digests = Digests::default();
+        let generation = GENERATION_MAX as u64;
         (0..=2 * generation).for_each(|index| digests.insert(1, index, 100));
         assert_eq!(digests.get(1, generation - 1), None);
         assert_eq!(digests.get(1, generation), Some(100));

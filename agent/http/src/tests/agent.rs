@@ -184,7 +184,8 @@ async fn metrics_count_queries_by_service_and_tags() {
         .iter()
         .map(|one| {
             let labels = (&one["Labels"]["service"], &one["Labels"]["tag"]);
-            let (service, tag) = (labels.0.as_str().unwrap(), labels.1.as_str());
+            let service = labels.0.as_str().unwrap();
+            let tag = labels.1.as_str();
             let name = one["Name"].as_str().unwrap();
             let count = one["Count"].as_u64().unwrap();
             (name, service, tag.unwrap_or_default(), count)

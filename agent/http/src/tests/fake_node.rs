@@ -376,7 +376,8 @@ impl Api for Arc<FakeNode> {
 
     async fn set_ca_config(&self, update: Update) -> Result<bool, NodeError> {
         self.led()?;
-        let (store, env) = (self.shared.load(), Env::real());
+        let store = self.shared.load();
+        let env = Env::real();
         let step = agent_ca::change(&store, &update, env.clock.unix_ms(), &*env.random)?;
         let Some((step, _)) = step else {
             return Ok(false);

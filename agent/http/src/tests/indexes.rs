@@ -95,7 +95,8 @@ fn random_write(random: &SeededRandom) -> (&'static str, String, Value) {
 
 #[tokio::test]
 async fn a_body_changes_only_with_a_higher_index() {
-    let (bench, random) = (TestServer::new(), SeededRandom::new(1));
+    let bench = TestServer::new();
+    let random = SeededRandom::new(1);
     let history = RevisionSettings {
         max_age: Duration::from_secs(60),
         max_bytes: 2000,
@@ -108,7 +109,8 @@ async fn a_body_changes_only_with_a_higher_index() {
         ))));
     bench.fake.apply(Command::Virtual(VirtualIpCommand::Begin));
     let mut constant: BTreeSet<_> = READS.split_whitespace().collect();
-    let (mut last, mut faults) = (BTreeMap::new(), BTreeMap::new());
+    let mut last = BTreeMap::new();
+    let mut faults = BTreeMap::new();
     for _ in 0..200 {
         let (method, write, body) = random_write(&random);
         bench

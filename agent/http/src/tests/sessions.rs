@@ -45,7 +45,8 @@ async fn a_session_is_created_shown_and_destroyed() {
 async fn a_lock_is_held_by_one_session_until_released() {
     let bench = TestServer::new();
     bench.register("a");
-    let (first, second) = (create(&bench, "{}").await, create(&bench, "{}").await);
+    let first = create(&bench, "{}").await;
+    let second = create(&bench, "{}").await;
     bench
         .put(&format!("/v1/kv/k?acquire={first}"), "1")
         .await

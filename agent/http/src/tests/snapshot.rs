@@ -120,7 +120,8 @@ async fn a_restore_of_an_own_snapshot_does_not_raise_the_indexes_again() {
         .await
         .is(200, "");
     let saved = bench.fake.shared.load().without_history();
-    let (state, index) = (saved.encode(), saved.last_index());
+    let state = saved.encode();
+    let index = saved.last_index();
     let snapshot = archive::write(
         &About::new(1, index, 3, state.len() as u64),
         vec![state.into()],
@@ -153,7 +154,8 @@ async fn a_snapshot_that_is_too_large_is_refused_with_a_remedy() {
 /// The body of a response, whatever says where it ends.
 fn body(response: &[u8]) -> Vec<u8> {
     let at = response.windows(4).position(|w| w == b"\r\n\r\n").unwrap();
-    let (head, mut rest) = (&response[..at], &response[at + 4..]);
+    let head = &response[..at];
+    let mut rest = &response[at + 4..];
     let chunked = String::from_utf8_lossy(head)
         .to_lowercase()
         .contains("transfer-encoding: chunked");

@@ -156,7 +156,8 @@ async fn gateway_services_have_addresses() {
     let path = "/v1/internal/ui/gateway-services-nodes/door";
     let behind = bench.get(path).await.json();
     assert_eq!(behind.as_array().unwrap().len(), 2);
-    let (absent, web) = (&behind[0], &behind[1]);
+    let absent = &behind[0];
+    let web = &behind[1];
     assert_eq!(
         (&absent["Name"], &absent["Nodes"]),
         (&json!("absent"), &Value::Null)

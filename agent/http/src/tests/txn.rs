@@ -251,7 +251,8 @@ async fn a_node_is_found_by_its_id_which_only_an_agent_reserves() {
 async fn a_transaction_gives_only_an_external_node_a_new_id() {
     let bench = TestServer::new();
     let node = |verb: &str, id: u128, index: &Value| json!({"Node": {"Verb": verb, "Node": {"Node": "db", "ID": Uuid::from_u128(id), "ModifyIndex": index}}});
-    let (mut index, key) = (json!(0), json!({"KV": {"Verb": "get", "Key": "none"}}));
+    let mut index = json!(0);
+    let key = json!({"KV": {"Verb": "get", "Key": "none"}});
     for (verb, id) in [("set", 1), ("set", 2), ("cas", 3)] {
         let failed = bench
             .put("/v1/txn", ops(json!([node(verb, id, &index), key])))

@@ -9,7 +9,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Watches `path` while `hidden` is written after a second, and `shown` after two. Returns the second of the response.
 async fn woken_after(bench: &TestServer, path: &str, writes: [(&str, &str); 2]) -> u64 {
     let first = bench.get(path).await;
-    let (begun, path) = (Instant::now(), format!("{path}&index={}", first.index()));
+    let begun = Instant::now();
+    let path = format!("{path}&index={}", first.index());
     let watch = async { (bench.get(&path).await, begun.elapsed()) };
     let write = async {
         for (path, body) in writes {
@@ -29,7 +30,8 @@ fn instance(id: &str, name: &str, tag: &str) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn a_row_that_is_not_selected_does_not_end_a_blocking_query() {
-    let (hidden, shown) = (instance("1", "web", "old"), instance("2", "web", "new"));
+    let hidden = instance("1", "web", "old");
+    let shown = instance("2", "web", "new");
     for path in [
         "/v1/health/service/web?tag=new",
         "/v1/catalog/service/web?filter=ServiceID==2",
@@ -83,7 +85,8 @@ async fn a_row_that_the_token_hides_does_not_end_a_blocking_query() {
 async fn an_unchanged_response_comes_at_the_end_of_the_wait_with_the_new_index() {
     let bench = TestServer::new();
     let path = "/v1/health/service/web?tag=new&wait=16s";
-    let (index, begun) = (bench.get(path).await.index(), Instant::now());
+    let index = bench.get(path).await.index();
+    let begun = Instant::now();
     let write = async {
         sleep(10 * SECOND).await;
         let hidden = instance("1", "web", "old");

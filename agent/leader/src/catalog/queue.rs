@@ -94,7 +94,8 @@ impl Queue {
             self.next_slice = now + SLICE_INTERVAL;
         }
         let may_return = now < self.elected + RETURN_TIME * interval_factor(nodes, SLICE);
-        let (mut changes, mut removals) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut removals = Vec::new();
         for _ in 0..SLICE {
             let Some(name) = self.due.pop_first() else {
                 break;

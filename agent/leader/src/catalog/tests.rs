@@ -44,7 +44,8 @@ fn next(store: &Store, members: &[Arc<Member>]) -> Option<NodeChange> {
 
 /// The first change of a leader that no longer waits for nodes.
 fn next_unless(store: &Store, members: &[Arc<Member>], paused: &[&str]) -> Option<NodeChange> {
-    let (members, now) = (members.iter().cloned().collect(), Instant::now());
+    let members = members.iter().cloned().collect();
+    let now = Instant::now();
     let is_paused = |name: &str| paused.contains(&name);
     let mut queue = Queue::new(&members, now);
     let changes = queue.next_changes(&members, "dc1", store, now + RETURN_TIME, is_paused);
@@ -233,10 +234,8 @@ fn a_member_takes_its_name_over_from_a_node_without_gossip_health() {
 
 #[test]
 fn two_members_can_swap_their_names() {
-    let (one, two) = (
-        member(1, "node", Status::Alive),
-        member(2, "node", Status::Alive),
-    );
+    let one = member(1, "node", Status::Alive);
+    let two = member(2, "node", Status::Alive);
     let mut store = Store::default();
     settle(&mut store, &[one.clone(), two.clone()]);
     settle(&mut store, &[with_id(&one, 2), with_id(&two, 1)]);
@@ -273,10 +272,8 @@ fn a_paused_member_does_not_hold_up_the_others() {
 
 #[test]
 fn a_new_leader_waits_for_nodes_that_gossip_has_not_found_yet() {
-    let (server, client) = (
-        member(1, "consul", Status::Alive),
-        member(2, "node", Status::Alive),
-    );
+    let server = member(1, "consul", Status::Alive);
+    let client = member(2, "node", Status::Alive);
     let mut store = Store::default();
     settle(&mut store, &[server.clone(), client.clone()]);
     let elected = Instant::now();
@@ -303,13 +300,16 @@ fn of_many_members_the_changed_ones_are_compared_at_once_and_the_others_in_slice
             ..Member::clone(&member(1, "node", status))
         })
     };
-    let (count, mut store, start) = (3 * SLICE, Store::default(), Instant::now());
+    let count = 3 * SLICE;
+    let mut store = Store::default();
+    let start = Instant::now();
     let all = || (0..count).map(|number| numbered(number, Status::Alive));
     let mut members: MemberList = all().collect();
     let mut queue = Queue::new(&members, start);
     // The numbers of changes and of batches.
     let work = |queue: &mut Queue, members: &MemberList, store: &mut Store, second| {
-        let (now, mut done) = (start + std::time::Duration::from_secs(second), (0, 0));
+        let now = start + std::time::Duration::from_secs(second);
+        let mut done = (0, 0);
         loop {
             let changes = queue.next_changes(members, "dc1", store, now, |_| false);
             done = (
@@ -365,7 +365,8 @@ fn more_names_than_a_slice_are_compared_in_turn_although_each_list_is_shorter() 
         let change = register(&missing, "dc1", &store, CheckStatus::Passing).unwrap();
         apply(&mut store, change.command);
     }
-    let (members, now) = (named('b').collect(), Instant::now());
+    let members = named('b').collect();
+    let now = Instant::now();
     let mut queue = Queue::new(&members, now);
     let has_more = [(); 2].map(|()| {
         assert_eq!(

@@ -175,7 +175,8 @@ impl Duties {
         let open = self.entries.iter().enumerate();
         let open = open.filter(|(position, _)| !state.entries_done.contains(position));
         let mut subjects = open.map(|(position, entry)| {
-            let (kind, name) = (entry.kind.clone(), entry.name.clone());
+            let kind = entry.kind.clone();
+            let name = entry.name.clone();
             (position, Subject::ConfigEntry { kind, name })
         });
         subjects.find(|(_, subject)| !state.backoff.is_paused(subject, now))
@@ -203,7 +204,8 @@ impl Duties {
             .propose(subject, Command::CheckedEntry(step), state)
             .await?;
         if is_written {
-            let (kind, name) = (&entry.kind, &entry.name);
+            let kind = &entry.kind;
+            let name = &entry.name;
             tracing::info!(target: "consul", "applied configuration entry: kind={kind} name={name}");
         }
         Ok(is_written)
@@ -215,7 +217,8 @@ impl Duties {
         if !self.connect.enabled || self.is_secondary {
             return Ok(None);
         }
-        let (store, now_ms) = (self.shared.load(), self.env.clock.unix_ms());
+        let store = self.shared.load();
+        let now_ms = self.env.clock.unix_ms();
         if store.ca_config().is_some() {
             return Ok(
                 ca::expire_roots(&store, now_ms).map(|step| (step, "pruned old unused root CA"))

@@ -157,7 +157,8 @@ fn a_new_server_is_a_learner_until_it_has_caught_up() {
 fn the_stabilization_time_starts_again_while_a_learner_does_not_respond() {
     let mut cluster = Cluster::of(2);
     cluster.voters.remove(&2);
-    let (mut learners, start) = (StableLearners::default(), Instant::now());
+    let mut learners = StableLearners::default();
+    let start = Instant::now();
     let time_min = Duration::from_secs(10);
     for (second, responds, is_stable) in [
         (0, true, false),

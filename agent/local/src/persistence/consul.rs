@@ -175,7 +175,8 @@ impl Registrations {
 
 impl fmt::Display for Registrations {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (services, checks) = (self.services.len(), self.checks.len());
+        let services = self.services.len();
+        let checks = self.checks.len();
         write!(f, "{services} services and {checks} checks from the API")
     }
 }
@@ -317,7 +318,8 @@ fn remove_unset(value: &mut Value) {
 fn check(
     file: &Value,
 ) -> Result<(CheckDefinition, RawDefinition, Vec<String>), service_definition::Error> {
-    let (row, token) = (&file["Check"], text(file, "Token"));
+    let row = &file["Check"];
+    let token = text(file, "Token");
     let service = text(row, "ServiceID");
     let (raw, unknown) = if text(row, "CheckID") == maintenance::id(service) {
         (
@@ -399,10 +401,8 @@ fn check_for_consul(file: &Value) -> Result<(String, Value), service_definition:
 }
 
 fn result_for_consul(file: &Value) -> Result<(String, Value), service_definition::Error> {
-    let (id, expires) = (
-        text(file, "CheckID"),
-        file["ExpiresUnixMs"].as_u64().unwrap_or_default() / 1000,
-    );
+    let id = text(file, "CheckID");
+    let expires = file["ExpiresUnixMs"].as_u64().unwrap_or_default() / 1000;
     let file = json!({"CheckID": id, "Status": file["Status"], "Output": file["Output"], "Expires": expires});
     Ok((id.to_owned(), file))
 }

@@ -267,10 +267,8 @@ fn file_name(id: &str) -> String {
     }
     if name.len() > NAME_MAX {
         // Two checksums of different texts, because a collision of both is practically impossible.
-        let (one, other) = (
-            crc32c::crc32c(id.as_bytes()),
-            crc32c::crc32c(name.as_bytes()),
-        );
+        let one = crc32c::crc32c(id.as_bytes());
+        let other = crc32c::crc32c(name.as_bytes());
         name.truncate(NAME_MAX - 20);
         name.push_str(&format!("~{one:08x}~{other:08x}"));
     }

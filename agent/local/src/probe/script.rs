@@ -74,8 +74,10 @@ async fn execute(
         .stderr(Stdio::piped())
         .spawn()?;
     let group = ProcessGroup::led_by(child.id());
-    let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
-    let (mut output, mut errors) = (Output::new(output_max), Output::new(output_max));
+    let stdout = child.stdout.take();
+    let stderr = child.stderr.take();
+    let mut output = Output::new(output_max);
+    let mut errors = Output::new(output_max);
     let end = async {
         tokio::try_join!(
             child.wait(),

@@ -147,7 +147,8 @@ pub(super) fn changes(
         }
     }
     // The services, or the node, with a critical check that is refused.
-    let (mut obsolete, mut down) = (Vec::new(), BTreeSet::new());
+    let mut obsolete = Vec::new();
+    let mut down = BTreeSet::new();
     let mut failed = BTreeSet::new();
     for (_, own, theirs) in outer_join(&table.checks, &confirmed.checks) {
         let Some(own) = own else {

@@ -40,7 +40,8 @@ impl Write {
                         .extend(checks.iter().map(|one| Check::clone(&one.row)));
                 }
                 Content::Removal => {
-                    let (node, id) = (register.node.node, change.row.id().to_owned());
+                    let node = register.node.node;
+                    let id = change.row.id().to_owned();
                     return Ok(Command::Deregister(match change.row {
                         Row::Service(_) => Deregister::Service { node, id },
                         _ => Deregister::Check { node, id },

@@ -44,7 +44,8 @@ impl Table {
     /// The worst of the checks of a service and the node, and of the services that their own aliases refer to. With it,
     /// whether only checks without a result are that bad.
     fn health_of(&self, alias: &LocalCheck, service: &str) -> ((CheckStatus, String), bool) {
-        let (mut services, mut sources) = (vec![service, ""], Vec::new());
+        let mut services = vec![service, ""];
+        let mut sources = Vec::new();
         let mut next = 0;
         let mut follows_hidden_alias = false;
         let hidden = |status| (status, WITHOUT_DETAILS.to_owned());

@@ -56,7 +56,8 @@ impl Table {
             && old.row.mesh == row.mesh
             && let Some(known) = old.row.tagged_addresses.get(CONSUL_VIRTUAL)
         {
-            let (address, port) = (known.address.clone(), row.port);
+            let address = known.address.clone();
+            let port = row.port;
             let known = ServiceAddress { address, port };
             row.tagged_addresses
                 .insert(CONSUL_VIRTUAL.to_owned(), known);

@@ -69,10 +69,8 @@ impl TestTable {
     }
 
     fn definitions(&self, service: Value) -> Definitions {
-        let (mut all, raw) = (
-            Definitions::default(),
-            RawDefinition::service(service).unwrap().0,
-        );
+        let mut all = Definitions::default();
+        let raw = RawDefinition::service(service).unwrap().0;
         all.add_service(&raw, &self.table).unwrap();
         all
     }
@@ -99,7 +97,8 @@ impl TestTable {
     }
 
     fn try_apply(&mut self, command: Command) -> Outcome {
-        let (index, unix_ms) = (self.store.last_index() + 1, 0);
+        let index = self.store.last_index() + 1;
+        let unix_ms = 0;
         self.store.apply(index, &Stamped { unix_ms, command })
     }
 

@@ -7,13 +7,15 @@ use agent_env::Keep;
 use agent_state::CheckStatus::{Critical, Passing};
 
 fn with_disk() -> (TestAgent, MemoryDisk) {
-    let (mut agent, disk) = (TestAgent::new(), MemoryDisk::default());
+    let mut agent = TestAgent::new();
+    let disk = MemoryDisk::default();
     agent.env.disk = Arc::new(disk.clone());
     (agent, disk)
 }
 
 fn write(agent: &TestAgent, path: &str, text: &str) {
-    let (disk, path) = (&*agent.env.disk, Path::new(path));
+    let disk = &*agent.env.disk;
+    let path = Path::new(path);
     disk.create_dir_all(path.parent().unwrap()).unwrap();
     agent_env::write_atomic(disk, path, text.as_bytes()).unwrap();
 }
@@ -327,7 +329,8 @@ async fn slow_check_keeps_its_listed_status_until_its_next_result_is_due() {
     let url = format!("http://{}", silent.local_addr().unwrap());
     let files = [json!({"name": "web", "check": {"http": url, "interval": "1h", "timeout": "1h"}})];
     for (is_listed, wanted) in [(true, Passing), (false, Critical)] {
-        let (agent, servers) = (TestAgent::new(), TestServers::new(None));
+        let agent = TestAgent::new();
+        let servers = TestServers::new(None);
         let local = agent.restart(&files).await;
         let definition = local.check("service:web").unwrap().definition;
         local.report(&definition, Passing, "");
@@ -367,7 +370,8 @@ async fn check_that_consul_ran_has_its_listed_status_until_its_first_result_is_d
         consul.wait_for_catalog().await;
         consul.stop().await;
 
-        let (agent, began) = (TestAgent::new(), Instant::now());
+        let agent = TestAgent::new();
+        let began = Instant::now();
         let result = json!({"CheckID": "slow", "Status": "critical", "Output": "", "ExpiresUnixMs": 0, "IsInCatalog": true});
         write(&agent, "/data/checks/state/slow", &result.to_string());
         agent.restart(&files).await.stop().await;

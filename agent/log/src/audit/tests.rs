@@ -85,7 +85,8 @@ async fn files_are_rotated_and_have_the_mode_whatever_the_umask() {
 #[tokio::test]
 async fn file_that_another_program_moves_is_created_again() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, moved) = (dir.path().join("audit.json"), dir.path().join("moved"));
+    let path = dir.path().join("audit.json");
+    let moved = dir.path().join("moved");
     let (log, _) = start(&path, 0);
     log.record(0, &json!(1));
     log.flush(LIMIT).await;
@@ -101,7 +102,8 @@ async fn file_that_another_program_moves_is_created_again() {
 #[tokio::test]
 async fn records_without_a_file_are_counted_and_the_gap_is_recorded() {
     let dir = tempfile::tempdir().unwrap();
-    let (obstacle, path) = (dir.path().join("logs"), dir.path().join("logs/audit.json"));
+    let obstacle = dir.path().join("logs");
+    let path = dir.path().join("logs/audit.json");
     fs::write(&obstacle, "").unwrap();
     let (log, metrics) = start(&path, 0);
     (1..=2).for_each(|number| log.record(0, &json!(number)));

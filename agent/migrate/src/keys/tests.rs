@@ -14,10 +14,8 @@ impl Observer for Silent {
 
 /// Copies all keys between clusters that give these answers. Returns the result, and the requests to the new side.
 async fn copy(old: &[ScriptedAnswer], new: &[ScriptedAnswer]) -> (Tally, Vec<String>) {
-    let (old, new) = (
-        ScriptedServer::start(old).await,
-        ScriptedServer::start(new).await,
-    );
+    let old = ScriptedServer::start(old).await;
+    let new = ScriptedServer::start(new).await;
     let client = |server: &ScriptedServer| Client::new(&server.address).expect("an address");
     let keys = Keys {
         old: &ReadOnly::new(client(&old), Side::Old, Arc::new(SeededRandom::new(1))),
@@ -89,7 +87,8 @@ async fn key_whose_name_is_not_utf8_is_reported() {
 #[tokio::test]
 async fn key_of_a_failed_update_is_deleted_when_the_old_side_deletes_it() {
     let large: &str = "x".repeat(PIECE_BYTES_MAX + 1).leak();
-    let (b, done) = ((200, r#"[{"Key": "b", "Flags": 0}]"#), (200, "true"));
+    let b = (200, r#"[{"Key": "b", "Flags": 0}]"#);
+    let done = (200, "true");
     // Both keys together, then `b`, then `a`, which fails.
     let old = [
         (200, r#"["a", "b"]"#),

@@ -29,7 +29,8 @@ pub(super) fn not_replicated(
     }
     let problem =
         |what: String, steps| Problem::new(Kind::NotReplicated, Severity::Warning, what, steps);
-    let (mut sentences, mut steps) = (Vec::new(), Vec::new());
+    let mut sentences = Vec::new();
+    let mut steps = Vec::new();
     for (data, why) in &observed.replication {
         let step = Step::manual(match why {
             ReplicationProblem::NewPrimary(address) => {

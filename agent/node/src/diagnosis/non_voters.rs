@@ -34,7 +34,8 @@ pub(super) fn problems(
 
 /// The problem of a server that gossip does not admit. Before a bootstrap, it also explains the missing leader.
 pub(super) fn name_in_use(server: &Member) -> Problem {
-    let (name, address) = (&server.name, server.addr);
+    let name = &server.name;
+    let address = server.addr;
     let what =
         format!("The server at {address} cannot join: another live member has its name, {name}.");
     let remedy = format!(

@@ -318,10 +318,8 @@ fn no_servers(observed: &ClusterObservations) -> Problem {
             ),
         )
     };
-    let (what, steps) = (
-        format!("No cluster leader: {what}."),
-        vec![Step::manual(remedy)],
-    );
+    let what = format!("No cluster leader: {what}.");
+    let steps = vec![Step::manual(remedy)];
     Problem::new(Kind::NoServers, Severity::Critical, what, steps)
 }
 

@@ -202,7 +202,8 @@ impl Cluster<'_> {
         let voters = self.voters();
         let works =
             |server: &&ServerHealth| server.voter && (server.healthy || lacks_only_gossip(server));
-        let (working, quorum) = (self.servers.iter().filter(works).count(), quorum(voters));
+        let working = self.servers.iter().filter(works).count();
+        let quorum = quorum(voters);
         // A server whose disk is stalled or full responds, too.
         let trails = |server: &&ServerHealth| !server.healthy && server.last_index < last_index;
         let trailing = self.servers.iter().filter(works).filter(trails);
@@ -252,7 +253,8 @@ impl Cluster<'_> {
             })
         };
         self.servers.iter().filter(has_flag).map(|server| {
-            let (name, count) = (&server.name, self.servers.len());
+            let name = &server.name;
+            let count = self.servers.len();
             let steps = match self.repair_first() {
                 Some(step) => vec![step],
                 None => vec![

@@ -13,7 +13,8 @@ pub(super) fn not_synced(observed: &ClusterObservations) -> impl Iterator<Item =
 }
 
 pub(super) fn not_stored(observed: &ClusterObservations) -> Option<Problem> {
-    let (node, error) = (&observed.node, observed.store_error.as_ref()?);
+    let node = &observed.node;
+    let error = observed.store_error.as_ref()?;
     let what = format!(
         "The agent on {node} cannot store changes of its services and checks: {error}. It refuses registrations, and a restart may undo recent changes."
     );
@@ -34,7 +35,8 @@ pub(super) fn not_loaded(observed: &ClusterObservations) -> Option<Problem> {
         .iter()
         .map(|path| path.to_string_lossy())
         .collect();
-    let (node, names) = (&observed.node, list(&files));
+    let node = &observed.node;
+    let names = list(&files);
     let what = format!(
         "The agent on {node} could not load {names}, so these services are missing, and these checks do not run."
     );
@@ -52,7 +54,8 @@ pub(super) fn not_loaded(observed: &ClusterObservations) -> Option<Problem> {
 }
 
 fn problem(observed: &ClusterObservations, cause: Cause) -> Option<Problem> {
-    let (node, report) = (&observed.node, &observed.sync);
+    let node = &observed.node;
+    let report = &observed.sync;
     let mut rows: Vec<&Unsynced> = report
         .rows
         .iter()
@@ -61,10 +64,12 @@ fn problem(observed: &ClusterObservations, cause: Cause) -> Option<Problem> {
     rows.sort_by_key(|one| !one.is_bad_news);
     let unread = report.unread.as_ref().filter(|one| one.cause == cause);
     let reason = |refusal: &Refusal| refusal.text.trim_end_matches('.').to_owned();
-    let (mut what, mut severity) = (Vec::new(), Severity::Warning);
+    let mut what = Vec::new();
+    let mut severity = Severity::Warning;
     if let Some(first) = rows.first() {
         let names: Vec<String> = rows.iter().map(|one| one.row.to_string()).collect();
-        let (names, reason) = (list(&names), reason(&first.refusal));
+        let names = list(&names);
+        let reason = reason(&first.refusal);
         what.push(format!(
             "The agent on {node} cannot sync {names} to the catalog: {reason}."
         ));
@@ -117,7 +122,8 @@ fn token_steps(
     rows: &[&Unsynced],
     unread: Option<&Refusal>,
 ) -> Vec<Step> {
-    let (node, datacenter) = (&observed.node, &observed.datacenter);
+    let node = &observed.node;
+    let datacenter = &observed.datacenter;
     let mut steps = Vec::new();
     if unread.is_some() || rows.iter().any(|one| one.needs_agent_token) {
         steps.push(Step::agent(

@@ -9,7 +9,8 @@ use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
 /// The problem of a former follower that has no data yet.
 pub(super) fn waits_for_data(observed: &ClusterObservations) -> Option<Problem> {
-    let (node, leader) = (&observed.node, observed.awaited_leader.as_ref()?);
+    let node = &observed.node;
+    let leader = observed.awaited_leader.as_ref()?;
     let steps = vec![
         Step::manual(format!(
             "Run `agent takeover swap` on all servers. In a swap by hand, replace Consul on the other followers, run `agent takeover save` on {leader}, and replace Consul there."

@@ -185,7 +185,8 @@ impl Health {
         let Some(found) = found.filter(|_| self.config.server) else {
             return tracing::error!(target: "consul", "{alarm}");
         };
-        let (config, name) = (&self.config, &alarm.node);
+        let config = &self.config;
+        let name = &alarm.node;
         if found.tags.contains_key("bootstrap") && config.bootstrap == Bootstrap::Alone {
             tracing::error!(
                 target: "consul",

@@ -74,10 +74,8 @@ impl Node {
                 asked.await
             }
             (None, Some(server)) => {
-                let (raft, has_leader) = (
-                    server.consensus.status(),
-                    server.consensus.has_active_leader(),
-                );
+                let raft = server.consensus.status();
+                let has_leader = server.consensus.has_active_leader();
                 Ok(Answer::Status(Box::new(ServerStatus {
                     id: self.membership().id,
                     has_leader,

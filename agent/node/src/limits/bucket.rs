@@ -73,7 +73,8 @@ mod tests {
 
     #[test]
     fn a_bucket_starts_full_and_refills_up_to_the_burst() {
-        let (mut bucket, start) = (Bucket::new(2.0, 10.0), Instant::now());
+        let mut bucket = Bucket::new(2.0, 10.0);
+        let start = Instant::now();
         assert_eq!(accepted(&mut bucket, start), 10);
         assert_eq!(accepted(&mut bucket, start + seconds(0.4)), 0);
         assert_eq!(accepted(&mut bucket, start + seconds(0.6)), 1);
@@ -85,7 +86,8 @@ mod tests {
 
     #[test]
     fn a_clock_that_goes_back_adds_no_tokens() {
-        let (mut bucket, start) = (Bucket::new(1.0, 5.0), Instant::now() + seconds(100.0));
+        let mut bucket = Bucket::new(1.0, 5.0);
+        let start = Instant::now() + seconds(100.0);
         assert_eq!(accepted(&mut bucket, start), 5);
         assert_eq!(accepted(&mut bucket, start - seconds(50.0)), 0);
         assert_eq!(accepted(&mut bucket, start), 0);
@@ -94,7 +96,8 @@ mod tests {
 
     #[test]
     fn a_rate_of_zero_never_refills() {
-        let (mut bucket, start) = (Bucket::new(0.0, 3.0), Instant::now());
+        let mut bucket = Bucket::new(0.0, 3.0);
+        let start = Instant::now();
         assert_eq!(accepted(&mut bucket, start), 3);
         assert_eq!(accepted(&mut bucket, start + seconds(1e9)), 0);
     }

@@ -358,7 +358,8 @@ mod tests {
     fn the_table_of_the_manual_has_the_rules_of_each_kind() {
         let manual = include_str!("../../../../docs/reference/limits.md");
         let session = agent_state::Session::plain(Uuid::nil(), "n");
-        let (node, id) = (session.node.clone(), session.id);
+        let node = session.node.clone();
+        let id = session.id;
         let deregister = Command::Deregister(agent_state::Deregister::Node { node });
         for (title, operation) in [
             ("Reads", Operation::of_query(&Query::Sessions)),
@@ -462,7 +463,8 @@ mod tests {
     #[test]
     fn the_entry_with_the_limits_is_never_limited_itself() {
         let entry = |kind: &str| {
-            let (kind, name) = (kind.to_owned(), "global".to_owned());
+            let kind = kind.to_owned();
+            let name = "global".to_owned();
             let entry = ConfigEntry {
                 kind: kind.clone(),
                 name: name.clone(),

@@ -109,7 +109,8 @@ impl StateQuota {
         }
         let left = quota_bytes.map_or(u64::MAX, |quota| quota / 16 / EXPANSION);
         self.unmeasured_bytes_left.store(left, Relaxed);
-        let (mut measured, now) = (self.lock(), Instant::now());
+        let mut measured = self.lock();
+        let now = Instant::now();
         measured.indexes.retain(|(at, _)| now - *at <= GROWTH_TIME);
         measured.indexes.push_back((now, store.state_index()));
         measured.usage = StateUsage {
@@ -263,7 +264,8 @@ mod tests {
     #[test]
     fn only_a_new_cluster_is_protected_without_a_setting() {
         let old = uuid::Builder::from_random_bytes([7; 16]).into_uuid();
-        let (new, memory) = (new_cluster_id(old), Some(256 << 20));
+        let new = new_cluster_id(old);
+        let memory = Some(256 << 20);
         let share = Some(32 << 20);
         for (setting, cluster, wanted) in [
             (None, new, (share, true)),

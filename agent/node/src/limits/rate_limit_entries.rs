@@ -56,7 +56,8 @@ fn log(entry: Option<&ConfigEntry>, limit: Option<&RateLimit>) {
         return;
     };
     let rate = |rate: Option<f64>| rate.map_or("unlimited".to_owned(), |rate| rate.to_string());
-    let (read_rate, write_rate) = (rate(limit.read_rate), rate(limit.write_rate));
+    let read_rate = rate(limit.read_rate);
+    let write_rate = rate(limit.write_rate);
     tracing::info!(target: "rpc", read_rate, write_rate, "the rate-limit config entry is in force");
     let unknown = limit.excluded.iter();
     let unknown = unknown.filter(|name| operation_name(name).is_none());

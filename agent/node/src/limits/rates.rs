@@ -275,7 +275,8 @@ impl Rates {
         let Some(requests) = &*requests else {
             return Ok(());
         };
-        let (operation, now) = (operation(), Instant::now());
+        let operation = operation();
+        let now = Instant::now();
         let Verdict::Over(limit) = requests.check(operation, now) else {
             return Ok(());
         };
@@ -301,7 +302,8 @@ impl Rates {
         let Some(rates) = &*rates else {
             return Ok(());
         };
-        let (operation, now) = (operation(), Instant::now());
+        let operation = operation();
+        let now = Instant::now();
         let mode = match rates.exceeded(from.ip().to_canonical(), operation, now) {
             Some(true) => RequestMode::Enforcing,
             Some(false) => RequestMode::Permissive,

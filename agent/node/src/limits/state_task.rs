@@ -45,9 +45,11 @@ impl Server {
 
 /// Runs on each server, and works while that leads.
 pub(crate) async fn watch_state_size(server: Arc<Server>, router: Arc<Router>) {
-    let (server, scope) = (&server, Scope::of(Caller::Agent));
+    let server = &server;
+    let scope = Scope::of(Caller::Agent);
     let mut roles = server.consensus.watch();
-    let (mut others, mut warned) = (Others::new(), None);
+    let mut others = Others::new();
+    let mut warned = None;
     loop {
         let mut interval = None;
         if server.leads() {
@@ -81,10 +83,13 @@ async fn measure(server: &Arc<Server>, others: &Others) -> Duration {
         };
         Some((peer.name.clone(), limits.memory_bytes?))
     });
-    let (memory, threads, server) = (memory.collect(), &server.env.threads, server.clone());
+    let memory = memory.collect();
+    let threads = &server.env.threads;
+    let server = server.clone();
     let measured = threads.pooled(async move {
         agent_env::move_to_pool().await;
-        let (started, setting) = (Instant::now(), server.state_limits.load().quota);
+        let started = Instant::now();
+        let setting = server.state_limits.load().quota;
         (server.quota).measure(&server.shared.load(), setting, server.cluster(), memory);
         started.elapsed() * PAUSE_FACTOR
     });
@@ -93,8 +98,10 @@ async fn measure(server: &Arc<Server>, others: &Others) -> Duration {
 
 /// Returns whether an answer is new. Servers of 0.3.0 give none.
 async fn ask_others(route: Route<'_>, server: &Server, others: &mut Others) -> bool {
-    let (status, before) = (server.consensus.status(), others.clone());
-    let (request, deadline) = (Request::ServerLimits, Instant::now() + ASK_TIMEOUT);
+    let status = server.consensus.status();
+    let before = others.clone();
+    let request = Request::ServerLimits;
+    let deadline = Instant::now() + ASK_TIMEOUT;
     let peers = status.peers.keys().filter(|id| **id != status.id);
     let peers: Vec<_> = peers
         .filter_map(|id| Some((*id, server.consensus.address(*id, &status)?)))
@@ -114,7 +121,8 @@ async fn ask_others(route: Route<'_>, server: &Server, others: &mut Others) -> b
 
 /// Makes the next change of the history. False if it has to be tried again.
 async fn follow_history(server: &Server, others: &Others) -> bool {
-    let (store, status) = (server.shared.load(), server.consensus.status());
+    let store = server.shared.load();
+    let status = server.consensus.status();
     let quota = server.quota.usage(&store).quota_bytes.unwrap_or(u64::MAX);
     let wanted = server.state_limits.load().history.clone();
     let wanted = wanted.map(|settings| RevisionSettings {

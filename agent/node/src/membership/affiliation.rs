@@ -20,10 +20,12 @@ use agent_types::repair::{REPAIR_TAG, Repair};
 pub(crate) fn offer_summary(server: &Server) {
     let pools = server.membership.wan.iter().map(|wan| &wan.gossip);
     for pool in pools.chain([&server.membership.lan]) {
-        let (consensus, shared) = (server.consensus.clone(), Arc::clone(&server.shared));
+        let consensus = server.consensus.clone();
+        let shared = Arc::clone(&server.shared);
         let clock = Arc::clone(&server.env.clock);
         pool.set_summary(move || {
-            let (status, store) = (consensus.status(), shared.load());
+            let status = consensus.status();
+            let store = shared.load();
             let formed = store.history().iter().find(|entry| {
                 matches!(
                     entry.event,
@@ -43,7 +45,8 @@ pub(crate) fn offer_summary(server: &Server) {
 /// Publishes this server's cluster in its gossip tags, as soon as it belongs to one, the restores of that cluster, and
 /// this server's last repair.
 pub(crate) async fn publish_cluster(server: Arc<Server>) {
-    let (consensus, shared) = (&server.consensus, &server.shared);
+    let consensus = &server.consensus;
+    let shared = &server.shared;
     let mut cluster = consensus.identity().watch_cluster();
     let mut history = consensus.watch_history();
     let mut restores = shared.watch_restores();

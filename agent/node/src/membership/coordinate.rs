@@ -55,7 +55,8 @@ impl Membership {
         let mut pause = random.time_below(spread);
         loop {
             tokio::time::sleep(with_jitter(pause, random)).await;
-            let (coordinate, now) = (self.coordinate(), Instant::now());
+            let coordinate = self.coordinate();
+            let now = Instant::now();
             pause = interval(self.alive_count());
             if !last.is_due(&coordinate, now) {
                 continue;

@@ -47,7 +47,8 @@ pub(crate) struct Formation {
 impl Formation {
     /// Runs until this server belongs to a cluster.
     pub(crate) async fn run(mut self) {
-        let (mut throttle, mut errors) = (LogThrottle::default(), LogThrottle::default());
+        let mut throttle = LogThrottle::default();
+        let mut errors = LogThrottle::default();
         let mut changes = self.gossip.watch_servers();
         let mut formed = self.consensus.identity().watch_cluster();
         loop {
@@ -400,7 +401,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_message_is_logged_when_it_changes_and_then_twice_a_minute() {
-        let (mut throttle, mut lines) = (LogThrottle::default(), Vec::new());
+        let mut throttle = LogThrottle::default();
+        let mut lines = Vec::new();
         for (seconds, what) in [(0, "a"), (1, "a"), (1, "b"), (29, "b"), (1, "b")] {
             tokio::time::advance(Duration::from_secs(seconds)).await;
             throttle.log(what, || lines.push(what));

@@ -79,7 +79,8 @@ impl Membership {
         let has_failed_search = results.iter().any(Option::is_none);
         let mut nodes = Vec::new();
         for (address, results) in results.into_iter().flatten().flatten() {
-            let (before, mut failure) = (nodes.len(), None);
+            let before = nodes.len();
+            let mut failure = None;
             for mut joined in results {
                 // Only now, and only if all addresses are known: any of them may lead to this client's own cluster.
                 if !has_failed_search {

@@ -156,14 +156,10 @@ mod tests {
 
     #[test]
     fn servers_always_look_for_others_and_clients_while_they_have_none_with_data() {
-        let (alive, failed) = (
-            server(1, Status::Alive, true),
-            server(2, Status::Failed, true),
-        );
-        let (left, empty) = (
-            server(3, Status::Left, true),
-            server(4, Status::Alive, false),
-        );
+        let alive = server(1, Status::Alive, true);
+        let failed = server(2, Status::Failed, true);
+        let left = server(3, Status::Left, true);
+        let empty = server(4, Status::Alive, false);
         for (others, as_server, as_client) in [
             (vec![], Round::Addresses, Round::Alone),
             (vec![&alive, &left], Round::Addresses, Round::Skip),

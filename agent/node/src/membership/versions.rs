@@ -52,7 +52,8 @@ fn incompatible(
 
 impl Incompatible<'_> {
     fn sentence(&self, own: VersionRange) -> String {
-        let (name, theirs) = (&self.member.name, self.versions);
+        let name = &self.member.name;
+        let theirs = self.versions;
         let outdated = if theirs.is_older_than(own) {
             name.as_str()
         } else {
@@ -79,7 +80,8 @@ impl Membership {
 
     /// Logs the clients that cannot work together with this server.
     pub(crate) async fn report_incompatible_clients(self: Arc<Self>) {
-        let (mut changes, reported) = (self.lan.watch(), ReportedErrors::default());
+        let mut changes = self.lan.watch();
+        let reported = ReportedErrors::default();
         loop {
             changes.mark_unchanged();
             let mut clients = self.members();

@@ -88,7 +88,8 @@ impl Wan {
 }
 
 fn settings(config: &Config, id: Uuid, tags: &Tags) -> Option<agent_gossip::Settings> {
-    let (bind, advertise) = (config.wan_bind()?, config.wan_advertise()?);
+    let bind = config.wan_bind()?;
+    let advertise = config.wan_advertise()?;
     let times = config.wan.gossip;
     // Tags that concern Raft stay within the datacenter.
     let local = ["raft_id", "cluster", "bootstrap", "expect"];
@@ -200,7 +201,8 @@ impl Membership {
         let Some(wan) = &self.wan else {
             return;
         };
-        let (mut lan_changes, mut wan_changes) = (self.lan.watch_servers(), wan.gossip.watch());
+        let mut lan_changes = self.lan.watch_servers();
+        let mut wan_changes = wan.gossip.watch();
         let mut tried: Vec<(String, SocketAddr)> = Vec::new();
         loop {
             lan_changes.mark_unchanged();

@@ -155,7 +155,9 @@ pub async fn execute<R: Reader>(
         refusal: None,
     };
     let mut instances = search.run(reader, None).await?;
-    let (mut failed_over_to, mut failovers, mut failures) = (None, 0, Vec::new());
+    let mut failed_over_to = None;
+    let mut failovers = 0;
+    let mut failures = Vec::new();
     let settings = &query.service.failover;
     if instances.is_empty() && (settings.nearest_n > 0 || !settings.datacenters.is_empty()) {
         let mut others = reader.datacenters().await?;

@@ -54,7 +54,8 @@ pub(super) fn join<'a>(
     let sees_catalog = permissions.sees_catalog();
     let mut list = ProxyList::default();
     for proxy in registered {
-        let (node, service) = (proxy.node, proxy.service);
+        let node = proxy.node;
+        let service = proxy.service;
         if !permissions.may(Resource::Node, node, Access::Read)
             || !permissions.may(Resource::Service, &service.service, Access::Read)
         {

@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn a_refusal_does_not_hide_an_open_stream_and_both_age() {
-        let (mut streams, now) = (Streams::default(), Instant::now());
+        let mut streams = Streams::default();
+        let now = Instant::now();
         let open = OpenStream {
             status: status("a", ProxyState::InSync),
             changing_since: Some(now),
@@ -135,7 +136,8 @@ mod tests {
 
     #[test]
     fn ended_streams_are_bounded() {
-        let (mut streams, now) = (Streams::default(), Instant::now());
+        let mut streams = Streams::default();
+        let now = Instant::now();
         streams.end(
             0,
             status(&"n".repeat(NAME_BYTES_MAX + 1), ProxyState::Refused),

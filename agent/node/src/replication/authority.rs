@@ -66,7 +66,9 @@ pub(super) async fn follow_primary_ca(
 
 /// Decides the next step, on a blocking thread because it parses keys.
 async fn next_step(server: &Server, roots: &CaRoots) -> Result<Step, Error> {
-    let (store, roots, env) = (server.shared.load(), roots.clone(), server.env.clone());
+    let store = server.shared.load();
+    let roots = roots.clone();
+    let env = server.env.clone();
     let config = server.config.clone();
     let next = run_blocking(env.disk.wants_threads(), move || {
         secondary::next_step(&store, &roots, &config.connect.ca, env.clock.unix_ms())
@@ -87,7 +89,8 @@ async fn obtain_intermediate(
         Answer::Signed(signed) => (requested.private_key, *signed),
         _ => return Err(Error::Unknown),
     };
-    let (store, now_ms) = (server.shared.load(), server.env.clock.unix_ms());
+    let store = server.shared.load();
+    let now_ms = server.env.clock.unix_ms();
     let settings = &server.config.connect.ca;
     Ok(secondary::install_intermediate(
         &store, roots, signed, settings, now_ms,

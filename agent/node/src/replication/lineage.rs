@@ -80,17 +80,16 @@ impl VerifiedPrimary {
 impl Server {
     /// Whether gossip shows a primary that does not continue the recorded one.
     pub(crate) fn sees_new_primary(&self, store: &Store) -> bool {
-        let (name, servers) = (&self.config.primary_datacenter, self.primary_servers());
+        let name = &self.config.primary_datacenter;
+        let servers = self.primary_servers();
         let known = store.primary().filter(|known| known.datacenter == *name);
         let mut clusters = servers.iter().filter_map(|one| cluster_of(&one.tags));
         known.is_some_and(|known| clusters.any(|id| !lineage(name, id, &servers).continues(known)))
     }
 
     fn primary_servers(&self) -> Vec<Arc<Member>> {
-        let (name, mut servers) = (
-            &self.config.primary_datacenter,
-            self.membership.wan_members(),
-        );
+        let name = &self.config.primary_datacenter;
+        let mut servers = self.membership.wan_members();
         servers
             .retain(|one| one.status == Status::Alive && one.tags.get("dc") == Some(name.as_str()));
         servers
@@ -130,7 +129,8 @@ impl Route<'_> {
 
     /// Reads without a token, because a rebuilt primary knows none.
     async fn read_in_primary(&self, query: Query) -> Result<Answer, Error> {
-        let (config, agent) = (&self.router.config, self.scope.with_caller(Caller::Agent));
+        let config = &self.router.config;
+        let agent = self.scope.with_caller(Caller::Agent);
         let primary = agent.for_datacenter(&config.primary_datacenter, config);
         let options = ReadOptions {
             consistency: Consistency::Consistent,

@@ -43,7 +43,8 @@ impl<'a> Attempts<'a> {
         server: SocketAddr,
         request: Cow<'a, Request>,
     ) -> Option<(SocketAddr, Response)> {
-        let (route, deadline) = (self.route, self.deadline);
+        let route = self.route;
+        let deadline = self.deadline;
         let may_repeat = is_repeatable(&request);
         let is_blocking = request.unwrapped().1.is_blocking();
         let monitor = route.router.monitor(server, &request);

@@ -186,8 +186,10 @@ impl Route<'_> {
             return Ok(None);
         }
         let (sender, state) = watch::channel(State::Loading);
-        let (router, scope) = (self.router.clone(), self.scope.clone());
-        let (own_key, query) = (key.clone(), query.clone());
+        let router = self.router.clone();
+        let scope = self.scope.clone();
+        let own_key = key.clone();
+        let query = query.clone();
         let refresh = async move { router.route(&scope).refresh(&own_key, &query, sender).await };
         let entry = Arc::new(Entry {
             state,
@@ -199,7 +201,8 @@ impl Route<'_> {
 
     /// Keeps an entry up to date until it is evicted, or its token is denied.
     async fn refresh(self, key: &Key, query: &Query, state: watch::Sender<State>) {
-        let (cache, mut pauses) = (&self.router.forwarded.cache, PAUSES);
+        let cache = &self.router.forwarded.cache;
+        let mut pauses = PAUSES;
         let mut known: Option<Known> = None;
         // A refused refresh would keep a failed instance or a withdrawn intention in the cache.
         let mut unlimited = self.scope.clone();
@@ -217,10 +220,8 @@ impl Route<'_> {
                 }
                 (Err(_), Some(known)) => known.after_failure(now),
             };
-            let (was_current, is_current) = (
-                known.as_ref().is_some_and(Known::is_current),
-                next.is_current(),
-            );
+            let was_current = known.as_ref().is_some_and(Known::is_current);
+            let is_current = next.is_current();
             let has_changed = known.is_none_or(|known| {
                 known.reply.index != next.reply.index || known.refilterings != next.refilterings
             });

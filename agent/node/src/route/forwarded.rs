@@ -210,7 +210,9 @@ impl Route<'_> {
             key: key.clone(),
             ends,
         };
-        let (scope, query, options) = (self.scope.clone(), query.clone(), options.clone());
+        let scope = self.scope.clone();
+        let query = query.clone();
+        let options = options.clone();
         let request = async move {
             let route = entry.router.route(&scope);
             let reply = route.read_from_servers(&query, &options).await;

@@ -248,7 +248,8 @@ mod tests {
 
     #[test]
     fn requests_are_relayed_only_while_one_leader_keeps_failing() {
-        let (hint, start) = (LeaderHint::default(), Instant::now());
+        let hint = LeaderHint::default();
+        let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let [a, b] = [1, 2].map(|host| SocketAddr::from(([127, 0, 0, host], 8300)));
         let fail = |leader, time| {

@@ -50,7 +50,8 @@ impl AliveServers {
 /// to servers that are back. Logs servers that this agent cannot talk to.
 pub(crate) async fn follow_servers(router: Arc<Router>, addresses: AddressBook) {
     let mut news = router.membership.lan.watch_servers();
-    let (mut alive, reported) = (AliveServers::default(), ReportedErrors::default());
+    let mut alive = AliveServers::default();
+    let reported = ReportedErrors::default();
     loop {
         news.mark_unchanged();
         let members = router.membership.servers();
@@ -82,7 +83,8 @@ pub(crate) async fn follow_servers(router: Arc<Router>, addresses: AddressBook) 
 /// The same for servers of other datacenters, which have no part in this one's Raft.
 pub(crate) async fn follow_remote_servers(router: Arc<Router>, wan: Gossip) {
     let mut news = wan.watch();
-    let (mut alive, reported) = (AliveServers::default(), ReportedErrors::default());
+    let mut alive = AliveServers::default();
+    let reported = ReportedErrors::default();
     loop {
         news.mark_unchanged();
         let members = wan.members();
@@ -142,10 +144,12 @@ mod tests {
         let server = |host: u8, status| {
             let tags = [("port", "8300"), ("raft_id", "7")];
             let member = Member::clone(&member(host, 1, status, true));
-            let (id, tags) = (Uuid::from_u128(host.into()), tags.into_iter().collect());
+            let id = Uuid::from_u128(host.into());
+            let tags = tags.into_iter().collect();
             Arc::new(Member { id, tags, ..member })
         };
-        let (alive, failed) = (Status::Alive, Status::Failed);
+        let alive = Status::Alive;
+        let failed = Status::Failed;
         for (original, copy, wanted) in [(alive, alive, 1), (failed, alive, 2), (alive, failed, 1)]
         {
             let members = [server(1, original), server(2, copy)];
@@ -176,7 +180,8 @@ mod tests {
             gone: vec![a],
             ..Changes::default()
         };
-        let (alive, failed) = (Status::Alive, Status::Failed);
+        let alive = Status::Alive;
+        let failed = Status::Failed;
         for (generation, status, expected) in [
             (1, alive, back()),
             (1, alive, Changes::default()),

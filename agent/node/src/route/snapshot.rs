@@ -270,7 +270,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_save_waits_until_another_is_fetched_or_abandoned() {
-        let (held, start) = (HeldSnapshots::default(), Instant::now());
+        let held = HeldSnapshots::default();
+        let start = Instant::now();
         let [a, b, c] = [1, 2, 3].map(Uuid::from_u128);
         for id in [a, b] {
             held.add(id, vec![Bytes::new(); 2], held.slot().await.unwrap());

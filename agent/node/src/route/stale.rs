@@ -48,7 +48,8 @@ impl Route<'_> {
         options: &ReadOptions,
         until: Instant,
     ) -> Result<Reply, Error> {
-        let (current, deadline) = (only_current(options), until + CALL_TIMEOUT);
+        let current = only_current(options);
+        let deadline = until + CALL_TIMEOUT;
         if options.min_index == 0 {
             let reply = self.read_from_any(query, options, until, deadline).await?;
             if is_current(&reply) {

@@ -104,7 +104,8 @@ impl Server {
         identity: &Identity,
         deadline: Instant,
     ) -> Result<Answer, Error> {
-        let (config, env) = (&self.config, &self.env);
+        let config = &self.config;
+        let env = &self.env;
         let store = self.shared.load();
         if method_index(&store, &method.name) != Some(method.modify_index) {
             return Err(Error::Denied(

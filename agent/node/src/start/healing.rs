@@ -134,7 +134,8 @@ impl Healing<'_> {
 
     /// Returns the cluster of this server, if it may heal.
     fn check_preconditions(&self) -> Result<Uuid, NotHealed> {
-        let (env, config) = (self.env, self.config);
+        let env = self.env;
+        let config = self.config;
         if !config.raft.self_heal {
             return Err(NotHealed::Disabled);
         }

@@ -104,11 +104,14 @@ mod tests {
 
     #[test]
     fn changes_are_counted_once_and_a_quick_return_is_a_flap() {
-        let (mut history, now) = (MemberHistory::default(), Instant::now());
+        let mut history = MemberHistory::default();
+        let now = Instant::now();
         let mut update = |all: &[(&str, Status)], at: u64| {
             history.update(members(all), now + Duration::from_secs(at))
         };
-        let (alive, failed, left) = (Status::Alive, Status::Failed, Status::Left);
+        let alive = Status::Alive;
+        let failed = Status::Failed;
+        let left = Status::Left;
         assert_eq!(
             update(&[("a", alive), ("b", left)], 0),
             ["serf.member.join"]

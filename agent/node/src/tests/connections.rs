@@ -31,7 +31,8 @@ impl Net for CountingNet {
             if addr.port() != 8300 {
                 return Ok(stream);
             }
-            let (plain, is_plain) = (self.0.clone(), None);
+            let plain = self.0.clone();
+            let is_plain = None;
             Ok(Box::new(CountedStream {
                 stream,
                 plain,
@@ -200,10 +201,8 @@ async fn read_that_waited_for_long_is_repeated_when_its_connection_is_lost() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_without_servers_joins_again_but_not_another_cluster() {
     let fixture = Fixture::new();
-    let (bootstrap, quick) = (
-        r#", "bootstrap": true"#,
-        r#""gossip_lan": {"probe_interval": "100ms", "probe_timeout": "50ms"}"#,
-    );
+    let bootstrap = r#", "bootstrap": true"#;
+    let quick = r#""gossip_lan": {"probe_interval": "100ms", "probe_timeout": "50ms"}"#;
     let join = format!(
         r#", {quick}, "retry_interval": "100ms", "retry_join": [{:?}, {:?}]"#,
         fixture.address(1),
@@ -281,7 +280,8 @@ async fn a_connection_from_before_a_cluster_was_formed_does_not_reach_its_data()
     let a = fixture.start(1, expect).await;
     let address = SocketAddr::new(fixture.address(1).parse().unwrap(), 8300);
     let connect = async || {
-        let (purpose, versions) = (transport::Purpose::Call, Default::default());
+        let purpose = transport::Purpose::Call;
+        let versions = Default::default();
         let replaced = Default::default();
         let caller =
             transport::Caller::connect(&RealNet, address, purpose, &versions, HANG, replaced);

@@ -8,7 +8,8 @@ const SECONDARY: &str = r#", "datacenter": "dc2", "primary_datacenter": "dc1""#;
 async fn force_leave_also_removes_a_server_from_the_wan_pool() {
     let fixture = Fixture::new();
     let fast = r#", "gossip_wan": {"probe_interval": "60ms"}"#;
-    let (a, b) = (fixture.start(1, fast).await, fixture.start(2, fast).await);
+    let a = fixture.start(1, fast).await;
+    let b = fixture.start(2, fast).await;
     a.join(&fixture.address(2)).await.unwrap();
     until("b is in the WAN pool", async || {
         a.membership().wan_members().len() == 2

@@ -47,8 +47,10 @@ async fn write(node: &Node, name: &str) -> Result<Outcome, Error> {
 }
 
 async fn restore(node: &Node, saved: &Store) {
-    let (id, bytes) = (uuid::Uuid::nil(), saved.without_history().encode());
-    let (crc32c, bytes) = (crc32c::crc32c(&bytes), bytes.into());
+    let id = uuid::Uuid::nil();
+    let bytes = saved.without_history().encode();
+    let crc32c = crc32c::crc32c(&bytes);
+    let bytes = bytes.into();
     for step in [
         RestoreCommand::Part {
             id,
@@ -112,7 +114,8 @@ async fn until_paused(secondary: &Node, paused: &[Replicated]) {
 
 /// Starts an empty primary that joins node `n`, and waits until that has paused its replication.
 async fn rebuild(fixture: &Fixture, n: u8, secondary: &Node) -> Node {
-    let (rebuilt, before) = (leader(fixture, 3, "dc1", "dc1").await, state(secondary));
+    let rebuilt = leader(fixture, 3, "dc1", "dc1").await;
+    let before = state(secondary);
     rebuilt
         .membership()
         .join_wan(&fixture.address(n))
@@ -188,7 +191,8 @@ async fn a_restored_secondary_recognizes_its_primary_by_its_acls_its_roots_or_it
         let (primary, secondary) = pair(1, None).await;
         replicates(&primary, &secondary, "old").await;
         until("the ACLs or the CA follow", async || is_set_up(&secondary)).await;
-        let (saved, own) = (state(&primary), state(&secondary));
+        let saved = state(&primary);
+        let own = state(&secondary);
         tokio::join!(primary.shutdown(), secondary.shutdown());
 
         let (rebuilt, secondary) = pair(3, Some(&own)).await;

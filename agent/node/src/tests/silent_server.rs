@@ -26,7 +26,8 @@ impl Net for FreezingNet {
             if addr != self.address {
                 return Ok(stream);
             }
-            let ((near, mut far), frozen) = (tokio::io::duplex(1 << 16), self.frozen.clone());
+            let (near, mut far) = tokio::io::duplex(1 << 16);
+            let frozen = self.frozen.clone();
             tokio::spawn(async move {
                 tokio::select! {
                     biased;
@@ -74,7 +75,8 @@ async fn nodes(fixture: &Fixture, n: u8, more: &str) -> ([Node; 3], Arc<Freezing
 
 async fn connect_and_freeze(node: &Node, net: &FreezingNet) {
     until("a connection is open", async || {
-        let (request, deadline) = (agent_rpc::Request::Peers, Instant::now() + HANG);
+        let request = agent_rpc::Request::Peers;
+        let deadline = Instant::now() + HANG;
         let response = node.route().ask(net.address, &request, deadline).await;
         response.0.is_ok()
     })

@@ -22,7 +22,8 @@ async fn an_agent_that_has_used_up_its_join_attempts_fails() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retry_join_goes_on_while_only_the_agent_itself_answers() {
     let fixture = Fixture::new();
-    let (own, other) = (fixture.address(9), fixture.address(10));
+    let own = fixture.address(9);
+    let other = fixture.address(10);
     let more = format!(r#", "retry_join": [{own:?}, {other:?}], "retry_interval": "10ms""#);
     let a = fixture.start(9, &more).await;
     let answers = a.membership().join_all(join::Pool::Lan, &[own]).await;

@@ -17,7 +17,8 @@ impl Fixture {
     /// The version with which `node` connects to server `n`.
     async fn version(&self, node: &Node, n: u8) -> u8 {
         let server = SocketAddr::new(self.address(n).parse().unwrap(), 8300);
-        let (net, versions) = (&*node.inner.env.net, &node.membership().versions);
+        let net = &*node.inner.env.net;
+        let versions = &node.membership().versions;
         let opened = open(net, server, Purpose::Call, versions, HANG).await;
         opened.unwrap().version
     }

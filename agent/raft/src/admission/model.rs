@@ -24,7 +24,8 @@ mod world;
 
 /// Returns the number of states, or the shortest way to a violation.
 fn explore(bounds: Bounds, without: Option<Rule>) -> Result<usize, (Violation, Vec<Step>)> {
-    let (rules, mut progress) = (&mut Rules::new(without), Progress::default());
+    let rules = &mut Rules::new(without);
+    let mut progress = Progress::default();
     let mut queue = VecDeque::from([(State::first(rules, bounds), None)]);
     let mut seen = HashSet::with_hasher(FastHash::default());
     // For each state: the number of the one before it, and the step between them.

@@ -78,9 +78,11 @@ async fn start_empty(disk: Arc<dyn Disk>, options: Options) -> Consensus {
         disk,
         random: Arc::new(SeededRandom::new(1)),
     };
-    let (folder, addresses) = (Path::new("/raft"), AddressBook::default());
+    let folder = Path::new("/raft");
+    let addresses = AddressBook::default();
     let shared = Arc::new(SharedStore::new(Store::default()));
-    let (versions, metrics) = (Arc::default(), crate::telemetry::test_metrics());
+    let versions = Arc::default();
+    let metrics = crate::telemetry::test_metrics();
     let started = Consensus::start(&env, folder, options, addresses, versions, shared, metrics);
     started.await.unwrap()
 }

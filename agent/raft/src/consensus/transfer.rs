@@ -38,7 +38,8 @@ impl Consensus {
     /// Waits for a candidate that responds to a new heartbeat. A leader in transfer takes no writes, so an earlier
     /// response is not enough.
     async fn find_successor(&self, candidates: &[RaftId]) -> Result<RaftId, Error> {
-        let (asked, before) = (InstantOf::<TypeConfig>::now(), self.status());
+        let asked = InstantOf::<TypeConfig>::now();
+        let before = self.status();
         let can_lead = |id: &RaftId, status: &Status| {
             self.contacts.has_confirmed_since(*id, before.term, asked)
                 && status.has_entries_and_space(*id, before.commit_index)
@@ -69,10 +70,8 @@ impl Consensus {
                     };
                     format!("{} {why}", status.name_of(*id))
                 });
-                let (why, own) = (
-                    why.collect::<Vec<_>>().join(", "),
-                    status.name_of(status.id),
-                );
+                let why = why.collect::<Vec<_>>().join(", ");
+                let own = status.name_of(status.id);
                 Err(Error::Refused(format!("{why}, so {own} stays the leader")))
             })
     }

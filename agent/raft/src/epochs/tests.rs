@@ -43,7 +43,8 @@ fn a_copy_that_elected_its_own_leader_is_a_fork() {
 
 #[test]
 fn a_fork_is_found_without_an_index_that_both_lists_have() {
-    let (a, b) = (epochs(&[(6, 1, 200, 300)]), epochs(&[(7, 2, 91, 95)]));
+    let a = epochs(&[(6, 1, 200, 300)]);
+    let b = epochs(&[(7, 2, 91, 95)]);
     assert_fork(&a, &b, Fork::Entries(91));
 }
 

@@ -404,7 +404,8 @@ mod tests {
     fn reserved_segment_is_not_written_and_a_filled_one_is_synced_in_pieces() {
         // The file is created, extended, synced and renamed.
         let reserved = 4;
-        let (writes, syncs) = (16, 3);
+        let writes = 16;
+        let syncs = 3;
         for (allocation, operations) in [
             (Allocation::Reserved, reserved),
             (Allocation::Filled, reserved + writes + syncs),

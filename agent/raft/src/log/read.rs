@@ -46,7 +46,8 @@ pub(super) fn entries(
 fn fetch(shared: &Shared, mut locations: &[(u64, EntryLocation)]) -> Result<Vec<Entry>, Error> {
     let mut entries = Vec::with_capacity(locations.len());
     while let [(_, first), ..] = locations {
-        let (segment, start) = (first.segment, u64::from(first.offset));
+        let segment = first.segment;
+        let start = u64::from(first.offset);
         let near = |location: &EntryLocation| {
             location.segment == segment && end(location).wrapping_sub(start) <= SPAN_BYTES
         };

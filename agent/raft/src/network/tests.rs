@@ -195,7 +195,8 @@ async fn replaced_connection_ends_the_stream_of_appends_without_an_error() {
 #[tokio::test(start_paused = true)]
 async fn heartbeat_waits_for_a_response_after_its_interval() {
     let net = Arc::new(FakeNet::new(Server::Admitting, Duration::from_millis(50)));
-    let (mut factory, interval) = (Factory(peer(net).server.shared), Duration::from_millis(60));
+    let mut factory = Factory(peer(net).server.shared);
+    let interval = Duration::from_millis(60);
     let mut peer = factory.new_heartbeat_client(2, &PeerNode::default()).await;
     let started = Instant::now();
     let heartbeat = peer.append_entries(append(0, 0, 0), RPCOption::new(interval));

@@ -150,7 +150,8 @@ fn write_wakes_only_its_key_and_prefixes() {
 #[test]
 fn a_query_that_waits_for_two_changes_counts_once() {
     let shared = SharedStore::new(Store::default());
-    let (query, other) = (get("a"), Query::Sessions);
+    let query = get("a");
+    let other = Query::Sessions;
     let mut waiters = (
         Box::pin(shared.changed(&query, 1)),
         Box::pin(shared.changed_uncounted(&other, 1)),
@@ -182,7 +183,8 @@ fn a_deletion_wakes_and_an_equal_write_does_not() {
     let mut store = Store::default();
     let index = set(&mut store, "a", "1");
     let shared = SharedStore::new(store.clone());
-    let (query, prefix) = (get("a"), list("a"));
+    let query = get("a");
+    let prefix = list("a");
     let mut key_waiter = pin!(shared.changed(&query, index));
     let mut prefix_waiter = pin!(shared.changed(&prefix, index));
     set(&mut store, "a", "1");
@@ -264,7 +266,8 @@ fn waiter_that_joins_during_a_publication_is_woken() {
     let shared = Arc::new(SharedStore::new(store.clone()));
     let heard = Arc::new(AtomicU64::new(0));
     let waiter = runtime.spawn({
-        let (shared, heard) = (shared.clone(), heard.clone());
+        let shared = shared.clone();
+        let heard = heard.clone();
         async move {
             let queries = [get("k"), list("k"), Query::Noop];
             let mut seen = 0;

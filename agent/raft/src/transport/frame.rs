@@ -92,7 +92,8 @@ mod tests {
 
     #[tokio::test]
     async fn put_frame_and_write_frame_encode_the_same() {
-        let (mut put, mut wire) = (vec![7], vec![7]);
+        let mut put = vec![7];
+        let mut wire = vec![7];
         put_frame(&mut put, |out| out.extend_from_slice(b"abcde")).unwrap();
         write_frame(&mut wire, &[b"ab", b"cde"]).await.unwrap();
         assert_eq!(put, wire);

@@ -36,7 +36,8 @@ pub async fn open(
     versions: &Versions,
     timeout: Duration,
 ) -> Result<Negotiated, Error> {
-    let (own, candidates) = (versions.own(), versions.candidates(address)?);
+    let own = versions.own();
+    let candidates = versions.candidates(address)?;
     let connect = async {
         for version in candidates {
             let mut stream = net.connect(address).await?;

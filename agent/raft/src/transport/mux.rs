@@ -403,7 +403,8 @@ async fn serve_requests<H: Handler>(
     tasks: &mut JoinSet<u64>,
 ) -> Result<(), Error> {
     let mut read = BufReader::with_capacity(FIRST_BUFFER_BYTES, read);
-    let (mut requests, mut is_enlarged) = (0_u64, false);
+    let mut requests = 0_u64;
+    let mut is_enlarged = false;
     // Tasks by call number, until their end is noticed below.
     let mut running: BTreeMap<u64, AbortHandle> = BTreeMap::new();
     let (violation, mut violations) = mpsc::channel(1);
@@ -452,7 +453,9 @@ async fn serve_requests<H: Handler>(
         {
             forget(&mut running, ended);
         }
-        let (handler, queue, violation) = (handler.clone(), queue.clone(), violation.clone());
+        let handler = handler.clone();
+        let queue = queue.clone();
+        let violation = violation.clone();
         let task = tasks.spawn(async move {
             // The deadline may have passed before this task started.
             if Instant::now() >= deadline {
@@ -642,8 +645,10 @@ mod tests {
             serve(connection, Arc::new(Endless(handled)), pending()).await
         };
         let client = async {
-            let (versions, replaced) = (Versions::default(), CancellationToken::new());
-            let (purpose, timeout) = (Purpose::Call, HANDSHAKE_TIMEOUT);
+            let versions = Versions::default();
+            let replaced = CancellationToken::new();
+            let purpose = Purpose::Call;
+            let timeout = HANDSHAKE_TIMEOUT;
             let caller = Caller::connect(&*net, address, purpose, &versions, timeout, replaced);
             let caller = caller.await.unwrap();
             let deadline = Instant::now() + Duration::from_secs(600);

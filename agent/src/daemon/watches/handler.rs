@@ -92,7 +92,8 @@ pub(super) async fn run_command(
         // In a task of its own, because a command may write before it reads. It may also not read at all.
         tokio::spawn(async move { drop(stdin.write_all(input.as_bytes()).await) });
     }
-    let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
+    let stdout = child.stdout.take();
+    let stderr = child.stderr.take();
     // The task reads on if nobody waits for it any more, so that what still runs can go on writing.
     let output = tokio::spawn(async move {
         let (stdout, stderr) = tokio::join!(read_end(stdout), read_end(stderr));

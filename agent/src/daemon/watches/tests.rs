@@ -101,7 +101,8 @@ async fn handler_is_called_once_for_each_change() {
     };
     let watches = Watches::new(Env::real(), Redirect::to(Some(&api.address)));
     watches.apply(&[watch("nodes", WatchHandler::Http(handler))]);
-    let (first, second) = (request(&listener).await, request(&listener).await);
+    let first = request(&listener).await;
+    let second = request(&listener).await;
     watches.stop().await;
     assert!(first.starts_with("PUT /x?y HTTP/1.1\r\n"), "{first}");
     let first = first.to_lowercase();

@@ -33,7 +33,8 @@ impl<A: Api> Lookup<A> {
             Some(&client),
         );
         executed.sort(&mut DnsReader(self), origin).await?;
-        let (query, instances) = (&executed.query, executed.instances);
+        let query = &executed.query;
+        let instances = executed.instances;
         let datacenter = executed
             .failed_over_to
             .as_deref()

@@ -204,7 +204,8 @@ async fn prepared_query_is_sorted_by_distance_from_the_client() {
     let dns = TestServer::new("");
     let mut places = Vec::new();
     for (n, x) in [(1, 0.0), (2, 0.3), (3, 0.1)] {
-        let (node, address) = (format!("n{n}"), format!("10.0.0.{n}"));
+        let node = format!("n{n}");
+        let address = format!("10.0.0.{n}");
         dns.web(&node, &address, service("", 80, &[]), CheckStatus::Passing);
         let vec = std::array::from_fn(|axis| if axis == 0 { x } else { 0.0 });
         let place = Coordinate {
@@ -335,7 +336,8 @@ async fn names_of_the_cluster_are_resolved_in_place_of_an_address() {
 async fn every_host_of_an_srv_answer_has_its_address() {
     let dns = TestServer::new("");
     for number in 0..20 {
-        let (name, address) = (format!("n{number}"), format!("10.0.1.{number}"));
+        let name = format!("n{number}");
+        let address = format!("10.0.1.{number}");
         let instance = service(&format!("{name}.node.consul"), 80, &[]);
         dns.web(&name, &address, instance, CheckStatus::Passing);
     }

@@ -175,7 +175,8 @@ impl Defaults {
     async fn read(agent: &Node, service: &str) -> Result<Self, Status> {
         let mut all = Vec::new();
         for (kind, name) in [("proxy-defaults", "global"), ("service-defaults", service)] {
-            let (kind, name) = (kind.to_owned(), name.to_owned());
+            let kind = kind.to_owned();
+            let name = name.to_owned();
             if let Answer::Entries(found) = read_stale(agent, Query::Entry { kind, name }).await? {
                 all.extend(found);
             }

@@ -410,7 +410,8 @@ impl Compiler<'_> {
             balancer: None,
         };
         self.nodes.insert(key.clone(), empty);
-        let (mut splits, mut balancer) = (Vec::new(), None);
+        let mut splits = Vec::new();
+        let mut balancer = None;
         for split in list(&entry, "Splits") {
             let to = TargetRef::of(split);
             let other = or(&to.service, service).to_owned();

@@ -38,7 +38,8 @@ pub fn check_header_change(name: &str, value: &str) -> Result<(), String> {
 
 /// The variables of a header value or log format, such as `REQ(:PATH)`; `None` if it has a `%` that begins none.
 pub fn variables(format: &str) -> Option<Vec<&str>> {
-    let (mut found, mut rest) = (Vec::new(), format);
+    let mut found = Vec::new();
+    let mut rest = format;
     while let Some((_, after)) = rest.split_once('%') {
         if let Some(after) = after.strip_prefix('%') {
             rest = after;

@@ -270,7 +270,8 @@ fn terminating(
 /// Adds the services of the routes that attach to an API gateway's listeners.
 fn api(entry: &Value, found: &dyn EntryLookup, rows: &mut Vec<GatewayService>) {
     let name = text(entry, "Name");
-    let (http, tcp) = (found.of_kind("http-route"), found.of_kind("tcp-route"));
+    let http = found.of_kind("http-route");
+    let tcp = found.of_kind("tcp-route");
     for listener in list(entry, "Listeners") {
         let protocol = text(listener, "Protocol");
         let routes = if protocol == "tcp" { &tcp } else { &http };

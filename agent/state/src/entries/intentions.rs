@@ -121,7 +121,8 @@ impl Intention {
 
     /// Describes the intention in the format of Consul's `authorize` endpoint.
     pub fn describe(&self) -> String {
-        let (source, destination) = (&self.source, &self.destination);
+        let source = &self.source;
+        let destination = &self.destination;
         let id = match self.id() {
             "" => String::new(),
             id => format!("ID: {id}, "),
@@ -212,7 +213,8 @@ pub fn all(entries: &[Arc<ConfigEntry>]) -> Vec<Intention> {
     }
     found.sort_by(|a, b| {
         let order = |one: &Intention| {
-            let (source, destination) = (one.source.clone(), one.destination.clone());
+            let source = one.source.clone();
+            let destination = one.destination.clone();
             (-one.precedence(), destination, source)
         };
         order(a).cmp(&order(b))

@@ -39,7 +39,8 @@ pub fn source_limits(entries: &[Arc<ConfigEntry>]) -> Vec<SourceLimit> {
                 let rate = rates.get(name).and_then(Value::as_f64);
                 rate.filter(|rate| *rate > 0.0)
             };
-            let (read_rate, write_rate) = (rate("ReadRate"), rate("WriteRate"));
+            let read_rate = rate("ReadRate");
+            let write_rate = rate("WriteRate");
             if read_rate.is_some() || write_rate.is_some() {
                 limits.push(SourceLimit {
                     is_enforced,

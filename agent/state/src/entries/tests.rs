@@ -360,7 +360,8 @@ fn with_other_part(value: &mut Value, mut at: usize, other: Value) {
         return;
     }
     at /= 4;
-    let (place, rest) = (at % count, at / count);
+    let place = at % count;
+    let rest = at / count;
     match value {
         Value::Array(items) => with_other_part(&mut items[place], rest, other),
         Value::Object(fields) => {

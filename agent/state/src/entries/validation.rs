@@ -500,7 +500,8 @@ fn jwt_provider(fields: &Value) -> Checked {
     };
     match (keys.get("Local"), keys.get("Remote")) {
         (Some(local), None) => {
-            let (keys, file) = (text(local, "JWKS"), text(local, "Filename"));
+            let keys = text(local, "JWKS");
+            let file = text(local, "Filename");
             if keys.is_empty() == file.is_empty() {
                 let text = "must specify exactly one of String or filename for local keyset";
                 return Err(text.to_owned());

@@ -2,7 +2,9 @@
 
 /// Replaces `\Q...\E`, and escapes characters that Go takes literally where they are.
 pub(super) fn translate(pattern: &str) -> String {
-    let (mut out, mut rest, mut in_class) = (String::new(), pattern, false);
+    let mut out = String::new();
+    let mut rest = pattern;
+    let mut in_class = false;
     while let Some(first) = rest.chars().next() {
         if let Some(quoted) = rest.strip_prefix(r"\Q").filter(|_| !in_class) {
             let (literal, after) = quoted.split_once(r"\E").unwrap_or((quoted, ""));

@@ -119,7 +119,8 @@ fn collections_look_at_each_element() {
 
 #[test]
 fn not_binds_before_and_before_or() {
-    let (yes, no) = ("Service.Service == web", "Service.Service == db");
+    let yes = "Service.Service == web";
+    let no = "Service.Service == db";
     for (text, wanted) in [
         (format!("{yes} or {yes} and {no}"), true),
         (format!("({yes} or {yes}) and {no}"), false),

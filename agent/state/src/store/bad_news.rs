@@ -132,8 +132,8 @@ impl Store {
             .is_some_and(|row| {
                 let is_stored = |sent: &Service| {
                     row.services.get(sent.id.as_str()).is_some_and(|stored| {
-                        let (create_index, modify_index) =
-                            (stored.create_index, stored.modify_index);
+                        let create_index = stored.create_index;
+                        let modify_index = stored.modify_index;
                         **stored
                             == Service {
                                 create_index,

@@ -44,7 +44,8 @@ impl Store {
 
     /// Whether applying a command may take more than a few milliseconds.
     pub fn is_slow(&self, command: &Command) -> bool {
-        let (tables, enough) = (&self.tables, QUICK_COMMAND_ROWS_MAX + 1);
+        let tables = &self.tables;
+        let enough = QUICK_COMMAND_ROWS_MAX + 1;
         let rows = match command {
             Command::Restore(RestoreCommand::Commit { .. }) => return true,
             Command::Attributed { command, .. } => return self.is_slow(command),
@@ -67,8 +68,10 @@ impl Store {
 impl Tables {
     /// The rows that a query visits. Keys are counted only until there are `enough`.
     fn rows(&self, query: &Query, enough: usize) -> usize {
-        let (catalog, lookups) = (&self.catalog, &self.catalog.lookups);
-        let (nodes, instances) = (catalog.nodes.len(), lookups.instances);
+        let catalog = &self.catalog;
+        let lookups = &self.catalog.lookups;
+        let nodes = catalog.nodes.len();
+        let instances = lookups.instances;
         match query {
             Query::KvList { prefix } | Query::KvKeys { prefix, .. } => {
                 self.rows_below(prefix, enough)

@@ -156,7 +156,8 @@ impl Entries {
         }
         let (kind, name) = key.clone();
         let name = new.map_or(&*name, |new| &new.name);
-        let (old, body) = (old.map(|old| entries::body(old)), new.map(entries::body));
+        let old = old.map(|old| entries::body(old));
+        let body = new.map(entries::body);
         let proposed = ProposedChange {
             kind: &kind,
             name,

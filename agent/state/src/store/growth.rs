@@ -66,7 +66,8 @@ impl Store {
             Command::Kv(command) => vec![self.key_growth(command)],
             Command::Txn(ops) => ops.iter().map(|op| self.txn_growth(op)).collect(),
             Command::Register(register) => {
-                let (node, services) = (&register.node.node, &register.services);
+                let node = &register.node.node;
+                let services = &register.services;
                 let mut rows = vec![self.node_growth(&register.node)];
                 rows.extend(services.iter().map(|one| self.instance_growth(node, one)));
                 let checks = register.checks.iter();
@@ -74,7 +75,8 @@ impl Store {
                 rows
             }
             Command::SessionCreate(session) => {
-                let (row, node) = (GrownRow::Session(session.id), on_node(&session.node));
+                let row = GrownRow::Session(session.id);
+                let node = on_node(&session.node);
                 let first_word = RowGroup::Branch(words(&session.name).take(1).collect());
                 let groups = vec![
                     RowGroup::Table("sessions"),
@@ -141,7 +143,8 @@ impl Store {
     }
 
     fn key_growth(&self, KvCommand { key, op }: &KvCommand) -> Option<Growth> {
-        let (len, before) = (op.value()?.len(), self.value_len(key));
+        let len = op.value()?.len();
+        let before = self.value_len(key);
         let bytes = match before {
             Some(before) if len <= before.max(SMALL_VALUE_BYTES_MAX) => return None,
             Some(before) => (len - before) as u64,

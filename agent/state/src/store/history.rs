@@ -182,7 +182,8 @@ impl History {
 /// Whether an entry stays, however old it is: how the cluster was formed, and the present state of each server. Without
 /// these, the leader would take old facts for new ones, and write them again.
 fn is_needed(entries: &[Arc<HistoryEntry>], at: usize) -> bool {
-    let (entry, later) = (&entries[at], &entries[at + 1..]);
+    let entry = &entries[at];
+    let later = &entries[at + 1..];
     let is_latest_state = || {
         let mut states = later
             .iter()

@@ -102,7 +102,8 @@ impl Tables {
         }
         let terminating = self.entries.of_kind(TERMINATING);
         if !terminating.is_empty() {
-            let (known, view) = (catalog.known(), View::of(&self.entries));
+            let known = catalog.known();
+            let view = View::of(&self.entries);
             let rows = terminating
                 .iter()
                 .flat_map(|one| gateways::services_of(&one.name, &view, &known));

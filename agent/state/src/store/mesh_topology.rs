@@ -112,7 +112,8 @@ impl Tables {
     }
 
     pub(super) fn graph_indexes(&self, query: &GraphQuery) -> Indexes {
-        let (entries, catalog) = (self.entries.index, &self.catalog.index);
+        let entries = self.entries.index;
+        let catalog = &self.catalog.index;
         Indexes::same(match query {
             // Services with a virtual IP are included even without instances.
             GraphQuery::Topology(_) => {
@@ -143,7 +144,8 @@ impl Tables {
     }
 
     fn side(&self, links: Vec<Link>) -> TopologySide {
-        let (mut instances, mut taken) = (Vec::new(), BTreeSet::new());
+        let mut instances = Vec::new();
+        let mut taken = BTreeSet::new();
         for link in &links {
             let own = self.catalog.health(&link.name, &[], false);
             let mesh = self.catalog.mesh_health(&link.name, &[], false);

@@ -85,7 +85,8 @@ impl Staging {
 
     pub(super) fn restore(parts: Vec<StagedPart>) -> Option<Self> {
         let first = parts.first()?;
-        let (id, unix_ms) = (first.id, first.unix_ms);
+        let id = first.id;
+        let unix_ms = first.unix_ms;
         let parts = parts.into_iter().map(|part| part.bytes).collect();
         Some(Self { id, unix_ms, parts })
     }

@@ -116,12 +116,14 @@ impl Store {
 
     /// The largest part of a group that has a prefix of its own: `job1` for `job10` to `job19` beside `jobs/`.
     fn narrow(&self, mut part: StatePart, folder: &str, since: u64) -> Option<StatePart> {
-        let (group, entries) = (part.name.clone(), &self.tables.kv.entries);
+        let group = part.name.clone();
+        let entries = &self.tables.kv.entries;
         if group != folder && group.ends_with('/') {
             return Some(part);
         }
         for _ in 0..NARROWING_CHARS_MAX {
-            let (mut by_next, mut count) = (BTreeMap::<char, StatePart>::new(), 0);
+            let mut by_next = BTreeMap::<char, StatePart>::new();
+            let mut count = 0;
             for entry in entries.with_prefix(&part.name) {
                 count += 1;
                 if group_of(entry.key(), folder) == group

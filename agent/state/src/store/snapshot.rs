@@ -408,10 +408,8 @@ impl Decoder {
 
     /// Adds the next bytes.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
-        let (len, len_max) = (
-            self.rest.len() + bytes.len(),
-            self.rest_bytes_max.unwrap_or(usize::MAX),
-        );
+        let len = self.rest.len() + bytes.len();
+        let len_max = self.rest_bytes_max.unwrap_or(usize::MAX);
         // Wait for the end of the section, instead of decoding a long row again with each piece.
         if !self.rest.is_empty()
             && len <= len_max

@@ -182,7 +182,8 @@ fn an_empty_store_shows_index_1_everywhere() {
 #[test]
 fn the_cluster_id_is_written_once() {
     let mut f = Fixture::new();
-    let (a, b) = (Uuid::from_u128(1), Uuid::from_u128(2));
+    let a = Uuid::from_u128(1);
+    let b = Uuid::from_u128(2);
     assert_eq!(f.apply(Command::SetClusterId(a)), Outcome::Done);
     assert_eq!(f.apply(Command::SetClusterId(a)), Outcome::Done);
     let outcome = f.apply(Command::SetClusterId(b));
@@ -282,7 +283,8 @@ fn large_value_shares_the_memory_of_its_command() {
             {
                 assert_eq!(bytes.as_ptr_range().contains(&value.as_ptr()), is_shared);
             }
-            let (cut, padded) = (bytes.slice(..bytes.len() - 1), [&bytes[..], &[0]].concat());
+            let cut = bytes.slice(..bytes.len() - 1);
+            let padded = [&bytes[..], &[0]].concat();
             assert!(Stamped::decode_shared(&cut).is_err());
             assert!(Stamped::decode_shared(&padded.into()).is_err());
         }

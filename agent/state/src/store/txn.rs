@@ -339,7 +339,8 @@ impl Tables {
                 self.register_on(change, node, vec![service.clone()], Vec::new())?;
             }
             CatalogVerb::Delete | CatalogVerb::DeleteCas(_) => {
-                let (node, id) = (node.to_owned(), id.clone());
+                let node = node.to_owned();
+                let id = id.clone();
                 self.deregister_row(change, &Deregister::Service { node, id });
                 return Ok(());
             }
@@ -354,7 +355,8 @@ impl Tables {
         check: &Check,
         results: &mut Results,
     ) -> Result<(), String> {
-        let (node, id) = (&check.node, &check.check_id);
+        let node = &check.node;
+        let id = &check.check_id;
         let row = self.catalog.node_row(node);
         let found = row.and_then(|row| row.checks.get(id.as_str()));
         let found = found.map(|check| check.modify_index);
@@ -365,7 +367,8 @@ impl Tables {
                 self.register_on(change, node, Vec::new(), vec![check.clone()])?;
             }
             CatalogVerb::Delete | CatalogVerb::DeleteCas(_) => {
-                let (node, id) = (node.clone(), id.clone());
+                let node = node.clone();
+                let id = id.clone();
                 self.deregister_row(change, &Deregister::Check { node, id });
                 return Ok(());
             }
@@ -423,7 +426,8 @@ impl Tables {
     }
 
     fn get_check(&self, check: &Check, results: &mut Results) -> Result<(), String> {
-        let (node, id) = (&check.node, &check.check_id);
+        let node = &check.node;
+        let id = &check.check_id;
         let row = self.catalog.node_row(node);
         match row.and_then(|row| row.checks.get(id.as_str())) {
             Some(check) => results.push(TxnResult::Check(check.clone())),
@@ -437,7 +441,8 @@ fn run(
     ops: &[TxnOp],
     mut operate: impl FnMut(&TxnOp, &mut Results) -> Result<(), String>,
 ) -> (Vec<TxnResult>, Vec<TxnError>) {
-    let (mut results, mut errors) = (Results::default(), Vec::new());
+    let mut results = Results::default();
+    let mut errors = Vec::new();
     for (op_index, op) in ops.iter().enumerate() {
         if let Err(what) = operate(op, &mut results) {
             errors.push(TxnError { op_index, what });

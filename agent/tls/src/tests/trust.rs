@@ -10,15 +10,14 @@ const MUTUAL: &str = "verify_outgoing = true verify_incoming = true";
 impl Files {
     /// Saves a self-signed certificate in files called `name`, and adds it to `ca.pem`.
     fn trust(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Pair {
-        let (mut params, key) = (
-            CertificateParams::new(["localhost".to_owned()]).unwrap(),
-            KeyPair::generate().unwrap(),
-        );
+        let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
+        let key = KeyPair::generate().unwrap();
         params
             .distinguished_name
             .push(rcgen::DnType::CommonName, name);
         change(&mut params);
-        let (cert, key) = (params.self_signed(&key).unwrap().pem(), key.serialize_pem());
+        let cert = params.self_signed(&key).unwrap().pem();
+        let key = key.serialize_pem();
         self.write(&format!("{name}.pem"), &cert);
         self.write(&format!("{name}-key.pem"), &key);
         self.write(
@@ -217,7 +216,8 @@ fn a_certificate_ends_with_the_intermediate_that_it_needs() {
     let files = Files::new();
     let root_key = KeyPair::from_pem(&files.own.key).unwrap();
     let root = rcgen::Issuer::from_ca_cert_pem(&files.own.cert, root_key).unwrap();
-    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    let mut params = CertificateParams::default();
+    let key = KeyPair::generate().unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.not_after = rcgen::date_time_ymd(2001, 1, 1);
     let intermediate = Pair {

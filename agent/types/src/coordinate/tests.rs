@@ -45,7 +45,8 @@ fn wrongness(found: &[Coordinate], rtt: impl Fn(usize, usize) -> f64) -> f64 {
 
 #[test]
 fn distance_includes_height_and_adjustment() {
-    let (a, b) = (at(0.1, 0.01, 0.0), at(-0.2, 0.02, 0.0));
+    let a = at(0.1, 0.01, 0.0);
+    let b = at(-0.2, 0.02, 0.0);
     assert!((a.distance(&b) - 0.33).abs() < 1e-12);
     let adjusted = at(-0.2, 0.02, -0.03);
     assert!((a.distance(&adjusted) - 0.30).abs() < 1e-12);
@@ -80,7 +81,8 @@ fn two_datacenters_are_separated() {
 #[test]
 fn single_slow_sample_is_ignored() {
     let mut one = Vivaldi::default();
-    let (peer, other) = (Uuid::from_u128(1), at(0.0, 10e-6, 0.0));
+    let peer = Uuid::from_u128(1);
+    let other = at(0.0, 10e-6, 0.0);
     let mut half = || 0.7;
     for _ in 0..50 {
         one.update(peer, &other, Duration::from_millis(10), &mut half);
@@ -137,7 +139,8 @@ fn nodes_on_a_plane_converge_in_nine_of_ten_layouts() {
         let places: Vec<_> = (0..4 + seed % 8).map(|_| (place(), place())).collect();
         // A millisecond of access line on either side, so that no two nodes are at the same place.
         let rtt = |a: usize, b: usize| {
-            let ((ax, ay), (bx, by)) = (places[a], places[b]);
+            let (ax, ay) = places[a];
+            let (bx, by) = places[b];
             (ax - bx).hypot(ay - by) + 0.002
         };
         let found = converge(places.len(), 600, seed, rtt);

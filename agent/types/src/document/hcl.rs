@@ -44,7 +44,8 @@ fn skip_space(cursor: &mut Cursor<'_>) -> Result<(), TreeError> {
 
 /// Parses entries until the next character cannot start a key.
 fn entries(cursor: &mut Cursor<'_>, depth: usize) -> Result<Vec<Entry>, TreeError> {
-    let (mut found, mut firsts) = (Vec::new(), [None; REPEATED.len()]);
+    let mut found = Vec::new();
+    let mut firsts = [None; REPEATED.len()];
     loop {
         skip_space(cursor)?;
         if !starts_key(cursor) {

@@ -119,7 +119,8 @@ impl Chain {
 
     /// The prefix of the metrics of its listener, which the tags of the bootstrap configuration take apart.
     pub(crate) fn stat_prefix(&self) -> String {
-        let (service, datacenter) = (&self.service_name, &self.datacenter);
+        let service = &self.service_name;
+        let datacenter = &self.datacenter;
         format!("upstream.{service}.default.default.{datacenter}")
     }
 }

@@ -179,7 +179,8 @@ impl Builder<'_> {
 
     /// The healthy endpoints, if an instance has a host name. Records the needs of the assignment in any case.
     fn with_host_names(&self, assignment: &Assignment) -> Option<Vec<Value>> {
-        let (network, mut instances) = (assignment.network, Vec::new());
+        let network = assignment.network;
+        let mut instances = Vec::new();
         for need in assignment.needs() {
             let Need::Instances(selection) = need else {
                 continue;

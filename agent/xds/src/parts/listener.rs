@@ -147,7 +147,8 @@ impl<'a> Builder<'a> {
 
     /// The addresses that a gateway listens on, each once.
     pub(crate) fn bind_addresses(&self) -> Vec<BindAddress<'a>> {
-        let (service, settings) = (self.service, self.settings());
+        let service = self.service;
+        let settings = self.settings();
         let mut all = Vec::new();
         let no_default = settings.envoy_gateway_no_default_bind;
         if !no_default.unwrap_or(settings.envoy_mesh_gateway_no_default_bind) {

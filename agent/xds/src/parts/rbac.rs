@@ -86,7 +86,8 @@ impl<'a> Builder<'a> {
     pub(crate) fn can_skip(&self, service: &str, extensions: &[Extension]) -> bool {
         let mut can_skip = true;
         for extension in extensions {
-            let (name, is_needed) = (&extension.name, extension.is_needed());
+            let name = &extension.name;
+            let is_needed = extension.is_needed();
             let effect = if is_needed {
                 format!("all connections to {service:?} are denied")
             } else {
@@ -107,7 +108,9 @@ impl<'a> Builder<'a> {
     }
 
     fn access(&self, entry: &ServiceIntentions, source: &'a Source) -> Access<'a> {
-        let (from, to, permissions) = (&source.name, &entry.name, source.permissions.as_slice());
+        let from = &source.name;
+        let to = &entry.name;
+        let permissions = source.permissions.as_slice();
         if entry.jwt.is_required() || permissions.iter().any(|one| one.jwt.is_required()) {
             self.warn_of_jwt(to);
         }
@@ -153,7 +156,8 @@ impl Intentions<'_> {
         };
         sources.push((others, self.others));
 
-        let (mut policies, mut allowed) = (Map::new(), Vec::new());
+        let mut policies = Map::new();
+        let mut allowed = Vec::new();
         for (principal, access) in sources {
             match access {
                 Access::Allow => allowed.push(principal),
@@ -196,7 +200,8 @@ impl Intentions<'_> {
 
     /// Envoy's rules have no order, so each allowing permission excludes the denying ones before it.
     fn allowed_requests(&self, permissions: &[Permission]) -> Vec<Value> {
-        let (mut allowed, mut denied) = (Vec::new(), Vec::new());
+        let mut allowed = Vec::new();
+        let mut denied = Vec::new();
         let mut allow = |rule: Value, denied: &[Value]| {
             let not_denied = json!({"not_rule": {"or_rules": {"rules": denied}}});
             allowed.push(match denied {

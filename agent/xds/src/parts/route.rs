@@ -124,7 +124,8 @@ pub(crate) fn set_timeouts(action: &mut Value, timeouts: &Timeouts) {
 
 pub(crate) fn set_retries(action: &mut Value, retries: &Retries) {
     let mut on: Vec<&str> = retries.retry_on.iter().map(String::as_str).collect();
-    let (count, codes) = (retries.num_retries, &retries.retry_on_status_codes);
+    let count = retries.num_retries;
+    let codes = &retries.retry_on_status_codes;
     for (is_set, condition) in [
         (retries.retry_on_connect_failure, "connect-failure"),
         (!codes.is_empty(), "retriable-status-codes"),
@@ -141,7 +142,8 @@ pub(crate) fn set_retries(action: &mut Value, retries: &Retries) {
 /// What a load balancer hashes; `None` if it does not.
 pub(crate) fn hash_policies(balancer: &LoadBalancer) -> Option<Vec<Value>> {
     let policy = |policy: &HashPolicy| {
-        let (name, cookie) = (&policy.field_value, &policy.cookie_config);
+        let name = &policy.field_value;
+        let cookie = &policy.cookie_config;
         let ttl = if cookie.session {
             Some("0s".to_owned())
         } else {

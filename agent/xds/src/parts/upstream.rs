@@ -14,7 +14,8 @@ use agent_state::entries::chain::ChainRequest;
 impl<'a> Builder<'a> {
     /// The discovery chain of an upstream.
     pub(crate) fn chain_of(&self, upstream: &Upstream) -> Option<&'a Chain> {
-        let (service, settings) = (&upstream.destination_name, &upstream.config);
+        let service = &upstream.destination_name;
+        let settings = &upstream.config;
         if mistakes::is_reserved(service) {
             self.view.warn(format!(
                 "Envoy reserves the name {service:?}: rename that service"
@@ -90,10 +91,8 @@ impl<'a> Builder<'a> {
             }
             if names.len() > 1 {
                 let mut cluster = cluster::new(&name, timeout, Protocol::Tcp);
-                let (message, fields) = (
-                    "clusters.aggregate.v3.ClusterConfig",
-                    json!({"clusters": names}),
-                );
+                let message = "clusters.aggregate.v3.ClusterConfig";
+                let fields = json!({"clusters": names});
                 cluster["cluster_type"] = extension("envoy.clusters.aggregate", message, fields);
                 cluster["lb_policy"] = "CLUSTER_PROVIDED".into();
                 self.add(Kind::Cluster, cluster);

@@ -39,7 +39,8 @@ struct Listener<'a> {
 }
 
 pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
-    let (view, name) = (builder.view, builder.identity());
+    let view = builder.view;
+    let name = builder.identity();
     let stored = view.stored(API, name);
     let gateway = &ApiGateway::from_json(stored);
     let listeners = bind(builder, stored, gateway);
@@ -235,7 +236,8 @@ impl Served<'_> {
                 by_host.entry(name).or_default().push(route);
             }
         }
-        let (mut chains, mut others) = (Vec::new(), Vec::new());
+        let mut chains = Vec::new();
+        let mut others = Vec::new();
         let mut default_tls = self.tls.socket(Protocol::Http2);
         for (name, entries) in by_host {
             let routes = if self.denies {

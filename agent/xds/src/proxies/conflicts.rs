@@ -65,7 +65,8 @@ pub(super) fn check(builder: &Builder<'_>, upstream: &Upstream, earlier: &[Upstr
 }
 
 fn taken_address(upstream: &Upstream, others: &[Upstream], datacenter: &str) -> Option<String> {
-    let (port, socket) = (upstream.local_bind_port, &upstream.local_bind_socket_path);
+    let port = upstream.local_bind_port;
+    let socket = &upstream.local_bind_socket_path;
     // A custom listener has an address of its own.
     let is_custom = |one: &Upstream| one.config.envoy_listener_json.is_some();
     let other = others

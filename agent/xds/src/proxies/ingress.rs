@@ -43,7 +43,8 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
         None
     };
     for listener in &entry.listeners {
-        let (port, settings) = (listener.port, listener.tls.or(&entry.tls));
+        let port = listener.port;
+        let settings = listener.tls.or(&entry.tls);
         builder.check_tls(&settings);
         if !has_complete_sds(&settings, listener) {
             builder
@@ -173,12 +174,15 @@ fn http_chains(
     settings: &Tls,
     backends: &[Backend<'_>],
 ) -> Vec<Value> {
-    let (port, protocol) = (listener.port, Protocol::parse(&listener.protocol));
+    let port = listener.port;
+    let protocol = Protocol::parse(&listener.protocol);
     let filter = |builder: &mut Builder<'_>, name: String, hosts: Vec<Value>| {
         builder.add_shared_routes(builder.route_config(&name, hosts));
         builder.http_proxy(&format!("ingress_upstream_{name}"), &name, protocol)
     };
-    let (mut chains, mut others, mut taken) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut chains = Vec::new();
+    let mut others = Vec::new();
+    let mut taken = BTreeSet::new();
     for backend in backends {
         let service = &backend.chain.service_name;
         let mut domains = domains(backend, port);

@@ -14,7 +14,8 @@ use crate::parts::{Protocol, cluster, extension};
 use agent_state::ServiceGroup;
 
 pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
-    let (view, own) = (builder.view, builder.datacenter());
+    let view = builder.view;
+    let own = builder.datacenter();
     let datacenters = view.names(Need::Datacenters).unwrap_or_default().iter();
     let remote = datacenters.filter(|datacenter| *datacenter != own);
     let remote: Vec<_> = remote
@@ -37,10 +38,8 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
             "filter_chain_match": {"server_names": [format!("*.{}", datacenter_sni(builder, own))]},
             "filters": [by_name, builder.tcp_proxy(&stat_prefix, "", Value::Null)],
         });
-        let (socket, chains) = (
-            (address.host, address.port),
-            chains.chain([local]).collect(),
-        );
+        let socket = (address.host, address.port);
+        let chains = chains.chain([local]).collect();
         let mut listener = builder.listener(address.name, socket, Direction::Unspecified, chains);
         listener["listener_filters"] = json!([listener::tls_inspector()]);
         builder.add(Kind::Listener, listener);
@@ -66,7 +65,8 @@ fn new_cluster(builder: &Builder<'_>, name: &str, timeout: Option<Duration>) -> 
 
 /// Adds the cluster of the gateways of another datacenter, and returns its name.
 fn add_datacenter(builder: &mut Builder<'_>, datacenter: &str) -> String {
-    let (name, settings) = (datacenter_sni(builder, datacenter), builder.settings());
+    let name = datacenter_sni(builder, datacenter);
+    let settings = builder.settings();
     let mut cluster = new_cluster(builder, &name, None);
     if settings.envoy_gateway_remote_tcp_enable_keepalive {
         cluster["upstream_connection_options"] = json!({"tcp_keepalive": {

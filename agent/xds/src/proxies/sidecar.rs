@@ -76,7 +76,8 @@ fn local_cluster(
 }
 
 fn add_local_app(builder: &mut Builder<'_>, protocol: Protocol) {
-    let (settings, key) = (builder.settings(), "envoy_local_cluster_json");
+    let settings = builder.settings();
+    let key = "envoy_local_cluster_json";
     let cluster = match &settings.envoy_local_cluster_json {
         Some(text) => custom::resource(builder.view, key, text, Kind::Cluster),
         None => {
@@ -133,7 +134,8 @@ fn add_public_listener(builder: &mut Builder<'_>, protocol: Protocol, intentions
 
 /// With `MutualTLSMode = "permissive"`, connections to the application's own port pass without TLS and intentions.
 fn permissive_chain(builder: &Builder<'_>) -> Option<Value> {
-    let (proxy, port) = (builder.proxy, builder.proxy.local_service_port);
+    let proxy = builder.proxy;
+    let port = builder.proxy.local_service_port;
     let is_permissive = |proxy: &Proxy| proxy.mutual_tls_mode == "permissive";
     // The merge takes this mode only from entries.
     if !(builder.agent.uses_central_config && is_permissive(proxy)) {
@@ -270,10 +272,8 @@ fn add_exposed_listener(builder: &mut Builder<'_>, paths: &[&ExposedPath]) {
         sources.extend(agents.into_iter().map(single_address));
         chain["filter_chain_match"] = json!({"source_prefix_ranges": sources});
     }
-    let (name, address) = (
-        format!("exposed_path_{letters}"),
-        (public_host(builder), port),
-    );
+    let name = format!("exposed_path_{letters}");
+    let address = (public_host(builder), port);
     builder.add(
         Kind::Listener,
         builder.listener(&name, address, Direction::Inbound, vec![chain]),

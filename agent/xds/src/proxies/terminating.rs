@@ -40,7 +40,8 @@ fn add_service(
     entry: &TerminatingGateway,
     linked: &GatewayService,
 ) -> Vec<Value> {
-    let (view, service) = (builder.view, linked.service.as_str());
+    let view = builder.view;
+    let service = linked.service.as_str();
     if let Some(problem) = tls_problem(&linked.ca_file, &linked.sni) {
         view.warn(format!("the service {service:?} {problem}"));
         if linked.ca_file.is_empty() {
@@ -98,7 +99,8 @@ fn add_clusters(
     destination: Option<Destination>,
     protocol: Protocol,
 ) -> Vec<String> {
-    let (service, datacenter) = (&linked.service, builder.datacenter());
+    let service = &linked.service;
+    let datacenter = builder.datacenter();
     let own_timeout = builder.settings().connect_timeout_ms.map(Into::into);
     let timeout = resolver.connect_timeout.or(own_timeout);
     let more = json!({"transport_socket": onward_tls(linked), "outlier_detection": {}});

@@ -42,7 +42,8 @@ pub(super) fn add(builder: &mut Builder<'_>) {
     if !builder.view.is_complete() {
         return;
     }
-    let (mut chains, mut targets) = (Chains::default(), Vec::new());
+    let mut chains = Chains::default();
+    let mut targets = Vec::new();
     for upstream in &upstreams {
         let defaults = builder
             .view
@@ -72,7 +73,8 @@ pub(super) fn add(builder: &mut Builder<'_>) {
         .into_iter()
         .chain(chains.tls_inspector());
     let filters: Vec<Value> = filters.collect();
-    let (port, chains) = (port.map_or(PORT, u32::from), chains.finish(builder));
+    let port = port.map_or(PORT, u32::from);
+    let chains = chains.finish(builder);
     for host in ["127.0.0.1"]
         .into_iter()
         .chain(has_ipv6(builder).then_some("::1"))
@@ -111,7 +113,8 @@ fn has_ipv6(builder: &Builder<'_>) -> bool {
 
 /// The upstreams by intentions, with their settings from the registration and from central configuration.
 fn upstreams(builder: &Builder<'_>) -> Vec<Upstream> {
-    let (view, source) = (builder.view, builder.identity());
+    let view = builder.view;
+    let source = builder.identity();
     let entries = view.intentions(Need::IntentionsFrom(source.to_owned()));
     let mut allowed = BTreeMap::new();
     for entry in entries.unwrap_or_default() {
@@ -151,7 +154,8 @@ fn upstreams(builder: &Builder<'_>) -> Vec<Upstream> {
 }
 
 fn add_service(builder: &mut Builder<'_>, upstream: &Upstream, chain: &Chain, chains: &mut Chains) {
-    let (service, datacenter) = (&chain.service_name, builder.datacenter());
+    let service = &chain.service_name;
+    let datacenter = builder.datacenter();
     let own = builder
         .view
         .instances(&Selection::new(Source::Mesh, service, datacenter));
@@ -170,7 +174,8 @@ fn add_service(builder: &mut Builder<'_>, upstream: &Upstream, chain: &Chain, ch
 /// Adds the instances that may be dialed by their own address. An instance that is gone may still be registered with an
 /// address that another one has by now, so the newest registration gets it.
 fn add_dialed_directly(builder: &mut Builder<'_>, targets: &[&Target], chains: &mut Chains) {
-    let (view, datacenter) = (builder.view, builder.datacenter());
+    let view = builder.view;
+    let datacenter = builder.datacenter();
     let local = targets
         .iter()
         .filter(|target| target.datacenter == datacenter);
@@ -218,8 +223,10 @@ fn add_destination(
     destination: &Destination,
     chains: &mut Chains,
 ) {
-    let (service, settings) = (&upstream.destination_name, &upstream.config);
-    let (datacenter, port) = (builder.datacenter(), destination.port);
+    let service = &upstream.destination_name;
+    let settings = &upstream.config;
+    let datacenter = builder.datacenter();
+    let port = destination.port;
     let protocol = Protocol::parse(&settings.protocol);
     for address in destination
         .addresses

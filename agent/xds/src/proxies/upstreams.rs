@@ -14,8 +14,10 @@ const CUSTOM_LISTENER: &str = "envoy_listener_json";
 
 /// Adds the listener and the clusters of an upstream.
 pub(super) fn add(builder: &mut Builder<'_>, upstream: &Upstream) {
-    let (name, settings) = (&upstream.destination_name, &upstream.config);
-    let (port, socket) = (upstream.local_bind_port, &upstream.local_bind_socket_path);
+    let name = &upstream.destination_name;
+    let settings = &upstream.config;
+    let port = upstream.local_bind_port;
+    let socket = &upstream.local_bind_socket_path;
     if port == 0 && socket.is_none() || !is_supported(builder, upstream) {
         return;
     }
@@ -124,7 +126,8 @@ fn is_supported(builder: &Builder<'_>, upstream: &Upstream) -> bool {
 
 /// Adds the cluster of a prepared query, and returns the filter that leads to it.
 fn prepared_query(builder: &mut Builder<'_>, id: &str, upstream: &Upstream) -> Value {
-    let (query, settings) = (upstream.destination_name.as_str(), &upstream.config);
+    let query = upstream.destination_name.as_str();
+    let settings = &upstream.config;
     let datacenter = upstream
         .datacenter
         .as_deref()

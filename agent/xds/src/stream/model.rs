@@ -69,7 +69,8 @@ impl Mesh {
         };
         for (at, upstream) in self.upstreams.iter().enumerate() {
             let Some(upstream) = upstream else { continue };
-            let (name, cluster) = (format!("up{at}"), format!("s{}", upstream.service));
+            let name = format!("up{at}");
+            let cluster = format!("s{}", upstream.service);
             let mut listener = Body {
                 flaw: upstream.flaws[0],
                 clusters: vec![cluster.clone()],
@@ -280,7 +281,8 @@ impl Run {
         }
         self.apply(Event::EndDrains);
         self.deliver_all();
-        let (envoy, wanted) = (&self.envoy, self.mesh.resources());
+        let envoy = &self.envoy;
+        let wanted = self.mesh.resources();
         assert!(envoy.is_running, "Envoy has not started");
         assert_eq!(envoy.unanswered, BTreeSet::new());
         assert!(self.stream.is_acknowledged());
@@ -347,10 +349,8 @@ fn service(flawed_percent: u32) -> impl Strategy<Value = Service> {
 
 /// A first configuration and what happens then. `reconnects` is a weight among about 50.
 fn story(flawed_percent: u32, reconnects: u32) -> impl Strategy<Value = (Mesh, Vec<Event>)> {
-    let (upstreams, services) = (
-        upstream(flawed_percent).boxed(),
-        service(flawed_percent).boxed(),
-    );
+    let upstreams = upstream(flawed_percent).boxed();
+    let services = service(flawed_percent).boxed();
     let event = prop_oneof![
         5 => (0..2usize, upstreams.clone()).prop_map(|(at, one)| Event::SetUpstream(at, one)),
         5 => (0..2usize, services.clone()).prop_map(|(at, one)| Event::SetService(at, one)),

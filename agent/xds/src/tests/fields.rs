@@ -84,7 +84,8 @@ impl Example {
             "connect-proxy" => sidecar("web", self.proxy.clone()),
             kind => gateway(kind, "web", self.proxy.clone()),
         };
-        let (address, port) = ("192.0.2.1".to_owned(), 443);
+        let address = "192.0.2.1".to_owned();
+        let port = 443;
         (service.tagged_addresses).insert("wan".to_owned(), ServiceAddress { address, port });
         let (built, resources) = world.build(&service, encoder);
         let effect = Effect {
@@ -129,7 +130,8 @@ fn is_warned_about(kind: &str, path: &str) -> bool {
 
 #[test]
 fn each_field_of_each_entry_is_applied_or_warned_about_or_not_for_proxies() {
-    let (examples, encoder) = (examples(), Encoder::default());
+    let examples = examples();
+    let encoder = Encoder::default();
     let unchanged: Vec<_> = examples.iter().map(|one| one.effect(&encoder)).collect();
     for (effect, _) in &unchanged {
         assert!(!effect.versions.is_empty(), "{:?}", effect.warnings);

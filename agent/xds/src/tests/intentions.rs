@@ -87,7 +87,8 @@ fn every_combination_of_wildcards_decides_as_authorize_does() {
                 world.entry(entry);
             }
         }
-        let (served, all) = (api(&world), intentions::all(&stored));
+        let served = api(&world);
+        let all = intentions::all(&stored);
         for source in ["web", "other"] {
             let deciding = intentions::deciding(&all, source, "api");
             let expected = deciding.map_or(!world.denies_by_default, |one| one.action() == "allow");

@@ -309,7 +309,8 @@ fn an_address_of_a_destination_is_matched_once() {
             .entry(json!({"Kind": "service-defaults", "Name": "db", "Protocol": protocol, "Destination": destination}))
             .serve(&sidecar("web", json!({"Mode": "transparent"})))
     };
-    let (tcp, http) = (serve("tcp"), serve("http"));
+    let tcp = serve("tcp");
+    let http = serve("http");
     assert_eq!(
         tcp.get(Kind::Listener, "outbound")
             .list("filter_chains")

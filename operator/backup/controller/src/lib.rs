@@ -488,7 +488,8 @@ impl Worker {
         let clusters = self.list::<ConsulCluster>(namespace, &all).await?;
         let restores = self.list::<ConsulRestore>(namespace, &all).await?;
         let protected = schedule::protected(&schedule, &made, &clusters, &restores);
-        let (retention, now) = (&schedule.spec.retention, (self.now)());
+        let retention = &schedule.spec.retention;
+        let now = (self.now)();
         Ok(schedule::retire(retention, &made, found, &protected, now))
     }
 
@@ -539,7 +540,8 @@ impl Worker {
     async fn resume(&self, namespace: &str, name: &str, uid: &str) -> Result<(), Error> {
         self.shared.check_leadership()?;
         let patch = json!({"metadata": {"uid": uid}, "spec": {"suspend": false}});
-        let (params, patch) = (patch_params(), Patch::Merge(&patch));
+        let params = patch_params();
+        let patch = Patch::Merge(&patch);
         self.api::<Job>(namespace)
             .patch(name, &params, &patch)
             .await?;

@@ -60,7 +60,8 @@ impl Worker {
         restore: &ConsulRestore,
         records: &RestoreRecords,
     ) -> Result<(), Error> {
-        let (mut all, own) = (records.entries(), once::entry(restore));
+        let mut all = records.entries();
+        let own = once::entry(restore);
         if !all.contains(&own) {
             all.push(own);
         }

@@ -54,7 +54,8 @@ pub(super) async fn run(
 }
 
 async fn on_change(object: Arc<ObjectMetadata>, context: Arc<Context>) -> Option<Duration> {
-    let (uid, generation) = (object.uid(), object.metadata.generation);
+    let uid = object.uid();
+    let generation = object.metadata.generation;
     if locked(&context.without_sync).get(&uid) == Some(&generation) {
         return None;
     }
@@ -137,7 +138,8 @@ async fn converge(
     worker: &Worker,
     cluster: &ConsulCluster,
 ) -> Result<Option<CatalogSyncSummary>, Error> {
-    let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+    let namespace = cluster.namespace().unwrap_or_default();
+    let name = cluster.name_any();
     let api: Api<ConsulCatalogSync> = Api::namespaced(worker.shared.client.clone(), &namespace);
     let wanted = cluster
         .spec

@@ -98,7 +98,8 @@ async fn within<T>(
 
 fn unreadable(error: &serde_json::Error) -> Blocker {
     // Without the parser's message, which quotes whatever answered at that address.
-    let (line, column) = (error.line(), error.column());
+    let line = error.line();
+    let column = error.column();
     refusal(&format!(
         "the response is not that of a Consul agent (line {line}, column {column})"
     ))

@@ -61,7 +61,8 @@ pub(super) async fn run(task: &Task, settings: &ToConsul, owner: &str, meter: &A
 
 impl Export<'_> {
     async fn watch(&self) {
-        let (settings, meter) = (self.settings, self.meter);
+        let settings = self.settings;
+        let meter = self.meter;
         let read = |object| Service::read(settings, self.selected(object)?);
         let services = follow(self.api(), "", meter, read, self.sink(Objects::services));
         let read = |object| Slice::read(self.selected(object)?);
@@ -112,7 +113,8 @@ impl Export<'_> {
             .settings
             .fail_after_seconds
             .map(|seconds| Heartbeat::new(node, seconds));
-        let (mut indexes, mut verify_at) = ([0; 2], Instant::now() + VERIFY_INTERVAL);
+        let mut indexes = [0; 2];
+        let mut verify_at = Instant::now() + VERIFY_INTERVAL;
         loop {
             if Instant::now() >= verify_at {
                 self.task.check_cluster(credentials.as_ref()).await?;
@@ -176,7 +178,8 @@ impl Export<'_> {
 
     /// A client that waits for rate limits until there is something to write, or the session is due for renewal.
     fn retrying_while_idle(&self, consul: &Consul, renewal: Option<Instant>) -> Consul {
-        let (meter, planner) = (Arc::clone(self.meter), Arc::clone(&self.planner));
+        let meter = Arc::clone(self.meter);
+        let planner = Arc::clone(&self.planner);
         consul.retrying(move |blocker| {
             meter.set_blocker("Consul", Some(blocker.clone()));
             renewal.is_none_or(|due| Instant::now() < due) && locked(&planner).step() == Step::Done

@@ -109,7 +109,8 @@ impl Import<'_> {
             .meter
             .retrying(&self.task.connect(owner, self.meter).await?);
         let credentials = locked(&self.task.credentials).clone();
-        let (mut catalog, mut checked) = (Catalog::default(), Instant::now());
+        let mut catalog = Catalog::default();
+        let mut checked = Instant::now();
         loop {
             catalog.advance(&consul, &self.planner).await?;
             let mut services = catalog.services.clone();
@@ -157,7 +158,8 @@ impl Import<'_> {
     /// Carries out plans, for ever.
     async fn write(&self) {
         let mut refused: Vec<(Write, String)> = Vec::new();
-        let (mut retry_at, mut failures) = (Instant::now(), 0);
+        let mut retry_at = Instant::now();
+        let mut failures = 0;
         loop {
             if Instant::now() >= retry_at {
                 refused.clear();

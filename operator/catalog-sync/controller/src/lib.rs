@@ -116,7 +116,8 @@ async fn supervise(worker: &Arc<Worker>) {
 
 /// Starts the task of a resource, unless it runs for this spec.
 fn start(worker: &Arc<Worker>, running: &mut BTreeMap<Key, Running>, object: &ObjectMetadata) {
-    let (key, meta) = (Key::of(object), &object.metadata);
+    let key = Key::of(object);
+    let meta = &object.metadata;
     let is_deleted = meta.deletion_timestamp.is_some();
     let same = running.get(&key).filter(|old| old.uid == meta.uid);
     if same.is_some_and(|old| (old.generation, old.is_deleted) == (meta.generation, is_deleted)) {

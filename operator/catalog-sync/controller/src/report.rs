@@ -119,7 +119,8 @@ impl Meter {
 /// Runs for ever.
 pub(super) async fn run(task: &Task) {
     let mut published: BTreeSet<Failure> = BTreeSet::new();
-    let (mut written, mut repeated) = (Instant::now(), Instant::now());
+    let mut written = Instant::now();
+    let mut repeated = Instant::now();
     let mut is_mirrored = true;
     loop {
         tokio::time::sleep(TICK).await;
@@ -187,7 +188,9 @@ async fn announce(task: &Task, status: &ConsulCatalogSyncStatus) {
 async fn publish_failure(task: &Task, failure: &Failure) {
     let (about, note) = match &failure.subject {
         Subject::Service(key, uid) => {
-            let (namespace, name, uid) = (key.namespace.as_str(), key.name.as_str(), uid.as_str());
+            let namespace = key.namespace.as_str();
+            let name = key.name.as_str();
+            let uid = uid.as_str();
             let service = typed! { ObjectReference { api_version: "v1", kind: "Service", namespace, name, uid } };
             (service, failure.message.clone())
         }

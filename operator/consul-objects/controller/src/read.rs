@@ -106,7 +106,8 @@ impl Worker {
         namespace: &str,
         cluster: &ConsulCluster,
     ) -> Result<Arc<Connection>, Error> {
-        let (name, now) = (cluster.name_any(), (self.now)());
+        let name = cluster.name_any();
+        let now = (self.now)();
         if let Some(connection) = self.connections.get(namespace, &name, now) {
             return Ok(connection);
         }
@@ -138,7 +139,8 @@ impl Worker {
 
     /// What the resources of one kind in a namespace want to manage.
     async fn claims(&self, kind: ObjectKind, namespace: &str) -> Result<Arc<Vec<Claim>>, Error> {
-        let (plural, now) = (kind.resource().plural, (self.now)());
+        let plural = kind.resource().plural;
+        let now = (self.now)();
         if let Some(claims) = self.claims.get(namespace, &plural, now) {
             return Ok(claims);
         }

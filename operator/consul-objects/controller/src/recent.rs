@@ -42,7 +42,8 @@ impl<V> Recent<V> {
 
     /// Forgets a value unless it was read in the current second.
     pub(super) fn expire(&self, namespace: &str, name: &str, now: Timestamp) {
-        let (mut all, key) = (locked(&self.0), (namespace.to_owned(), name.to_owned()));
+        let mut all = locked(&self.0);
+        let key = (namespace.to_owned(), name.to_owned());
         if all
             .get(&key)
             .is_some_and(|(since, _)| since.as_second() < now.as_second())

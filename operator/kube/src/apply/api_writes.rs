@@ -148,7 +148,8 @@ impl Kube {
             return Ok(());
         }
         // Created in the meantime, or without the labels by which the operator finds its objects.
-        let (kind, name) = (object.kind(), object.name());
+        let kind = object.kind();
+        let name = object.name();
         match self.find_own(kind, name).await? {
             Some(found) => self.update(object, &found).await.map(drop),
             None => Err(Error::Changed(format!("{kind:?} {name} was deleted"))),
@@ -185,7 +186,8 @@ impl Kube {
         async move {
             self.check_leadership()?;
             let params = PatchParams::apply(names::MANAGER).force();
-            let (kind, name) = (object.kind(), object.name());
+            let kind = object.kind();
+            let name = object.name();
             let patch = Patch::Apply(if_unchanged(self.with_common_metadata(object), live));
             let stored = self.dynamic(kind).patch(name, &params, &patch).await;
             let stored = stored.map_err(|error| self.about(kind, name, error))?;
@@ -204,7 +206,8 @@ impl Kube {
     ) -> BoxFuture<'a, Result<DynamicObject, Error>> {
         async move {
             self.check_leadership()?;
-            let (params, patch) = (patch_params(), Patch::Merge(patch));
+            let params = patch_params();
+            let patch = Patch::Merge(patch);
             let stored = self.dynamic(kind).patch(name, &params, &patch).await;
             stored.map_err(|error| self.about(kind, name, error))
         }
@@ -224,7 +227,8 @@ impl Kube {
             return Ok(());
         }
         // Not updated: its content depends on what was read.
-        let (kind, name) = (object.kind(), object.name());
+        let kind = object.kind();
+        let name = object.name();
         self.find_own(kind, name).await?;
         Err(Error::Changed(format!("{kind:?} {name} already exists")))
     }
@@ -237,7 +241,8 @@ impl Kube {
         object: &dyn Object,
         live: &ObjectMeta,
     ) -> Result<StatefulSet, Error> {
-        let (kind, name) = (object.kind(), object.name());
+        let kind = object.kind();
+        let name = object.name();
         let stored = self.update(object, live).await?;
         let live = serde_json::to_value(&stored)?;
         let wanted = object.to_json();
@@ -273,7 +278,8 @@ impl Kube {
         async move {
             self.check_leadership()?;
             let value: DynamicObject = serde_json::from_value(self.with_common_metadata(object))?;
-            let (api, params) = (self.dynamic(object.kind()), post_params());
+            let api = self.dynamic(object.kind());
+            let params = post_params();
             match api.create(&params, &value).await {
                 Ok(_) => Ok(true),
                 Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
@@ -356,7 +362,8 @@ impl Kube {
         self.check_leadership()?;
         let mut cluster = self.cluster.clone();
         cluster.status = Some(status);
-        let (api, params) = (self.api::<ConsulCluster>(), post_params());
+        let api = self.api::<ConsulCluster>();
+        let params = post_params();
         // Later steps rely on what the API server stored, not on what was sent.
         let stored = api.replace_status(&self.name, &params, &cluster).await?;
         // The spec has not changed, or the write would have failed. That in memory has its defaults.
@@ -385,7 +392,8 @@ impl Kube {
             return Err(Error::Changed(text));
         };
         patch = if_unchanged(patch, &claim.metadata);
-        let (params, patch) = (patch_params(), Patch::Merge(&patch));
+        let params = patch_params();
+        let patch = Patch::Merge(&patch);
         // The next patch is based on this one.
         *claim = api.patch(name, &params, &patch).await?;
         Ok(())

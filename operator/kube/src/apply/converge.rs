@@ -278,7 +278,8 @@ impl Kube {
         ];
         let params = ListParams::default().labels(&names::selector(&self.name));
         let lists = kinds.map(|kind| {
-            let (api, params) = (self.dynamic(kind), &params);
+            let api = self.dynamic(kind);
+            let params = &params;
             async move { (kind, api.list(params).await) }
         });
         let mut live = LiveObjects::new();

@@ -104,7 +104,8 @@ impl Kube {
         if !self.cluster.spec.client_daemon_set {
             return Ok(());
         }
-        let (kind, name) = (Kind::DaemonSet, names::client_agent(&self.name));
+        let kind = Kind::DaemonSet;
+        let name = names::client_agent(&self.name);
         let found = self.dynamic(kind).get_metadata_opt(&name).await?;
         // Also one that was restored or orphaned, and has no controller.
         match found.filter(|set| self.check_ownership(kind, &name, &set.metadata).is_ok()) {

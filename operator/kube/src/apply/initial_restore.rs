@@ -61,7 +61,8 @@ impl Kube {
     }
 
     async fn initial_restore(&self, status: &ConsulClusterStatus) -> Result<Decision, Error> {
-        let (kind, name) = (Kind::ConsulRestore, initial_restore::name(&self.cluster));
+        let kind = Kind::ConsulRestore;
+        let name = initial_restore::name(&self.cluster);
         let api: Api<ConsulRestore> = self.api();
         let found = api.get_opt(&name).await?;
         if let Some(found) = &found {

@@ -62,7 +62,8 @@ fn internal(service: &Service) -> Service {
 impl Kube {
     /// Asks the API server whether a Service may have its address, before the present one is deleted.
     async fn try_address(&self, service: &Service) -> Result<(), Error> {
-        let (kind, name) = (service.kind(), service.name());
+        let kind = service.kind();
+        let name = service.name();
         let mut trial = service.clone();
         trial.metadata.name = Some(format!("{name}-trial"));
         let params = PostParams {
@@ -90,7 +91,8 @@ impl Kube {
             &self.cluster.spec.common_metadata,
         );
         let service = &*service;
-        let (kind, name) = (service.kind(), service.name());
+        let kind = service.kind();
+        let name = service.name();
         let update = update(live, service);
         match update {
             Update::Keep => return Ok(()),

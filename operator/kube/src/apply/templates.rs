@@ -27,7 +27,8 @@ impl Kube {
         mode: Mode,
         replicas: usize,
     ) -> Result<Manifest<StatefulSet>, Error> {
-        let (image, live) = (self.image()?, self.objects.set(mode));
+        let image = self.image()?;
+        let live = self.objects.set(mode);
         if mode == Mode::Client {
             return Ok(objects::client_set(&self.cluster, &image, replicas, live));
         }
@@ -131,7 +132,8 @@ impl Kube {
             "metadata": {"resourceVersion": set.metadata.resource_version},
             "status": {"currentRevision": revision, "observedGeneration": 0},
         });
-        let (api, name) = (self.api::<StatefulSet>(), set.name_any());
+        let api = self.api::<StatefulSet>();
+        let name = set.name_any();
         api.patch_status(&name, &patch_params(), &Patch::Merge(&patch))
             .await?;
         Ok(())

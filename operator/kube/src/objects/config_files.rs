@@ -163,14 +163,16 @@ pub(crate) fn limit_to_servers(map: &mut ConfigMap, live: &Data, first: &BTreeSe
 
 /// Whether the server's copy differs from the common one.
 pub(crate) fn is_ahead(live: &Data, ordinal: usize) -> bool {
-    let ([_, own], [_, common]) = (file_names(ordinal), file_names(COMMON));
+    let [_, own] = file_names(ordinal);
+    let [_, common] = file_names(COMMON);
     live.get(&own)
         .is_some_and(|own| Some(own) != live.get(&common))
 }
 
 /// Hash of the reloadable settings in the common copy. None if the agents have no copies of their own.
 pub(crate) fn common_settings(live: &Data) -> Option<String> {
-    let ([own, _], [common, _]) = (file_names(0), file_names(COMMON));
+    let [own, _] = file_names(0);
+    let [common, _] = file_names(COMMON);
     let file: serde_json::Value =
         serde_json::from_str(live.get(&own).and(live.get(&common))?).ok()?;
     Some(

@@ -33,7 +33,8 @@ impl Reader<'_> {
             let api: Api<DynamicObject> = Api::namespaced_with(client, self.namespace, &resource);
             let all = api.list(&ListParams::default()).await?;
             let found = all.items.iter().find(|object| {
-                let (spec, status) = (&object.data["spec"], &object.data["status"]);
+                let spec = &object.data["spec"];
+                let status = &object.data["status"];
                 spec["cluster"] == self.name && status["phase"] == running
             });
             if let Some(found) = found {

@@ -237,7 +237,8 @@ mod tests {
             }),
             ..Agent::default()
         };
-        let (alive, failed) = (GossipStatus::Alive, GossipStatus::Failed);
+        let alive = GossipStatus::Alive;
+        let failed = GossipStatus::Failed;
         let first = [("s0", alive), ("vm-1", failed), ("demo-client-Host", alive)];
         // One server may see a new member before the others do.
         let second = [

@@ -31,7 +31,8 @@ fn cluster(more: &str) -> (ConsulCluster, ClusterSecrets) {
         acl: stages.acl,
         ..Security::default()
     });
-    let (user, random) = (UserSecrets::default(), SeededRandom::new(1));
+    let user = UserSecrets::default();
+    let random = SeededRandom::new(1);
     let secrets = security::issue(&cluster, &user, stages, 0, &random, &OsIssuer).unwrap();
     (cluster, secrets)
 }

@@ -62,7 +62,8 @@ impl Collector<'_> {
         if recorded.is_zero() {
             return Ok(());
         }
-        let (context, redactor) = (self.context, &self.redactor);
+        let context = self.context;
+        let redactor = &self.redactor;
         let recordings = reached.iter().flat_map(move |server| {
             RECORDINGS.map(move |(name, path)| async move {
                 let file = format!("agents/{}/{name}", server.pod);

@@ -151,7 +151,8 @@ impl Collector<'_> {
         container: &str,
         previous: bool,
     ) -> io::Result<()> {
-        let (namespace, name) = (pod.namespace().unwrap_or_default(), pod.name_any());
+        let namespace = pod.namespace().unwrap_or_default();
+        let name = pod.name_any();
         let api: Api<Pod> = Api::namespaced(self.context.client.clone(), &namespace);
         let params = LogParams {
             container: Some(container.to_owned()),

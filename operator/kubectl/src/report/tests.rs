@@ -82,7 +82,8 @@ fn pod(name: &str, container: &str) -> Value {
 
 /// The answer of the API server: status and body.
 fn answer(uri: &http::Uri, may_read_secrets: bool) -> (u16, String) {
-    let (path, query) = (uri.path(), uri.query().unwrap_or_default());
+    let path = uri.path();
+    let query = uri.query().unwrap_or_default();
     let list = |items: Value| {
         let list = json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items});
         (200, list.to_string())

@@ -293,7 +293,8 @@ mod tests {
 
     #[test]
     fn alarms_and_the_cluster_of_a_client_are_read() {
-        let (mut own, id) = (own(), Uuid::from_u128(7));
+        let mut own = own();
+        let id = Uuid::from_u128(7);
         own["Member"]["Tags"] = json!({"role": "node", "member_of": id});
         own["Stats"]["alarms"] = json!({"foreign_cluster.b": "Text."});
         let read = answers(&own, &json!([]), None).unwrap();

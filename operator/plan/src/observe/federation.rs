@@ -108,11 +108,9 @@ mod tests {
 
     #[test]
     fn the_later_result_of_the_replication_counts() {
-        let (never, early, late) = (
-            "0001-01-01T00:00:00Z",
-            "2026-01-01T00:00:00Z",
-            "2026-01-01T00:00:00.5Z",
-        );
+        let never = "0001-01-01T00:00:00Z";
+        let early = "2026-01-01T00:00:00Z";
+        let late = "2026-01-01T00:00:00.5Z";
         let of = |success: &str, error: &str| {
             Replication::of(
                 &json!({"LastSuccess": success, "LastError": error, "LastErrorMessage": "no path"}),

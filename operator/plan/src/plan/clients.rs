@@ -40,7 +40,8 @@ pub(super) fn start_and_join(state: &ClusterState<'_>) -> Option<Step> {
             // A client stays with its cluster until it leaves.
             return Some(Step::stop_client(slot));
         }
-        let (to, address) = (leader.slot.name.clone(), leader.slot.address.clone());
+        let to = leader.slot.name.clone();
+        let address = leader.slot.address.clone();
         return Some(Step::Join {
             agent: slot.name.clone(),
             to,

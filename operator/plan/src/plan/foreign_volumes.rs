@@ -14,7 +14,8 @@ pub(super) fn await_confirmation(state: &ClusterState<'_>) -> Option<Step> {
     let found = state.observed.foreign_volumes.as_ref()?;
     let from = found.owner.clone();
     let hash = hash(&format!("{from} {}", found.here));
-    let (clone_code, move_code) = (format!("clone-{hash}"), format!("move-{hash}"));
+    let clone_code = format!("clone-{hash}");
+    let move_code = format!("move-{hash}");
     let wanted = &state.desired.recovery;
     let starts = |name: &&String| {
         let mut slots = state.wanted();

@@ -56,7 +56,8 @@ impl<'a> Healthy<'a> {
             .unwrap_or(usize::MAX)
             .saturating_add(1);
         if have != state.voters() {
-            let (want, missing) = (state.voters(), leader.slot.name.clone());
+            let want = state.voters();
+            let missing = leader.slot.name.clone();
             return Err(Waiting::Voters {
                 have,
                 want,

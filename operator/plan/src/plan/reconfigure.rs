@@ -126,7 +126,8 @@ pub(super) fn scale_down(state: &Healthy<'_>) -> Option<Step> {
 pub(super) fn cannot_stop(state: &ClusterState<'_>, slot: &Slot, why: Unsafe) -> Step {
     let others = state.desired.unwanted().iter();
     let stuck = others.filter(|other| *other != slot).find_map(|other| {
-        let (agent, error) = (other.name.clone(), state.stuck(other)?.to_owned());
+        let agent = other.name.clone();
+        let error = state.stuck(other)?.to_owned();
         Some(Step::Stalled(Stall::Stuck { agent, error }))
     });
     stuck.unwrap_or(Step::Wait(Waiting::Unsafe(why)))
@@ -227,7 +228,8 @@ pub(super) fn set_min_quorum(state: &Healthy<'_>) -> Option<Step> {
 pub(super) fn report_unknown_voter(state: &ClusterState<'_>) -> Option<Step> {
     let is_unknown = |peer: &&Peer| peer.voter && state.slot_of(peer).is_none();
     let voter = state.configuration().iter().find(is_unknown)?;
-    let (name, address) = (voter.name.clone(), voter.address.clone());
+    let name = voter.name.clone();
+    let address = voter.address.clone();
     Some(Step::Stalled(Stall::UnknownVoter { name, address }))
 }
 

@@ -154,7 +154,8 @@ mod tests {
             ..Running::default()
         });
         for agent in [silent, stopping, outdated] {
-            let (server, client) = ("demo-server-1".into(), "demo-client-1".into());
+            let server = "demo-server-1".into();
+            let client = "demo-client-1".into();
             observed.servers.insert(server, agent.clone());
             observed.clients.insert(client, agent.clone());
             assert_eq!(told(&desired, &observed), [""; 0], "{agent:?}");

@@ -103,7 +103,8 @@ impl Rollouts {
 
     /// Advances the stored rollout of each role.
     pub(super) fn advance(state: &ClusterState<'_>) -> Rollouts {
-        let (desired, observed) = (state.desired, state.observed);
+        let desired = state.desired;
+        let observed = state.observed;
         let mut servers = observed.servers.values();
         let mut rollouts = Rollouts {
             roles: BTreeMap::new(),

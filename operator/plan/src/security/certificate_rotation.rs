@@ -119,7 +119,8 @@ pub(super) fn reload_outdated(secrets: &ClusterSecrets, evidence: &Evidence) -> 
         let (pair, authorities) = secrets.tls_files(server);
         digest_of(Some(&authorities), pair.map(|pair| pair.cert.as_str()))
     };
-    let (servers, clients) = (expected(true), expected(false));
+    let servers = expected(true);
+    let clients = expected(false);
     let files = evidence.files.iter();
     let behind = files.filter(|(_, (server, digest))| {
         let expected = if *server { &servers } else { &clients };

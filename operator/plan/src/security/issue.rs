@@ -245,7 +245,8 @@ fn certificate(
         dns.extend(external.1);
         let name = cluster.metadata.name.as_deref().unwrap_or_default();
         let namespace = cluster.metadata.namespace.as_deref().unwrap_or_default();
-        let (set, domain) = (names::server(name), cluster_domain(cluster));
+        let set = names::server(name);
+        let domain = cluster_domain(cluster);
         dns.extend([
             name.to_owned(),
             format!("{name}.{namespace}"),

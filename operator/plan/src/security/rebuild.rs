@@ -35,7 +35,8 @@ pub fn rebuild(
     let servers = Rendered::new(&server_name, servers)?;
     let clients = Rendered::new(&client_name, clients)?;
     let management = servers.text(TOKEN)?.trim().to_owned();
-    let (server_acl, client_acl) = (servers.tokens()?, clients.tokens()?);
+    let server_acl = servers.tokens()?;
+    let client_acl = clients.tokens()?;
     let client =
         if clients.has("cert.pem") || clients.has("key.pem") || issue::issues_certificates(cluster)
         {

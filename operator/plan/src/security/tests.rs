@@ -256,7 +256,8 @@ impl World {
 
     /// Deletes the Secret and rebuilds it from the given versions of the mounted ones.
     fn lose(&mut self, servers: &ClusterSecrets, clients: &ClusterSecrets) {
-        let (servers, clients) = (rendered(servers, true), rendered(clients, false));
+        let servers = rendered(servers, true);
+        let clients = rendered(clients, false);
         let stages = self.secrets.stages;
         let again = super::rebuild(
             &self.cluster,

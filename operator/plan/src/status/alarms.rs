@@ -49,7 +49,8 @@ pub(super) fn alarms(state: &ClusterState<'_>) -> (Vec<Alarm>, Vec<Remedy>) {
         let remedy = move_aside(kind, server);
         found.insert((kind, server), (remedy.to_string(), Some(remedy)));
     }
-    let (mut alarms, mut remedies) = (Vec::new(), Vec::new());
+    let mut alarms = Vec::new();
+    let mut remedies = Vec::new();
     for ((kind, node), (message, remedy)) in found.into_iter().take(ALARMS_MAX) {
         alarms.push(Alarm {
             reason: reason(kind).to_owned(),

@@ -57,7 +57,8 @@ pub(super) fn conditions(
     generation: Option<i64>,
 ) -> Vec<Condition> {
     let available = hibernated(state, step).unwrap_or_else(|| available(state));
-    let (single, bootstrapped) = (single_cluster(state), bootstrapped(state, before));
+    let single = single_cluster(state);
+    let bootstrapped = bootstrapped(state, before);
     let consistent = consistent(state, alarms);
     let said = [
         (

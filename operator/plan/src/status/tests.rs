@@ -246,7 +246,8 @@ fn transition_times_and_the_cluster_id_are_preserved() {
         status: Some(first.clone()),
         ..resource()
     };
-    let (desired, mut observed) = (desired(), healthy());
+    let desired = desired();
+    let mut observed = healthy();
     observed.servers.get_mut("d-server-2").unwrap().process = Process::Absent;
     observed.servers.get_mut("d-server-2").unwrap().answers = None;
     observed.bootstrap = BootstrapState::Open;
@@ -339,7 +340,8 @@ fn alarms_fit_the_schema_and_the_most_severe_stay() {
     let schema = crd.pointer(path).unwrap();
     assert_eq!(schema["maxItems"], status.alarms.len());
     assert_eq!(status.alarms[0].reason, "StateMismatch");
-    let (fields, long) = (&schema["items"]["properties"], &status.alarms[1]);
+    let fields = &schema["items"]["properties"];
+    let long = &status.alarms[1];
     assert_eq!(fields["node"]["maxLength"], long.node.chars().count());
     assert_eq!(fields["message"]["maxLength"], long.message.chars().count());
 }
@@ -408,7 +410,9 @@ fn a_refused_contact_is_one_warning_and_the_cluster_stays_ready() {
         alarms.insert("of_a_later_release.other".into(), text.into());
         of(&observed)
     };
-    let (calm, first, later) = (of(&healthy()), with("Once."), with("Twice."));
+    let calm = of(&healthy());
+    let first = with("Once.");
+    let later = with("Twice.");
     assert_eq!(said(&calm, "Consistent"), ("True", "NoAlarm"));
     assert_eq!(said(&first, "Consistent"), ("True", "ForeignCluster"));
     assert_eq!(said(&first, "Ready").0, "True");

@@ -97,7 +97,8 @@ fn resource(
         let fields = root.properties.iter().flatten();
         for (part, schema) in fields.filter(|(_, schema)| schema.properties.is_some()) {
             writeln!(page, "\n### {} `{part}`\n", names.kind)?;
-            let (kind, anchor) = (&names.kind, names.kind.to_lowercase());
+            let kind = &names.kind;
+            let anchor = names.kind.to_lowercase();
             let link = |path: &str| format!("[`{path}` of {kind}](#{anchor}-{part})");
             if let Some(earlier) = described.earlier(schema, link(part)) {
                 writeln!(page, "{earlier}")?;

@@ -10,7 +10,8 @@ use operator_plan::observe::BootstrapState;
 /// Refuses the copy of a directory that still exists. Otherwise returns the state for this directory,
 /// with the new cluster ID if `agent clone` has given it one. `agent` is the path of that program.
 pub(super) fn adopt(cluster_dir: &ClusterDir, mut state: State, agent: &Path) -> Result<State> {
-    let (here, ids) = (cluster_dir.path(), cluster_dir.cluster_ids());
+    let here = cluster_dir.path();
+    let ids = cluster_dir.cluster_ids();
     let home = state.home.replace(here.to_owned());
     let original = home.and_then(|home| ClusterDir::open_read_only(&home).ok());
     if let Some(original) = original.filter(|original| original.path() != here)

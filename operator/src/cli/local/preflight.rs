@@ -56,7 +56,8 @@ pub(super) fn check_rolling_change(before: &ConsulCluster, now: &ConsulCluster) 
 
 /// Checks the fields that cannot change. The CRD has the same rules for the API server.
 pub(super) fn check_change(before: &ConsulCluster, now: &ConsulCluster) -> Result<()> {
-    let (old, new) = (&before.spec, &now.spec);
+    let old = &before.spec;
+    let new = &now.spec;
     let fields = [
         ("metadata.name", before.metadata.name == now.metadata.name),
         ("spec.datacenter", old.datacenter == new.datacenter),
@@ -67,7 +68,8 @@ pub(super) fn check_change(before: &ConsulCluster, now: &ConsulCluster) -> Resul
     if let Some((field, _)) = fields.iter().find(|(_, same)| !same) {
         bail!("{field} cannot change");
     }
-    let (from, to) = (old.servers, new.servers);
+    let from = old.servers;
+    let to = new.servers;
     if (from - to).abs() > 2 {
         bail!("spec.servers changes by at most two at a time, not from {from} to {to}");
     }

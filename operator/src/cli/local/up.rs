@@ -357,7 +357,8 @@ impl Up {
         (self.steady, self.ever_steady) = (true, true);
         let state = ClusterState::new(self.local.desired(), observed);
         let leader = state.leader.map_or("", |leader| leader.slot.name.as_str());
-        let (voters, clients) = (state.voters(), state.desired.client_slots.len());
+        let voters = state.voters();
+        let clients = state.desired.client_slots.len();
         let id = state.cluster.map(|id| id.to_string()).unwrap_or_default();
         let text = format!(
             "steady: {voters} of {} servers vote, {leader} leads, {clients} clients, cluster {id}",

@@ -32,7 +32,8 @@ impl LeaseServer {
         &self,
         delays: impl IntoIterator<Item = Duration, IntoIter: Send + 'static>,
     ) -> Elector {
-        let (server, mut delays) = (self.clone(), delays.into_iter());
+        let server = self.clone();
+        let mut delays = delays.into_iter();
         let service = tower::service_fn(move |request: Request<Body>| {
             let delay = delays.next().unwrap_or_default();
             let response = tokio::spawn(server.clone().respond(request, delay));
@@ -104,7 +105,8 @@ fn stop_after(time: Duration) -> watch::Receiver<bool> {
 async fn the_lease_is_released_whenever_the_signal_arrives() {
     let mut left_held = Vec::new();
     for time in (0..6000).step_by(30).map(Duration::from_millis) {
-        let (server, stop) = (LeaseServer::default(), stop_after(time));
+        let server = LeaseServer::default();
+        let stop = stop_after(time);
         let work = stopped(stop.clone());
         lead(work, Some(server.elector()), stop).await.unwrap();
         if !server.holder().await.is_empty() {
@@ -116,7 +118,8 @@ async fn the_lease_is_released_whenever_the_signal_arrives() {
 
 #[tokio::test(start_paused = true)]
 async fn a_waiting_replica_ends_without_touching_the_lease() {
-    let (server, stop) = (LeaseServer::default(), stop_after(Duration::from_secs(3)));
+    let server = LeaseServer::default();
+    let stop = stop_after(Duration::from_secs(3));
     let lease = json!({"spec": {"holderIdentity": "b"}});
     server.write(lease).unwrap();
     let work = async { panic!("only the leader works") };
@@ -127,7 +130,8 @@ async fn a_waiting_replica_ends_without_touching_the_lease() {
 /// A request of that work may still arrive, and must not meet the next leader.
 #[tokio::test(start_paused = true)]
 async fn the_lease_is_left_to_expire_if_work_had_to_be_cut() {
-    let (server, stop) = (LeaseServer::default(), stop_after(Duration::from_secs(1)));
+    let server = LeaseServer::default();
+    let stop = stop_after(Duration::from_secs(1));
     let work = std::future::pending();
     lead(work, Some(server.elector()), stop).await.unwrap();
     assert_eq!(server.holder().await, "a");
@@ -170,7 +174,8 @@ async fn a_changed_lease_is_lost_only_if_it_names_another_holder() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_read_does_not_shorten_the_lease_of_another_replica() {
-    let (server, delay) = (LeaseServer::default(), Duration::from_millis(2500));
+    let server = LeaseServer::default();
+    let delay = Duration::from_millis(2500);
     let mut elector = server.delayed_elector([delay]);
     let renewal = async {
         sleep(delay).await;

@@ -67,7 +67,8 @@ fn envoy_replaces_the_command_and_gets_a_bootstrap_that_is_on_no_disk() {
             .arg(&envoy);
         assert!(write.status().expect("sh runs").success());
         fs::set_permissions(&envoy, fs::Permissions::from_mode(0o755)).expect("a file");
-        let (grpc, envoy) = (cluster.block.socket(1, 8502), envoy.display());
+        let grpc = cluster.block.socket(1, 8502);
+        let envoy = envoy.display();
         let own = format!("-sidecar-for web -token secret -grpc-addr {grpc} -envoy-binary {envoy}");
         connect(&cluster["A"], "envoy", &format!("{own} {flags}"))
     };

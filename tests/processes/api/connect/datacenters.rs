@@ -52,7 +52,8 @@ fn join(primary: &Cluster, secondary: &Cluster) {
 /// Waits until an agent reports the same roots as another one, and returns them.
 fn wait_for_root_of(agent: &Agent, other: &Agent) -> Value {
     eventually("the roots are the primary's", || {
-        let (found, wanted) = (roots(agent), roots(other));
+        let found = roots(agent);
+        let wanted = roots(other);
         let same = found["ActiveRootID"] == wanted["ActiveRootID"];
         if same && found["TrustDomain"] == wanted["TrustDomain"] && certs(&found) == certs(&wanted)
         {
@@ -142,7 +143,8 @@ fn services_of_both_datacenters_have_one_root_and_one_trust_domain() {
 #[test]
 #[ignore = "make test-all"]
 fn the_intermediate_certificate_is_renewed_before_it_expires() {
-    let (dc1, dc2) = (primary(), secondary());
+    let dc1 = primary();
+    let dc2 = secondary();
     // `SkipValidate` allows a shorter lifetime than Consul's minimum.
     let short = json!({"IntermediateCertTTL": "10s", "SkipValidate": true});
     set_config(&dc1["A"], &short);

@@ -65,7 +65,8 @@ impl Message {
 
     /// The values of a repeated field, without their keys and lengths.
     pub(crate) fn all(&self, wanted: u32) -> Vec<Message> {
-        let (mut rest, mut found) = (&self.0[..], Vec::new());
+        let mut rest = &self.0[..];
+        let mut found = Vec::new();
         while !rest.is_empty() {
             let (tag, kind) = decode_key(&mut rest).expect("a key");
             let length = match kind {

@@ -10,7 +10,8 @@ use crate::bootstrap::clone::copy;
 #[test]
 fn a_copy_is_refused_and_its_clone_runs_beside_the_original() {
     let spec = "{servers: 3, clients: 1}";
-    let (original, second) = (LocalCluster::new(spec), LocalCluster::new(spec));
+    let original = LocalCluster::new(spec);
+    let second = LocalCluster::new(spec);
     let put = |cluster: &LocalCluster, value: &str| {
         let reply = cluster.server(0).put("/v1/kv/key", value);
         assert_eq!(reply.expect("an answer").status, 200);
@@ -49,10 +50,8 @@ fn a_copy_is_refused_and_its_clone_runs_beside_the_original() {
 
 #[test]
 fn a_moved_directory_is_the_same_cluster() {
-    let (old, new) = (
-        LocalCluster::new("{servers: 1}"),
-        LocalCluster::new("{servers: 1}"),
-    );
+    let old = LocalCluster::new("{servers: 1}");
+    let new = LocalCluster::new("{servers: 1}");
     old.operator("up", &["--detach"]).success();
     let id = old.status()["status"]["clusterID"].clone();
     old.operator("down", &[]).success();

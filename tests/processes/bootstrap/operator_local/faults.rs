@@ -149,7 +149,8 @@ fn random_kills_lose_no_acknowledged_write() {
             _ => kill(random.pick(&agents).0),
         }
         for number in 0..3 {
-            let (key, value) = (format!("r{round}n{number}"), round.to_string());
+            let key = format!("r{round}n{number}");
+            let value = round.to_string();
             let reply = cluster.server(number).put(&format!("/v1/kv/{key}"), &value);
             if reply.is_ok_and(|reply| reply.status == 200 && reply.text() == "true") {
                 written.push((key, value));

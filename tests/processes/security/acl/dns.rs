@@ -32,10 +32,8 @@ fn dns_answers_follow_the_permissions_of_the_dns_token() {
             .cli(&["acl", "policy", verb, "-name=dns", &rules])
             .success();
     };
-    let (one, all) = (
-        "node \"n1\" { policy = \"read\" }",
-        "node_prefix \"\" { policy = \"read\" }",
-    );
+    let one = "node \"n1\" { policy = \"read\" }";
+    let all = "node_prefix \"\" { policy = \"read\" }";
     set_rules("create", one);
     let secret = format!("-secret={DNS_TOKEN}");
     server

@@ -106,10 +106,8 @@ fn a_reload_keeps_a_token_from_the_api_and_names_the_key_that_it_does_not_use() 
         let server = AclServer::with(&format!(
             r#"enable_token_persistence = {persists} tokens {{ initial_management = "{MANAGEMENT_TOKEN}" default = "anonymous" }}"#
         ));
-        let (of_api, of_file) = (
-            server.read_only_token().secret,
-            server.read_only_token().secret,
-        );
+        let of_api = server.read_only_token().secret;
+        let of_file = server.read_only_token().secret;
         let set =
             |secret: &str| server.manage("PUT", "agent/token/default", &json!({"Token": secret}));
         let reloaded = || {
@@ -131,7 +129,8 @@ fn a_reload_keeps_a_token_from_the_api_and_names_the_key_that_it_does_not_use() 
 
 #[test]
 fn a_bootstrap_secret_keeps_its_case_and_its_token_can_give_up_its_permissions() {
-    let (server, secret) = (AclServer::with(""), MANAGEMENT_TOKEN.to_uppercase());
+    let server = AclServer::with("");
+    let secret = MANAGEMENT_TOKEN.to_uppercase();
     let token = eventually("the bootstrap", || {
         let reply = server.send(
             "",

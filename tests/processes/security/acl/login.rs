@@ -159,7 +159,8 @@ fn leader(cluster: &Cluster) -> &'static str {
 #[test]
 fn invalid_bearer_tokens_are_refused_with_a_reason() {
     let server = AclServer::new();
-    let (http, issuer) = (server.http(), Issuer::new("a"));
+    let http = server.http();
+    let issuer = Issuer::new("a");
     create_jwt_method(&http, &issuer, &json!({}));
     let before = count_tokens(&http);
     let bearer = |more: Value| issuer.bearer("web", &more);
@@ -251,7 +252,8 @@ fn logout_deletes_only_tokens_of_logins() {
 #[test]
 fn deleting_a_method_deletes_its_tokens_and_ends_their_blocking_queries() {
     let server = AclServer::new();
-    let (http, issuer) = (server.http(), Issuer::new("a"));
+    let http = server.http();
+    let issuer = Issuer::new("a");
     create_jwt_method(&http, &issuer, &json!({}));
     let other = Issuer::new("b");
     let config = json!({ "JWTValidationPubKeys": [other.pem()], "BoundAudiences": ["consul"] });
@@ -285,7 +287,8 @@ fn deleting_a_method_deletes_its_tokens_and_ends_their_blocking_queries() {
 #[test]
 fn a_login_token_has_the_permissions_of_all_matching_rules_and_expires() {
     let server = AclServer::new();
-    let (http, issuer) = (server.http(), Issuer::new("a"));
+    let http = server.http();
+    let issuer = Issuer::new("a");
     // Nanoseconds, as Go writes a duration.
     let more = json!({ "MaxTokenTTL": 90_000_000_000_u64, "TokenLocality": "global" });
     create_jwt_method(&http, &issuer, &more);
@@ -305,7 +308,8 @@ fn a_login_token_has_the_permissions_of_all_matching_rules_and_expires() {
     let path = format!("/v1/acl/binding-rule?token={MANAGEMENT_TOKEN}");
     assert_ok(&http.put(&path, body.to_string()).expect("an answer"));
     let reply = log_in(&http, "ci", &issuer.bearer("web", &json!({})));
-    let (token, shown) = (secret(&reply), reply.json());
+    let token = secret(&reply);
+    let shown = reply.json();
     assert_eq!(shown["Name"], "jwt-ci");
     assert_eq!(shown["Roles"][0]["Name"], "dev");
     assert_eq!(shown["Roles"].as_array().map(Vec::len), Some(1));
@@ -340,7 +344,8 @@ fn a_login_token_has_the_permissions_of_all_matching_rules_and_expires() {
 #[test]
 fn invalid_methods_and_rules_are_refused() {
     let server = AclServer::new();
-    let (http, issuer) = (server.http(), Issuer::new("a"));
+    let http = server.http();
+    let issuer = Issuer::new("a");
     for (kind, config, more, why) in [
         ("jwt", json!({}), json!({}), "exactly one of"),
         (
@@ -407,13 +412,12 @@ fn invalid_methods_and_rules_are_refused() {
 #[test]
 fn login_writes_a_token_to_a_file_and_logout_deletes_it() {
     let server = AclServer::new();
-    let (http, issuer) = (server.http(), Issuer::new("a"));
+    let http = server.http();
+    let issuer = Issuer::new("a");
     create_jwt_method(&http, &issuer, &json!({}));
     let address = format!("-http-addr={}", http.address);
-    let (bearer, sink) = (
-        server.cluster.path("bearer"),
-        server.cluster.path("new/sink"),
-    );
+    let bearer = server.cluster.path("bearer");
+    let sink = server.cluster.path("new/sink");
     let with_line_end = issuer.bearer("web", &json!({})) + "\n";
     assert_eq!(log_in(&http, "ci", &with_line_end).status, 200);
     fs::write(&bearer, with_line_end).expect("room");

@@ -28,7 +28,8 @@ fn start(cluster: &mut Cluster, name: &str, datacenter: &str, acl: &str) {
          acl {{ enabled = true default_policy = \"deny\" {acl} }}"
     );
     fs::write(&file, text).expect("room");
-    let (file, first) = (file.display().to_string(), cluster.address("A"));
+    let file = file.display().to_string();
+    let first = cluster.address("A");
     let flags: &[&str] = match name {
         "A" => &["-server", "-bootstrap"],
         _ => &["-retry-join", &first, "-retry-interval", "100ms"],
@@ -64,7 +65,8 @@ impl Datacenters {
 
     /// Starts `dc2` with a token and a policy of its own, restarts it with these `acl` settings, and joins both.
     fn restarted_with(acl: &str) -> Self {
-        let (mut dc1, mut dc2) = (Cluster::new(), Cluster::new());
+        let mut dc1 = Cluster::new();
+        let mut dc2 = Cluster::new();
         start(&mut dc1, "A", "dc1", &management_settings(MANAGEMENT_TOKEN));
         start(&mut dc2, "A", "dc2", &management_settings(OLD_TOKEN));
         for (cluster, secret) in [(&dc1, MANAGEMENT_TOKEN), (&dc2, OLD_TOKEN)] {
@@ -86,7 +88,8 @@ impl Datacenters {
 
     /// Starts one server in each datacenter, that of `dc2` with these further `acl` settings.
     fn of_servers(acl: &str) -> Self {
-        let (mut dc1, mut dc2) = (Cluster::new(), Cluster::new());
+        let mut dc1 = Cluster::new();
+        let mut dc2 = Cluster::new();
         start(&mut dc1, "A", "dc1", &management_settings(MANAGEMENT_TOKEN));
         start(
             &mut dc2,
@@ -204,7 +207,9 @@ fn text(value: &Value, key: &str) -> String {
 fn policies_roles_and_tokens_are_replicated_and_local_tokens_stay() {
     let both = Datacenters::new(MANAGEMENT_TOKEN);
     both.wait_for_replication();
-    let (primary, secondary, client) = (both.primary(), both.secondary(), both.client());
+    let primary = both.primary();
+    let secondary = both.secondary();
+    let client = both.client();
     // The old policy and token are deleted, and the initial management token is not created again.
     eventually("the old policy and token are deleted", || {
         let reply = get(&secondary, "/v1/acl/policy/name/stray", MANAGEMENT_TOKEN);
@@ -249,7 +254,8 @@ fn policies_roles_and_tokens_are_replicated_and_local_tokens_stay() {
     // A local token is valid in its datacenter only.
     let local = json!({ "Local": true, "Policies": [{ "Name": "team" }] });
     let local = json_of(&put(&client, "/v1/acl/token", MANAGEMENT_TOKEN, &local));
-    let (here, accessor) = (text(&local, "SecretID"), text(&local, "AccessorID"));
+    let here = text(&local, "SecretID");
+    let accessor = text(&local, "AccessorID");
     assert_eq!(read_self(&primary, &here).text(), "ACL not found");
     // In a request that is forwarded, the anonymous token takes its place.
     let forwarded = put(&client, "/v1/kv/team/a?dc=dc1", &here, &json!(1)).text();
@@ -318,7 +324,8 @@ fn a_request_to_another_datacenter_is_authorized_only_there() {
             &format!("/v1/acl/token/{}", text(&token, "AccessorID")),
             200,
         );
-        let (http, secret) = (both.primary(), text(&token, "SecretID"));
+        let http = both.primary();
+        let secret = text(&token, "SecretID");
         let forwarded = put(&both.secondary(), "/v1/acl/token", &secret, &json!({}));
         assert_eq!(forwarded.status, if scope == "dc1" { 200 } else { 403 });
         for asked in [&http, &both.secondary()] {
@@ -468,7 +475,9 @@ fn a_secondary_datacenter_has_local_auth_methods_only() {
 fn a_global_login_token_is_valid_in_both_datacenters_until_its_logout() {
     let both = Datacenters::new(MANAGEMENT_TOKEN);
     both.wait_for_replication();
-    let (primary, secondary, issuer) = (both.primary(), both.secondary(), Issuer::new("a"));
+    let primary = both.primary();
+    let secondary = both.secondary();
+    let issuer = Issuer::new("a");
     create_jwt_method(&primary, &issuer, &json!({ "TokenLocality": "global" }));
     let tokens = ["web", "db"].map(|team| {
         let token = secret(&log_in(&primary, "ci", &issuer.bearer(team, &json!({}))));
@@ -538,7 +547,8 @@ fn replication_with_a_read_only_token_copies_nothing_and_reports_the_error() {
 
 #[test]
 fn without_token_replication_tokens_are_resolved_in_the_primary_and_bootstrap_is_refused() {
-    let (mut dc1, mut dc2) = (Cluster::new(), Cluster::new());
+    let mut dc1 = Cluster::new();
+    let mut dc2 = Cluster::new();
     start(&mut dc1, "A", "dc1", &management_settings(MANAGEMENT_TOKEN));
     // The initial management token is not created: the datacenter would then have ACLs of its own.
     let acl = settings_without_token_replication(OLD_TOKEN);
@@ -594,7 +604,8 @@ fn without_token_replication_a_secondary_that_has_its_own_acls_keeps_them() {
         let foreign = put(&http, "/v1/kv/a", MANAGEMENT_TOKEN, &json!(1));
         assert_eq!(foreign.status, 403, "{}", foreign.text());
     }
-    let (client, policy) = (both.client(), json!({ "Name": "own" }));
+    let client = both.client();
+    let policy = json!({ "Name": "own" });
     json_of(&put(&client, "/v1/acl/policy", OLD_TOKEN, &policy));
     for name in ["stray", "own"] {
         let path = format!("/v1/acl/policy/name/{name}");
@@ -607,7 +618,8 @@ fn without_token_replication_a_secondary_that_has_its_own_acls_keeps_them() {
 
 #[test]
 fn a_secondary_cannot_bootstrap_a_primary_without_acls_and_denies_what_it_cannot_resolve() {
-    let (mut dc1, mut dc2) = (Cluster::new(), Cluster::new());
+    let mut dc1 = Cluster::new();
+    let mut dc2 = Cluster::new();
     dc1["A"].start(&["-server", "-bootstrap"]);
     dc1["A"].wait_until_up();
     let settings = r#"datacenter = "dc2" primary_datacenter = "dc1" acl { enabled = true default_policy = "allow" }"#;
@@ -696,7 +708,8 @@ fn a_secondary_revives_no_token_at_a_restore_and_refuses_a_bootstrap_after_its_p
 #[test]
 fn a_secondary_without_acl_objects_forwards_a_logout_and_refuses_a_bootstrap_after_its_promotion() {
     let both = Datacenters::of_servers("");
-    let (primary, issuer) = (both.primary(), Issuer::new("a"));
+    let primary = both.primary();
+    let issuer = Issuer::new("a");
     create_jwt_method(&primary, &issuer, &json!({ "TokenLocality": "global" }));
     let token = secret(&log_in(&primary, "ci", &issuer.bearer("web", &json!({}))));
     assert_eq!(is_200(&log_out(&both.secondary(), &token)), Ok(()));
@@ -711,7 +724,8 @@ fn a_secondary_without_acl_objects_forwards_a_logout_and_refuses_a_bootstrap_aft
 
 #[test]
 fn a_token_of_the_primary_sets_the_replication_token_of_a_new_secondary() {
-    let (mut dc1, mut dc2) = (Cluster::new(), Cluster::new());
+    let mut dc1 = Cluster::new();
+    let mut dc2 = Cluster::new();
     start(&mut dc1, "A", "dc1", &management_settings(MANAGEMENT_TOKEN));
     start(&mut dc2, "A", "dc2", "enable_token_replication = true");
     dc1["A"].wait_for_token(MANAGEMENT_TOKEN);

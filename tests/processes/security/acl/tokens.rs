@@ -287,7 +287,8 @@ fn a_prepared_query_runs_with_the_token_that_it_names() {
     // A client agent is not told the token: a server searches with it.
     let file = server.cluster.path("client.hcl");
     fs::write(&file, "acl { enabled = true default_policy = \"deny\" }").expect("room");
-    let (file, address) = (file.display().to_string(), server.cluster.address("A"));
+    let file = file.display().to_string();
+    let address = server.cluster.address("A");
     server.cluster["B"].start(&["-config-file", &file, "-retry-join", &address]);
     server.cluster["B"].wait_until_up();
     let on_client = |token: &Token| {

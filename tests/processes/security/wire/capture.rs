@@ -236,7 +236,8 @@ impl Traffic {
             let bytes: [u8; 4] = packet[at..at + 4].try_into().expect("four bytes");
             Ipv4Addr::from(bytes)
         };
-        let (source, target) = (address(12), address(16));
+        let source = address(12);
+        let target = address(16);
         let payload = &packet[header_len..total_len];
         let ends = || {
             (

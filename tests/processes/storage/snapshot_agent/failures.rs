@@ -34,8 +34,10 @@ fn wait_for_check(agent: &Agent, status: &str, part: &str) {
 
 #[test]
 fn a_failing_or_shared_storage_loses_no_snapshot() {
-    let (cluster, other) = (server(), server());
-    let (agent, root) = (&cluster["A"], cluster.path("s3"));
+    let cluster = server();
+    let other = server();
+    let agent = &cluster["A"];
+    let root = cluster.path("s3");
     let directory = root.join("bucket/consul-snapshot");
     fs::create_dir_all(&directory).expect("room");
     let old = |hours: u64| {
@@ -101,7 +103,8 @@ fn a_token_that_cannot_lock_is_critical_until_its_file_has_a_better_one() {
         r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" }} }}"#
     );
     cluster["A"].start(&["-server", "-bootstrap", &acl]);
-    let (agent, file) = (&cluster["A"], cluster.path("token"));
+    let agent = &cluster["A"];
+    let file = cluster.path("token");
     agent.wait_for_token(ROOT);
     let body = json!({"ServiceIdentities": [{"ServiceName": "consul-snapshot"}]});
     let weak = agent

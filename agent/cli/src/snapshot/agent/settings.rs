@@ -132,8 +132,11 @@ impl Settings {
             paths.sort();
             files.extend(paths);
         }
-        let (mut all, mut has_block, mut other_file) = (Vec::new(), false, None);
-        let (mut destinations, mut has_list) = (0, false);
+        let mut all = Vec::new();
+        let mut has_block = false;
+        let mut other_file = None;
+        let mut destinations = 0;
+        let mut has_list = false;
         for path in files.iter().chain(&self.config_file) {
             let file = DocumentFile::read(
                 &path.to_string_lossy(),

@@ -171,7 +171,8 @@ impl Storage {
         if expired(numbers, self.retain, self.interval).is_empty() {
             return Ok(0);
         }
-        let (mut own, mut failure) = (Vec::new(), None);
+        let mut own = Vec::new();
+        let mut failure = None;
         for &number in numbers {
             match self.cluster_of(number).await {
                 Ok(found) => own.extend((found == Some(cluster)).then_some(number)),
@@ -266,7 +267,8 @@ impl Storage {
 
 /// Of ascending numbers, those before the newest `retain` that are at least `interval` apart. None if `retain` is 0.
 fn expired(numbers: &[u64], retain: usize, interval: Duration) -> &[u64] {
-    let (mut count, mut counted) = (0, None);
+    let mut count = 0;
+    let mut counted = None;
     for (at, number) in numbers.iter().enumerate().rev() {
         if counted.is_none_or(|newer: u64| Duration::from_nanos(newer - number) >= interval) {
             (count, counted) = (count + 1, Some(*number));

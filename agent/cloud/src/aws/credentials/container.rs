@@ -166,7 +166,8 @@ impl ContainerEndpoint {
                 Ok(Refused { code, message }) => (code, message),
                 Err(_) => (None, Some(body.into_owned())),
             };
-            let (code, message) = (code.as_deref(), message.as_deref());
+            let code = code.as_deref();
+            let message = message.as_deref();
             return Err(refusal(&self.url, answer, code, message).into());
         }
         // The parser's own message could quote a secret.

@@ -104,7 +104,8 @@ pub(super) fn keys(env: Variables<'_>) -> Result<Option<(String, Credentials)>, 
 
 /// The settings in a section of an INI file. `None` if there is no such section.
 fn section(text: &str, wanted: &str) -> Option<BTreeMap<String, String>> {
-    let (mut settings, mut is_inside) = (None, false);
+    let mut settings = None;
+    let mut is_inside = false;
     for line in text
         .lines()
         .map(str::trim)

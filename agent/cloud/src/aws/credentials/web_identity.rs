@@ -131,7 +131,8 @@ impl WebIdentity {
 
     fn issued(&self, answer: &Answer) -> Result<Temporary, Error> {
         if !answer.status.is_success() {
-            let (code, message) = (answer.text("Code"), answer.text("Message"));
+            let code = answer.text("Code");
+            let message = answer.text("Message");
             let error = refusal(&self.url, answer, code.as_deref(), message.as_deref());
             return Err(match code.as_deref() {
                 Some("AccessDenied") => Error::Denied(error),
@@ -149,7 +150,8 @@ impl WebIdentity {
         let expires: Timestamp = expires
             .parse()
             .map_err(|_| Error::ParseExpiration(expires))?;
-        let (key, secret) = (part("AccessKeyId")?, part("SecretAccessKey")?);
+        let key = part("AccessKeyId")?;
+        let secret = part("SecretAccessKey")?;
         Ok(Temporary {
             credentials: credentials(key, secret, Some(part("SessionToken")?)),
             expires: Some(expires),

@@ -55,7 +55,9 @@ pub(crate) async fn transact<A: Api>(
         outcome => return Ok(outcome),
     };
     // For each operation its position in the request, and the nodes whose ID is removed.
-    let (mut repeated, mut positions, mut freed) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut repeated = Vec::new();
+    let mut positions = Vec::new();
+    let mut freed = BTreeSet::new();
     for (position, mut op) in ops.into_iter().enumerate() {
         if let TxnOp::Node { verb, node } = &mut op
             && errors.iter().any(|error| error.op_index == position)
@@ -121,7 +123,8 @@ async fn id_removal<A: Api>(
 
 /// `None` if the node has an agent.
 async fn replace_id<A: Api>(server: &Server<A>, rows: Register) -> Result<Option<Outcome>, Error> {
-    let (name, verb) = (rows.node.node.clone(), CatalogVerb::Set);
+    let name = rows.node.node.clone();
+    let verb = CatalogVerb::Set;
     let Some(removal) = id_removal(server, verb, &rows.node).await? else {
         return Ok(None);
     };

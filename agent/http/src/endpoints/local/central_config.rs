@@ -151,7 +151,8 @@ fn key(kind: &str, name: &str) -> (String, String) {
 }
 
 fn entry(kind: &str, name: &str) -> Query {
-    let (kind, name) = (kind.to_owned(), name.to_owned());
+    let kind = kind.to_owned();
+    let name = name.to_owned();
     Query::Entry { kind, name }
 }
 

@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn the_time_of_a_snapshot_is_read_from_its_id() {
-        let (mut about, store) = (About::new(2, 300, 5000, 0), Store::default());
+        let mut about = About::new(2, 300, 5000, 0);
+        let store = Store::default();
         assert_eq!(Position::of(&about, &store).unix_ms, 5000);
         about.id = "by hand".to_owned();
         let floor = index_floor(&Position::of(&about, &store), &at(1, 5, 6000));

@@ -60,7 +60,8 @@ impl SummaryCache {
             let current = known.unwrap_or_else(|| (version, summaries_of(store, &name)));
             (name, current)
         });
-        let (services, used) = (services.collect(), Instant::now());
+        let services = services.collect();
+        let used = Instant::now();
         let services = cached.insert(Cached { used, services }).services.values();
         services
             .flat_map(|(_, summaries)| summaries.clone())

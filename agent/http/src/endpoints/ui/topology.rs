@@ -117,7 +117,8 @@ fn links<'a>(side: &'a TopologySide, datacenter: &'a str) -> Vec<LinkView<'a>> {
     let mut summed: BTreeMap<String, Summary<'a>> = summed
         .map(|summary| (summary.name.to_lowercase(), summary))
         .collect();
-    let (mut shown, mut routes) = (Vec::new(), Vec::new());
+    let mut shown = Vec::new();
+    let mut routes = Vec::new();
     for link in &side.links {
         let view = |summary| LinkView {
             summary,

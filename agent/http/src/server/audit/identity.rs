@@ -124,10 +124,8 @@ mod tests {
 
     #[test]
     fn only_what_can_be_a_token_is_a_secret() {
-        let (id, found) = (
-            "0123abcd-5ec7-4e75-8ec7-e75ec7e75ec7",
-            Identity::Found(json!({})),
-        );
+        let id = "0123abcd-5ec7-4e75-8ec7-e75ec7e75ec7";
+        let found = Identity::Found(json!({}));
         assert!(found.is_secret("root-token") && !found.is_secret("anonymous"));
         assert!(Identity::Missing.is_secret(id) && !Identity::Missing.is_secret("production"));
         assert!(Identity::Unknown.is_secret("root-token") && !Identity::Unchecked.is_secret(id));

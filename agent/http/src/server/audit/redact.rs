@@ -268,7 +268,8 @@ mod tests {
 
     #[test]
     fn token_in_a_mistyped_url_is_hidden() {
-        let (path, wanted) = ("/v1/kv/a&Token=S&raw", "/v1/kv/a&Token=<hidden>&raw");
+        let path = "/v1/kv/a&Token=S&raw";
+        let wanted = "/v1/kv/a&Token=<hidden>&raw";
         assert_eq!(endpoint(path, "").unwrap().safe, wanted);
         assert_eq!(path_for_log(path), wanted);
         let encoded = endpoint("/v1/kv/a%3Ftoken%3DS", "").unwrap();

@@ -107,8 +107,9 @@ mod tests {
 
     /// Decodes pieces; what is left over of all of them.
     fn decode(pieces: &[&[u8]]) -> io::Result<(Vec<u8>, bool, Vec<u8>)> {
-        let (mut chunks, mut body, mut buffer) =
-            (ChunkedDecoder::default(), Vec::new(), Vec::new());
+        let mut chunks = ChunkedDecoder::default();
+        let mut body = Vec::new();
+        let mut buffer = Vec::new();
         for piece in pieces {
             buffer.extend_from_slice(piece);
             let used = chunks.decode(&buffer, &mut body)?;

@@ -116,7 +116,8 @@ fn directory_that_was_given_back_without_a_baseline_follows_consul() {
 
 #[test]
 fn later_swap_keeps_the_last_ttl_update() {
-    let (host, own) = (Host::new(), "registrations/checks/state/c");
+    let host = Host::new();
+    let own = "registrations/checks/state/c";
     let passing = |expires: u64| json!({"CheckID": "c", "Status": "passing", "Expires": expires});
     host.write("checks/state/c", &passing(9));
     host.swap();

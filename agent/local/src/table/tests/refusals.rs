@@ -34,7 +34,8 @@ impl TestTable {
 
     /// A write of somebody else.
     fn register(&mut self, services: Vec<agent_state::Service>, checks: Vec<Check>) {
-        let (node, skip_node_update) = (Self::own(), true);
+        let node = Self::own();
+        let skip_node_update = true;
         self.apply(Command::Register(Box::new(agent_state::Register {
             node,
             skip_node_update,

@@ -42,10 +42,8 @@ impl Server {
             if !self.leads() || !is_needed {
                 continue;
             }
-            let (holders, index) = (
-                holders(&status, &self.membership),
-                self.shared.load().last_index(),
-            );
+            let holders = holders(&status, &self.membership);
+            let index = self.shared.load().last_index();
             if let Some((last, at)) = &last
                 && !last.is_outdated(&holders, index, at.elapsed())
             {

@@ -114,7 +114,8 @@ fn hashes_cannot_be_guessed_without_the_tokens() {
         let token = Command::Acl(AclCommand::set_token(Box::new(token), 0));
         hash_after(vec![put("password"), token])
     };
-    let (one, other) = (with_secret("one"), with_secret("other"));
+    let one = with_secret("one");
+    let other = with_secret("other");
     assert_ne!(one.tables["kv"], other.tables["kv"]);
     assert_eq!(hash::differing_tables(&[&one, &other]), ["acl"]);
 }

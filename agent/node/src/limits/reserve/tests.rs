@@ -13,7 +13,8 @@ struct Leader {
 
 impl Leader {
     fn admit(&mut self, command: &Command) -> Option<PendingWrite> {
-        let (rows, load) = (self.store.growth(command), || Arc::new(self.store.clone()));
+        let rows = self.store.growth(command);
+        let load = || Arc::new(self.store.clone());
         self.reserve.admit(&rows, None, 0, Instant::now(), load)
     }
 
@@ -85,7 +86,8 @@ fn each_leak_ends_within_half_the_reserve_and_leaves_room_for_a_failover() {
         |n| session(n, &format!("worker {n}")),
     ];
     for leak in leaks {
-        let (mut leader, what) = (Leader::default(), leak(1));
+        let mut leader = Leader::default();
+        let what = leak(1);
         assert!(leader.write(key("apps/vault/keyring".into(), 1)));
         assert!(leader.write(instance("n", "db", "db", "db")));
         assert!((1..5000).any(|n| !leader.write(leak(n))), "{what:?}");
@@ -109,7 +111,8 @@ fn deleted_rows_are_refunded_and_pending_ones_are_not() {
     let write = |n| key(format!("a/{n}"), 50_000);
     for n in 0..100 {
         assert!(leader.write(write(n)));
-        let (key, op) = ("a/".into(), KvOp::DeleteTree);
+        let key = "a/".into();
+        let op = KvOp::DeleteTree;
         assert!(leader.write(Command::Kv(KvCommand { key, op })));
     }
     let pending: Vec<_> = (100..200).filter_map(|n| leader.admit(&write(n))).collect();
@@ -124,12 +127,10 @@ fn leak_of_random_keys_leaves_room_for_a_lock_beside_them() {
         value: vec![0; 2000].into(),
         flags: 0,
     };
-    let (key, op) = (
-        "service/db/leader".into(),
-        KvOp::Lock {
-            write,
-            session: Uuid::nil(),
-        },
-    );
+    let key = "service/db/leader".into();
+    let op = KvOp::Lock {
+        write,
+        session: Uuid::nil(),
+    };
     assert!(leader.admit(&Command::Kv(KvCommand { key, op })).is_some());
 }

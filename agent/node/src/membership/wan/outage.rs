@@ -56,7 +56,8 @@ impl Membership {
         let Some(wan) = self.wan.as_ref().filter(|_| config.is_secondary()) else {
             return;
         };
-        let (primary, known) = (&config.primary_datacenter, wan.gossip.known_servers().await);
+        let primary = &config.primary_datacenter;
+        let known = wan.gossip.known_servers().await;
         let mut held = None;
         found.retain(|(address, server)| {
             let is_new = is_new_primary(server, primary, &known);

@@ -320,8 +320,10 @@ mod tests {
             member("a.dc1", "dc1", 1, Status::Alive),
             member("b.dc1", "dc1", 2, Status::Alive),
         ];
-        let (peers, voters) = (BTreeMap::new(), BTreeSet::new());
-        let (matched, unstable) = (BTreeMap::new(), BTreeSet::new());
+        let peers = BTreeMap::new();
+        let voters = BTreeSet::new();
+        let matched = BTreeMap::new();
+        let unstable = BTreeSet::new();
         let view = View {
             cluster: Uuid::from_u128(1),
             datacenter: "dc1",

@@ -217,7 +217,8 @@ impl Authorizer {
         store: &Store,
         secret: &str,
     ) -> Result<SharedResolvedToken, Error> {
-        let (index, now_ms) = (store.acl().grants_index(), self.env.clock.unix_ms());
+        let index = store.acl().grants_index();
+        let now_ms = self.env.clock.unix_ms();
         let mut entries = self.primary_tokens.entries();
         let entry = entries.get_mut(secret);
         if let Some((at, holder)) = entry.as_ref().and_then(|entry| entry.compiled.as_ref())
@@ -358,7 +359,8 @@ impl Route<'_> {
         };
         let start = || {
             // In a task, because the request that starts it may be cancelled.
-            let (router, scope) = (self.router.clone(), self.scope.clone());
+            let router = self.router.clone();
+            let scope = self.scope.clone();
             let task = tokio::spawn(async move {
                 let route = router.route(&scope);
                 let fetched = route.unless_primary_is_new(route.ask_primary_for_token().await);

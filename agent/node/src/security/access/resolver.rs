@@ -148,7 +148,8 @@ impl TokenResolver {
         let Caller::Token(secret) = &route.scope.caller else {
             return self.permissions(route).await;
         };
-        let (acl, now_ms) = (&self.config.acl, self.env.clock.unix_ms());
+        let acl = &self.config.acl;
+        let now_ms = self.env.clock.unix_ms();
         let applies = !self.config.server
             && self.policy.get().is_some()
             && matches!(acl.down_policy, DownPolicy::ExtendCache | DownPolicy::Allow);
@@ -158,8 +159,10 @@ impl TokenResolver {
         let Some(cached) = cached.filter(|token| !token.is_expired(now_ms)) else {
             return self.permissions(route).await;
         };
-        let (resolver, secret) = (self.clone(), secret.clone());
-        let (router, agent) = (route.router.clone(), route.scope.with_caller(Caller::Agent));
+        let resolver = self.clone();
+        let secret = secret.clone();
+        let router = route.router.clone();
+        let agent = route.scope.with_caller(Caller::Agent);
         let refresh = tokio::spawn(async move {
             let request = Request::TokenRules(Secret(secret.to_string()));
             let response = router
@@ -257,9 +260,10 @@ impl TokenResolver {
             // Use the expired entry now, and refresh it in the background.
             Some(known) if acl.down_policy == DownPolicy::AsyncCache => {
                 self.cache.extend(secret);
-                let (resolver, secret) = (self.clone(), secret.clone());
-                let (router, agent) =
-                    (route.router.clone(), route.scope.with_caller(Caller::Agent));
+                let resolver = self.clone();
+                let secret = secret.clone();
+                let router = route.router.clone();
+                let agent = route.scope.with_caller(Caller::Agent);
                 tokio::spawn(async move {
                     // The result is stored in the cache. After a failure the old entry stays in use.
                     let _ = resolver

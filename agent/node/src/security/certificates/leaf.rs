@@ -201,14 +201,16 @@ impl Route<'_> {
 /// Whether a service is a gateway for clients outside the mesh.
 fn has_ingress_entry(store: &Store, service: &str) -> bool {
     [INGRESS, API].into_iter().any(|kind| {
-        let (kind, name) = (kind.to_owned(), service.to_owned());
+        let kind = kind.to_owned();
+let name = service.to_owned();
         matches!(store.query(&Query::Entry { kind, name }), agent_state::Answer::Entries(found) if !found.is_empty())
     })
 }
 
 /// Whether this is a client agent whose cache cannot refresh the CA roots.
 async fn is_client_without_leader(route: Route<'_>) -> bool {
-    let (options, cache) = (ReadOptions::default(), Some(crate::CacheControl::default()));
+    let options = ReadOptions::default();
+    let cache = Some(crate::CacheControl::default());
     !route.router.config.server
         && route
             .find(&Query::CaRoots, &options, cache)
@@ -228,7 +230,8 @@ impl Server {
             return Err(ca::Error::Disabled.into());
         }
         let store = self.shared.load();
-        let (config, env) = (self.config.clone(), &self.env);
+        let config = self.config.clone();
+        let env = &self.env;
         let subject = ca::subject_of(csr);
         let of_agent = matches!(subject, Some(ca::Subject::Agent(_)));
         if of_agent && !config.auto_encrypt.allow_tls {
@@ -278,7 +281,8 @@ impl Server {
         }
         for _ in 0..ATTEMPTS_MAX {
             self.up_to_date(deadline).await?;
-            let (store, update) = (self.shared.load(), update.clone());
+            let store = self.shared.load();
+            let update = update.clone();
             let before = store.ca_roots().first().map(|root| root.id.clone());
             let env = self.env.clone();
             let is_secondary = self.config.is_secondary();

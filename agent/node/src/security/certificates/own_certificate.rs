@@ -109,7 +109,8 @@ impl CertificateRenewal {
     async fn request_from_any_server(&self) -> Result<Signed, String> {
         // New connections each time, because they are needed only every few days.
         let net = self.tls.without_certificate(self.env.net.clone());
-        let (random, versions) = (self.env.random.clone(), self.membership.versions.clone());
+        let random = self.env.random.clone();
+        let versions = self.membership.versions.clone();
         let pool = Pool::new(net, random, versions, Purpose::Certify);
         let mut servers = self.membership.alive_servers();
         let mut why = "no server is known".to_owned();
@@ -171,7 +172,8 @@ impl CertificateRenewal {
             return Err(ca::Error::Uninitialized);
         };
         let config = &self.config;
-        let (datacenter, auto) = (&config.datacenter, &config.auto_encrypt);
+        let datacenter = &config.datacenter;
+        let auto = &config.auto_encrypt;
         let domain = config.domain.trim_end_matches('.');
         let mut dns = vec![
             "localhost".to_owned(),
@@ -188,7 +190,8 @@ impl CertificateRenewal {
     /// Waits until a certificate must be renewed: before it expires, or when the CA root has changed.
     async fn until_due(&self, signed: &Signed) {
         let env = &self.env;
-        let (now, random) = (env.clock.unix_ms(), env.random.next_u64());
+        let now = env.clock.unix_ms();
+        let random = env.random.next_u64();
         let renew_at = ca::renewal_time(now, signed.valid_before_ms, random);
         let own = Scope::of(Caller::Agent)
             .without_rate_limits()

@@ -117,7 +117,8 @@ impl Entry {
 
     /// Records the result of a fetch, and returns the set to use.
     fn keep(&self, fetched: Result<KeySet, String>) -> Result<Arc<KeySet>, String> {
-        let (mut cached, now) = (self.cached(), Instant::now());
+        let mut cached = self.cached();
+        let now = Instant::now();
         cached.last_fetch = Some((now, fetched.as_ref().err().cloned()));
         match fetched {
             Ok(set) => {
@@ -267,7 +268,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_silent_issuer_stops_no_login_with_a_cached_key() {
-        let (fixture, remote) = (Fixture::new(), at("x"));
+        let fixture = Fixture::new();
+        let remote = at("x");
         let set = fixture.find(Wanted::Any, true).await.unwrap();
         for (age, wait) in [
             (RETRY_PAUSE, Duration::ZERO),
@@ -291,7 +293,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_new_keys_of_a_slow_issuer_arrive() {
-        let (fixture, remote) = (Fixture::new(), at("x"));
+        let fixture = Fixture::new();
+        let remote = at("x");
         let old = fixture.find(Wanted::Any, true).await.unwrap();
         tokio::time::advance(FRESH_TIME).await;
         let slow = || async {

@@ -99,7 +99,8 @@ mod tests {
 
     #[test]
     fn a_login_is_completed_once_and_in_time() {
-        let (pending, begin) = (PendingLogins::default(), Instant::now());
+        let pending = PendingLogins::default();
+        let begin = Instant::now();
         add(&pending, "a", begin);
         add(&pending, "b", begin);
         assert!(take(&pending, "c", begin).is_err());
@@ -132,7 +133,8 @@ mod tests {
 
     #[test]
     fn the_oldest_login_makes_room_for_a_new_one() {
-        let (pending, now) = (PendingLogins::default(), Instant::now());
+        let pending = PendingLogins::default();
+        let now = Instant::now();
         for number in 0..=PENDING_MAX {
             add(&pending, &number.to_string(), now);
         }

@@ -123,7 +123,8 @@ impl World {
             }
             self.append(rules, from, to)?;
             self.commit(rules, from)?;
-            let (leader, follower) = (self.servers[from], self.servers[to].disk);
+            let leader = self.servers[from];
+            let follower = self.servers[to].disk;
             if leader.connections & 1 << to != 0 && follower.log.up_to(follower.applied) == log {
                 return Ok(true);
             }

@@ -109,7 +109,8 @@ impl Rules {
                 after_silence,
             } => {
                 now += SILENCE_MAX * 2 * after_silence.into();
-                let (from, epochs) = (from.into(), self.epochs(theirs));
+                let from = from.into();
+                let epochs = self.epochs(theirs);
                 return admit(
                     Message::Hello {
                         from,
@@ -120,7 +121,8 @@ impl Rules {
                 );
             }
             Input::Vote { term, log } => {
-                let (term, last) = (Some(term.into()), log.last());
+                let term = Some(term.into());
+                let last = log.last();
                 return admit(Message::Vote { term, last }, now);
             }
             Input::Append {

@@ -106,7 +106,8 @@ impl State {
     }
 
     pub(super) fn steps(&self) -> Vec<Step> {
-        let (mut steps, mut left) = (Vec::new(), self.left);
+        let mut steps = Vec::new();
+        let mut left = self.left;
         let mut add = |is_possible: bool, step| {
             if is_possible && !matches!(left.of(step), Some(0)) {
                 steps.push(step);
@@ -117,7 +118,8 @@ impl State {
         } = &self.world;
         let running = &servers[..COPY + usize::from(servers[COPY].incarnation > 0)];
         for (at, server) in running.iter().enumerate() {
-            let (leads, wins) = (server.role == Role::Leader, server.role == Role::Winner);
+            let leads = server.role == Role::Leader;
+            let wins = server.role == Role::Winner;
             add(!leads, Step::Campaign(at));
             add(wins, Step::Lead(at));
             add(leads, Step::Write(at));
@@ -172,7 +174,8 @@ impl State {
             Step::GreetAfterSilence(from, to) => _ = world.hello(rules, from, to, true)?,
             Step::BackUp(at) => next.backups[at] = world.servers[at].disk,
             Step::Restart(at, fault, heard) => {
-                let (disk, backup) = (world.servers[at].disk, self.backups[at]);
+                let disk = world.servers[at].disk;
+                let backup = self.backups[at];
                 let disk = match fault {
                     Fault::Crash => disk,
                     Fault::PowerLoss => Disk {

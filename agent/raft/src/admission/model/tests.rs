@@ -117,13 +117,11 @@ fn each_rule_is_necessary() {
 
 #[test]
 fn search_finds_a_missing_rule() {
-    let (bounds, rule) = (
-        Bounds {
-            rollbacks: 1,
-            ..ONE_ELECTION
-        },
-        Some(Rule::NoCampaignBelowFloor),
-    );
+    let bounds = Bounds {
+        rollbacks: 1,
+        ..ONE_ELECTION
+    };
+    let rule = Some(Rule::NoCampaignBelowFloor);
     let (violation, steps) = explore(bounds, rule).unwrap_err();
     assert_eq!(replay(&steps, rule).err(), Some(violation));
 }

@@ -164,7 +164,8 @@ impl World {
         to: usize,
         after_silence: bool,
     ) -> Checked<bool> {
-        let (sender, before) = (self.servers[from].disk, self.servers[to]);
+        let sender = self.servers[from].disk;
+        let before = self.servers[to];
         let hello = Input::Hello {
             from: sender.id,
             is_peer: before.disk.only_voter.is_none_or(|id| id == sender.id),
@@ -208,7 +209,8 @@ impl World {
     }
 
     pub(super) fn ask(&mut self, rules: &mut Rules, from: usize, to: usize) -> Checked {
-        let (Disk { vote, log, .. }, voter) = (self.servers[from].disk, self.servers[to].disk);
+        let Disk { vote, log, .. } = self.servers[from].disk;
+        let voter = self.servers[to].disk;
         if self.input(rules, from, Input::Campaign)?.is_err()
             || !self.hello(rules, from, to, false)?
         {
@@ -242,7 +244,8 @@ impl World {
         let server = &mut self.servers[at];
         (server.role, server.disk.vote.has_won) = (Role::Leader, true);
         (server.is_returning, server.knows_recovery) = (false, false);
-        let (term, leader) = (server.disk.vote.term, server.incarnation);
+        let term = server.disk.vote.term;
+        let leader = server.incarnation;
         let is_outdated = self
             .committed
             .last()
@@ -309,7 +312,8 @@ impl World {
         if !self.connect(rules, from, to)? {
             return Ok(false);
         }
-        let (vote, own) = (self.servers[from].disk.vote, self.servers[to].disk.vote);
+        let vote = self.servers[from].disk.vote;
+        let own = self.servers[to].disk.vote;
         let append = Input::Append {
             leader: self.servers[from].incarnation,
             term: vote.term,
@@ -334,7 +338,8 @@ impl World {
 
     /// Sends the next entry that a follower lacks, if any, and the commit index.
     pub(super) fn append(&mut self, rules: &mut Rules, from: usize, to: usize) -> Checked {
-        let (leader, own) = (self.servers[from].disk, self.servers[to].disk);
+        let leader = self.servers[from].disk;
+        let own = self.servers[to].disk;
         let mut previous = leader.log.len();
         while leader.log.id(previous) != own.log.id(previous) {
             previous -= 1;

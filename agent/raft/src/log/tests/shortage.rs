@@ -60,7 +60,8 @@ async fn a_full_disk_is_reported_before_the_segment_is_used_up() {
         let mut store =
             LogStore::open(Arc::new(disk.clone()), Path::new(FOLDER), options(4096)).unwrap();
         disk.fail("create", ENOSPC);
-        let (mut space, mut index) = (store.disk_space(), 0);
+        let mut space = store.disk_space();
+        let mut index = 0;
         while space.borrow().lacking().is_none() {
             tokio::select! {
                 appended = append(&mut store, entries(index..index + 1)) => appended.unwrap(),

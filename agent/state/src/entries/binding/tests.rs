@@ -127,7 +127,8 @@ fn a_route_that_envoy_could_not_serve_is_not_accepted() {
     let matching = |condition: Value| json!({"Matches": [condition], "Services": web});
     let setting =
         |header: Value| json!({"Filters": {"Headers": [{"Set": header}]}, "Services": web});
-    let (chain, value) = ("InvalidDiscoveryChain", "UnsupportedValue");
+    let chain = "InvalidDiscoveryChain";
+    let value = "UnsupportedValue";
     for (rule, reason) in [
         (json!({}), "NoUpstreamServicesTargeted"),
         (

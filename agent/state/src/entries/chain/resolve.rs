@@ -15,7 +15,8 @@ impl Compiler<'_> {
     /// Follows redirects and default subsets, creates the resolver node of the final target, and returns the target's id.
     /// For failover, no node is created.
     pub(super) fn resolve(&mut self, mut id: String, for_failover: bool) -> Result<String, String> {
-        let (mut passed, mut order) = (BTreeSet::new(), Vec::new());
+        let mut passed = BTreeSet::new();
+        let mut order = Vec::new();
         let (entry, to) = loop {
             if self.nodes.contains_key(&resolver_key(&id)) {
                 return Ok(id);

@@ -95,7 +95,8 @@ fn flatten_one(key: &str, nodes: &mut Nodes, done: &mut BTreeSet<String>) {
     if !done.insert(key.to_owned()) {
         return;
     }
-    let (splits, mut flat) = (splits.clone(), Vec::new());
+    let splits = splits.clone();
+    let mut flat = Vec::new();
     for split in splits {
         flatten_one(&split.next, nodes, done);
         match nodes.get(&split.next) {
@@ -162,7 +163,8 @@ fn headers(outer: &Value, inner: &Value) -> Value {
 
 /// Removes unreachable nodes.
 pub(super) fn prune(start: &str, nodes: &mut Nodes) {
-    let (mut reached, mut todo) = (BTreeSet::new(), vec![start.to_owned()]);
+    let mut reached = BTreeSet::new();
+    let mut todo = vec![start.to_owned()];
     while let Some(key) = todo.pop() {
         if let Some(node) = nodes.get(&key)
             && reached.insert(key)

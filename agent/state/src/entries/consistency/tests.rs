@@ -24,7 +24,8 @@ fn checked(
     new: Value,
     check: fn(ProposedChange<'_>, &dyn EntryLookup, &dyn EntryLookup) -> Checked,
 ) -> Checked {
-    let (kind, name) = (text(&new, "Kind").to_owned(), text(&new, "Name").to_owned());
+    let kind = text(&new, "Kind").to_owned();
+    let name = text(&new, "Name").to_owned();
     let mut all: Vec<Value> = others
         .iter()
         .filter(|other| (text(other, "Kind"), text(other, "Name")) != (&*kind, &*name))

@@ -21,7 +21,9 @@ struct Rest<'a>(&'a str);
 pub fn check_regex(pattern: &str) -> Result<(), &'static str> {
     let mut rest = Rest(pattern);
     // The most repetitions in each group around this one, in this one, and in what an operator would repeat.
-    let (mut outer, mut most, mut operand) = (Vec::new(), 1, None::<u32>);
+    let mut outer = Vec::new();
+    let mut most = 1;
+    let mut operand = None::<u32>;
     let mut follows_operator = false;
     while !rest.0.is_empty() {
         if let Some(count) = rest.repetition()? {

@@ -13,7 +13,8 @@ pub(super) fn ingress_gateway(fields: &Value) -> Checked {
     passive_health_check(fields.pointer("/Defaults/PassiveHealthCheck"))?;
     let mut ports = BTreeSet::new();
     for listener in list(fields, "Listeners") {
-        let (at, protocol) = (number(listener, "Port"), text(listener, "Protocol"));
+        let at = number(listener, "Port");
+        let protocol = text(listener, "Protocol");
         port("listener", at)?;
         if !ports.insert(at) {
             return Err(format!("port {at} declared on two listeners"));
@@ -65,7 +66,8 @@ pub(super) fn terminating_gateway(fields: &Value) -> Checked {
                 "Service {name:?} was specified more than once within a namespace"
             ));
         }
-        let (cert, key) = (text(service, "CertFile"), text(service, "KeyFile"));
+        let cert = text(service, "CertFile");
+        let key = text(service, "KeyFile");
         let ca = text(service, "CAFile");
         let some = !cert.is_empty() || !key.is_empty();
         if some && (cert.is_empty() || key.is_empty() || ca.is_empty()) {

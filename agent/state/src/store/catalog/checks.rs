@@ -40,10 +40,8 @@ impl Checks {
     pub(in crate::store) fn concerning(&self, service: &str) -> Vec<Arc<Check>> {
         // No search: the empty id is the first, and `memcmp` can be very slow for the dangling pointer of an empty string.
         let first = self.of.get_min().filter(|(id, _)| id.is_empty());
-        let (node, own) = (
-            first.map_or(&[][..], |(_, checks)| checks),
-            self.of(service),
-        );
+        let node = first.map_or(&[][..], |(_, checks)| checks);
+        let own = self.of(service);
         let mut checks = Vec::with_capacity(node.len() + own.len());
         checks.extend(node.iter().cloned());
         if !service.is_empty() {

@@ -18,7 +18,8 @@ impl Store {
         sees_node: &dyn Fn(&str) -> bool,
     ) -> (HealthCounts, HealthCounts) {
         let catalog = &self.tables.catalog;
-        let (mut services, mut nodes) = (BTreeMap::new(), BTreeMap::new());
+        let mut services = BTreeMap::new();
+        let mut nodes = BTreeMap::new();
         // The worse status comes last, and replaces the other.
         for status in [CheckStatus::Warning, CheckStatus::Critical] {
             for check in catalog.lookups.failing(status) {

@@ -66,7 +66,8 @@ impl Store {
     pub fn instances_and_proxies(&self, service: &str) -> Vec<ServiceHealth> {
         let catalog = &self.tables.catalog;
         let mut found = catalog.health(service, &[], false);
-        let (name, mesh) = (lower(service), catalog.mesh_health(service, &[], false));
+        let name = lower(service);
+        let mesh = catalog.mesh_health(service, &[], false);
         let is_other = |one: &ServiceHealth| lower(&one.service.service) != name;
         found.extend(mesh.into_iter().filter(is_other));
         found

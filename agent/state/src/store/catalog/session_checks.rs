@@ -43,7 +43,8 @@ impl SessionChecks {
     /// The ids of the checks that name this session.
     fn of(&self, node: &Arc<str>, session: &str) -> Vec<Arc<str>> {
         let first: Key = (node.clone(), session.into(), "".into());
-        let (node, session) = (first.0.clone(), first.1.clone());
+        let node = first.0.clone();
+        let session = first.1.clone();
         let following = self.0.range(first..);
         let same = following.take_while(|key| key.0 == node && key.1 == session);
         same.map(|key| key.2.clone()).collect()

@@ -198,7 +198,8 @@ impl Catalog {
             nodes_gone: index,
             services_gone: index,
         };
-        let (services, mesh) = (names(&self.services), names(&self.mesh));
+        let services = names(&self.services);
+        let mesh = names(&self.mesh);
         Self::restore(nodes.collect(), services, mesh, all)
     }
 
@@ -535,7 +536,8 @@ impl Catalog {
     fn touch_services_of(&mut self, change: &mut Change<'_>, name: &Arc<str>) -> bool {
         let row = self.nodes.get(name);
         let services = row.into_iter().flat_map(|row| row.services.values());
-        let (mut names, mut targets) = (BTreeSet::new(), BTreeSet::new());
+        let mut names = BTreeSet::new();
+        let mut targets = BTreeSet::new();
         for service in services {
             names.insert(lower(&service.service));
             targets.extend(service.mesh_target());

@@ -215,7 +215,8 @@ impl Reader<'_> {
 
     /// Lists up to `limit` names above `after` that have changed after the index `since`.
     fn list(&self, after: &str, since: u64, limit: usize) -> KvPage {
-        let (entries, prefix) = (&self.table.entries, self.query.prefix.as_str());
+        let entries = &self.table.entries;
+        let prefix = self.query.prefix.as_str();
         let mut page = KvPage::default();
         let mut last_name = None;
         let mut bytes = 0;

@@ -107,7 +107,8 @@ impl Tables {
     }
 
     fn edits(&self, scope: &Scope) -> Vec<Edit> {
-        let (mut edits, mut bytes): (Vec<Edit>, usize) = (Vec::new(), 0);
+        let mut edits: Vec<Edit> = Vec::new();
+        let mut bytes: usize = 0;
         let mut next_of = HashMap::new();
         for revision in self.revisions.within(scope).rev() {
             if edits.last().is_none_or(|edit| edit.index != revision.index) {

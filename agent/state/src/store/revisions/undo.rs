@@ -157,7 +157,8 @@ impl Tables {
     /// Adds the deleted rows that are excluded from the history, or were purged. Tombstones name them. Without those, the
     /// plan can only say where rows may be missing.
     fn add_unrecorded_deletes(&self, scope: &Scope, plan: &mut UndoPlan) {
-        let (state, index) = (&self.revisions.state, plan.index);
+        let state = &self.revisions.state;
+        let index = plan.index;
         let has_tombstones = scope.table == RevisedTable::Keys && self.kv.reaped <= index;
         if !has_tombstones {
             plan.complete_since = plan.complete_since.max(state.purged);
@@ -233,7 +234,8 @@ impl Tables {
         plan.unknown = self.written_after(scope, index);
         plan.unknown.retain(|name| !firsts.contains_key(&**name));
         for (name, first) in firsts {
-            let (before, after) = (self.current(first.name()), first.before());
+            let before = self.current(first.name());
+            let after = first.before();
             let is_proven = match &after {
                 Some(row) => row.modify_index() <= index,
                 None => !first.follows_gap && index >= state.floor.0.max(state.purged),

@@ -278,7 +278,8 @@ fn tokens_are_filtered() {
         assert_eq!(set_token(&mut f, row, 0), Outcome::Done);
     }
     let none = TokenFilter::default();
-    let (policy, role) = (Some(id(11)), Some(id(21)));
+    let policy = Some(id(11));
+    let role = Some(id(21));
     let service = Some("web".to_owned());
     assert_eq!(
         tokens(

@@ -174,8 +174,11 @@ fn commands((kind, a, b): Step, store: &Store, saved: &[u8]) -> Vec<Command> {
             index: 0,
         })),
         _ => {
-            let (id, bytes, crc32c) = (id(a), saved.to_vec().into(), crc32c::crc32c(saved));
-            let (number, parts) = (0, 1);
+            let id = id(a);
+            let bytes = saved.to_vec().into();
+            let crc32c = crc32c::crc32c(saved);
+            let number = 0;
+            let parts = 1;
             let part = RestoreCommand::Part { id, number, bytes };
             let commit = RestoreCommand::Commit { id, parts, crc32c };
             return vec![Command::Restore(part), Command::Restore(commit)];

@@ -27,7 +27,8 @@ fn set(entry: Value) -> Command {
 }
 
 fn delete(kind: &str, name: &str) -> Command {
-    let (kind, name) = (kind.to_owned(), name.to_owned());
+    let kind = kind.to_owned();
+    let name = name.to_owned();
     let cas = None;
     Command::CheckedEntry(ConfigEntryCommand::Delete { kind, name, cas })
 }
@@ -181,7 +182,8 @@ fn failed_transaction_assigns_no_virtual_ip() {
     let mut f = Fixture::new();
     f.apply(begin());
     f.node("n");
-    let (verb, node) = (CatalogVerb::Set, "n".to_owned());
+    let verb = CatalogVerb::Set;
+    let node = "n".to_owned();
     let good = TxnOp::Service {
         verb,
         node,

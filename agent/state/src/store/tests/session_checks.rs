@@ -51,7 +51,8 @@ fn a_check_passes_while_its_session_exists() {
     f.apply(Command::BeginSessionChecks);
     assert!(f.store.has_session_checks() && !f.store.needs_session_checks());
     // Its own check is critical before it starts, and does not keep it from starting.
-    let (first, second) = (Uuid::from_u128(1), Uuid::from_u128(2));
+    let first = Uuid::from_u128(1);
+    let second = Uuid::from_u128(2);
     let started = start(&mut f, 1, "monitor", &["own"]);
     assert_eq!(started, Outcome::SessionId(first));
     let (status, output) = found(&f, "own");

@@ -18,10 +18,8 @@ fn unlock(session: Uuid, value: &str) -> KvOp {
 fn a_lock_is_held_by_one_session_and_counts_fresh_acquisitions() {
     let mut f = Fixture::new();
     f.node("n");
-    let (a, b) = (
-        f.session("n", Behavior::Release),
-        f.session("n", Behavior::Release),
-    );
+    let a = f.session("n", Behavior::Release);
+    let b = f.session("n", Behavior::Release);
     assert_eq!(f.kv("k", lock(a, "1")), Outcome::Bool(true));
     assert_eq!(f.kv("k", lock(b, "2")), Outcome::Bool(false));
     let meta = f.get("k").unwrap().meta();
@@ -207,7 +205,8 @@ fn a_key_whose_session_was_ended_refuses_locks_until_its_delay_is_over() {
     for behavior in [Behavior::Release, Behavior::Delete] {
         let mut f = Fixture::new();
         f.node("n");
-        let (lost, next) = (f.session("n", behavior), f.session("n", behavior));
+        let lost = f.session("n", behavior);
+        let next = f.session("n", behavior);
         f.kv("k", lock(lost, "1"));
         f.apply(Command::SessionDestroy { id: lost });
         let delays: Vec<_> = f.store.lock_delays().collect();
@@ -236,10 +235,8 @@ fn a_key_whose_session_was_ended_refuses_locks_until_its_delay_is_over() {
 fn a_release_begins_no_delay_and_neither_does_a_session_without_one() {
     let mut f = Fixture::new();
     f.node("n");
-    let (a, b) = (
-        f.session("n", Behavior::Release),
-        f.session("n", Behavior::Release),
-    );
+    let a = f.session("n", Behavior::Release);
+    let b = f.session("n", Behavior::Release);
     f.kv("k", lock(a, "1"));
     f.kv("k", unlock(a, "1"));
     assert_eq!(f.kv("k", lock(b, "2")), Outcome::Bool(true));

@@ -159,10 +159,8 @@ fn a_transaction_that_is_only_tried_changes_nothing() {
 fn failed_key_conditions_report_the_current_value() {
     let mut f = Fixture::new();
     f.node("n");
-    let (a, b) = (
-        f.session("n", Behavior::Release),
-        f.session("n", Behavior::Release),
-    );
+    let a = f.session("n", Behavior::Release);
+    let b = f.session("n", Behavior::Release);
     f.set("k", "1");
     let lock = |session| KvOp::Lock {
         write: write("x"),

@@ -23,7 +23,8 @@ pub(super) fn routes<'a>(rule: &Rule, chains: &Chains<'a>) -> impl Iterator<Item
 /// Completes the route of a rule: it matches what both the rule's matcher and the router's route match. A rewrite of the rule
 /// has precedence.
 pub(super) fn apply(target: &mut Value, of_rule: Value, route: &Route) {
-    let (of_router, action) = (route::matcher(&route.r#match.http), &mut target["route"]);
+    let of_router = route::matcher(&route.r#match.http);
+    let action = &mut target["route"];
     let is_regex = |matcher: &Value| matcher.get("safe_regex").is_some();
     if action.get("prefix_rewrite").is_none()
         && action.get("regex_rewrite").is_none()

@@ -21,7 +21,8 @@ pub(super) fn routes(
     entries: &[&GatewayRoute],
     chains: &Chains<'_>,
 ) -> Vec<Value> {
-    let (mut routes, all_requests) = (Vec::new(), [Condition::default()]);
+    let mut routes = Vec::new();
+    let all_requests = [Condition::default()];
     for entry in entries {
         for rule in &entry.rules {
             let conditions = match rule.matches.as_slice() {
@@ -84,7 +85,8 @@ fn precedence(condition: &Condition) -> (u8, usize, bool, usize, usize) {
         "regex" => (1, 0),
         _ => (0, prefix(condition).len()),
     };
-    let (headers, query) = (condition.headers.len(), condition.query.len());
+    let headers = condition.headers.len();
+    let query = condition.query.len();
     (rank, length, condition.method.is_some(), headers, query)
 }
 
@@ -141,7 +143,8 @@ fn forward(
     let least = u32::from(services.iter().all(|service| service.weight == 0));
     let weight = |service: &RoutedService| f64::from(service.weight.max(least));
     let total: f64 = services.iter().map(weight).sum();
-    let (mut action, mut clusters) = (json!({}), Vec::new());
+    let mut action = json!({});
+    let mut clusters = Vec::new();
     // An action has one timeout and one hash policy: those of the first service that has them.
     for service in services.iter().rev().filter(|one| weight(one) > 0.0) {
         let chain = chains.get(&*service.name)?;

@@ -107,7 +107,8 @@ fn a_listener_with_tls_settings_is_never_served_in_plaintext() {
     let mut secrets = served.encoded.iter();
     let secret = secrets.find(|one| &*one.name == "inline-certificate~c");
     assert!(secret.unwrap().fallback.is_some());
-    let (kind, name) = ("inline-certificate", "c".to_owned());
+    let kind = "inline-certificate";
+    let name = "c".to_owned();
     with_certificate
         .unavailable
         .push(Need::Entry { kind, name });
@@ -239,10 +240,8 @@ fn the_router_of_the_only_service_applies_within_the_matches_of_the_rule() {
     let served =
         serve(world.entry(json!({"Kind": "service-router", "Name": "web", "Routes": [route]})));
     let seen = routes(&served).iter().map(|route| {
-        let (matcher, cluster) = (
-            &route["match"],
-            &route["route"]["weighted_clusters"]["clusters"][0],
-        );
+        let matcher = &route["match"];
+        let cluster = &route["route"]["weighted_clusters"]["clusters"][0];
         [
             matcher.text("prefix"),
             matcher["headers"][0]["string_match"].text("prefix"),

@@ -105,7 +105,8 @@ impl Catalog {
         consul: &Consul,
         sources: &BTreeSet<String>,
     ) -> Result<BTreeMap<String, CatalogService>, Blocker> {
-        let (mut hidden, began) = (BTreeMap::new(), Instant::now());
+        let mut hidden = BTreeMap::new();
+        let began = Instant::now();
         for name in sources.difference(&self.names) {
             let path = format!("/v1/catalog/service/{}", escaped(name));
             let reply = consul.get(&path).await?;

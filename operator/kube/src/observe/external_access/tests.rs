@@ -102,7 +102,8 @@ fn a_service_stays_while_its_address_is_advertised() {
 
 #[test]
 fn only_the_pod_with_a_former_address_is_outdated() {
-    let (cluster, mut objects) = (cluster(BALANCED), running(BALANCED, &[BALANCED; 3]));
+    let cluster = cluster(BALANCED);
+    let mut objects = running(BALANCED, &[BALANCED; 3]);
     let former = |balancers: &Balancers| {
         let uids = balancers
             .data

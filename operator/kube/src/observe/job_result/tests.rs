@@ -160,7 +160,8 @@ fn a_job_without_a_pod_is_new_ended_or_impossible() {
         parse(json!({"metadata": metadata, "status": status}))
     };
     let result = |job: &Job| result_of_job(Some(job), now());
-    let (new, old) = ("2026-11-23T11:59:59Z", "2026-11-23T11:59:00Z");
+    let new = "2026-11-23T11:59:59Z";
+    let old = "2026-11-23T11:59:00Z";
     assert_eq!(result_of_job(None, now()), CheckResult::Absent);
     assert_eq!(result(&job(new, json!({}))), CheckResult::Open);
     let ended =

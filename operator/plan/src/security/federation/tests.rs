@@ -62,7 +62,8 @@ impl World {
     }
 
     fn export(&mut self, datacenter: &str) -> BTreeMap<String, Data> {
-        let (primary, address) = (&self.sites[0], "192.0.2.1:8302".parse().unwrap());
+        let primary = &self.sites[0];
+        let address = "192.0.2.1:8302".parse().unwrap();
         let mut export = Export::new(
             &primary.cluster,
             &primary.secrets,

@@ -5,7 +5,8 @@ use crate::security::user_secrets::UserCertificate;
 
 /// Checks the final state: all agents are connected and nothing is left over from before.
 fn whole(world: &World, before: &ClusterSecrets) {
-    let (secrets, story) = (&world.secrets, &world.story);
+    let secrets = &world.secrets;
+    let story = &world.story;
     assert_eq!(secrets.rebuild, RebuildState::Complete, "{story:?}");
     assert!(secrets.next.is_none() && secrets.gossip_old.is_none());
     assert!(secrets.signer.is_some() && secrets.signer != before.signer);
@@ -108,7 +109,8 @@ fn a_loss_during_any_rollout_stage_is_repaired() {
 fn a_rebuild_needs_all_values() {
     let cluster = cluster("{}");
     let secrets = made(&cluster, all(Stage::Full));
-    let (servers, clients) = (rendered(&secrets, true), rendered(&secrets, false));
+    let servers = rendered(&secrets, true);
+    let clients = rendered(&secrets, false);
     let tried = |servers: Option<&Data>, clients: Option<&Data>| {
         let again = super::super::rebuild(&cluster, all(Stage::Full), servers, clients, now());
         again.map_err(|why| why.to_string())

@@ -61,7 +61,8 @@ fn node_agents_with_an_expired_certificate_restart_when_there_is_a_valid_one() {
     for (days, restarts) in [(0, true), (91, false)] {
         let mut evidence = world.evidence();
         (evidence.expired, evidence.now) = (pods.clone(), world.now + days * DAY);
-        let (cluster, secrets) = (&world.cluster, &world.secrets);
+        let cluster = &world.cluster;
+        let secrets = &world.secrets;
         let next = decide_renewal(
             cluster,
             secrets,
@@ -198,7 +199,8 @@ fn applications_are_not_waited_for_until_the_certificates_expire() {
 #[test]
 fn a_private_key_among_the_authorities_is_not_published() {
     let mut secrets = World::settled("{}").secrets;
-    let (certificate, key) = (secrets.authorities.clone(), &secrets.server.key);
+    let certificate = secrets.authorities.clone();
+    let key = &secrets.server.key;
     secrets.authorities = format!("{key}{certificate}{key}");
     assert_eq!(ca_bundle::text(&secrets), certificate);
 }

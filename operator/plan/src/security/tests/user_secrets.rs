@@ -21,7 +21,8 @@ fn valid_user_secrets_are_applied_and_invalid_ones_change_nothing() {
         .map(|(key, text)| (key.to_owned(), saved(text)))
         .into()
     };
-    let (servers, clients) = (&other.server, other.client.as_ref().unwrap());
+    let servers = &other.server;
+    let clients = other.client.as_ref().unwrap();
     let good: BTreeMap<String, Data> = [
         (
             "mine",
@@ -61,7 +62,8 @@ fn valid_user_secrets_are_applied_and_invalid_ones_change_nothing() {
         world.user_secrets = UserSecrets::read(&world.cluster, &secrets, world.now);
         let problem = world.user_secrets.problem().unwrap_or_default();
         assert!(problem.contains(expected), "{expected}: {problem}");
-        let (user, random) = (&world.user_secrets, SeededRandom::new(1));
+        let user = &world.user_secrets;
+        let random = SeededRandom::new(1);
         assert!(
             issue(
                 &world.cluster,

@@ -68,7 +68,8 @@ impl HttpsServer {
                 .with_no_client_auth()
                 .with_single_cert(vec![chain], key)
                 .expect("a pair");
-        let (config, listener) = (Arc::new(config), TcpListener::bind("127.0.0.1:0"));
+        let config = Arc::new(config);
+        let listener = TcpListener::bind("127.0.0.1:0");
         let listener = listener.expect("a port");
         let address = listener.local_addr().expect("an address");
         let shared = Arc::new(Shared {
@@ -78,7 +79,8 @@ impl HttpsServer {
         let for_thread = shared.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (config, shared) = (config.clone(), for_thread.clone());
+                let config = config.clone();
+                let shared = for_thread.clone();
                 // An error on one connection does not affect the others.
                 std::thread::spawn(move || drop(serve(stream, config, &shared)));
             }

@@ -38,7 +38,8 @@ fn start_proxy(target: SocketAddr) -> String {
         assert_eq!(head[0], format!("CONNECT {HOST}:443 HTTP/1.1"));
         let mut server = TcpStream::connect(target)?;
         client.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
-        let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
+        let mut from = server.try_clone()?;
+        let mut to = client.try_clone()?;
         thread::spawn(move || io::copy(&mut from, &mut to));
         io::copy(&mut client, &mut server)
     };
@@ -52,7 +53,8 @@ fn start_proxy(target: SocketAddr) -> String {
 
 #[test]
 fn an_issuer_and_its_keys_are_reached_through_the_https_proxy() {
-    let (issuer, url) = (Issuer::new("a"), format!("https://{HOST}"));
+    let issuer = Issuer::new("a");
+    let url = format!("https://{HOST}");
     let document = json!({ "issuer": url, "jwks_uri": format!("{url}/keys") });
     let set = issuer.jwks();
     let key_server = HttpsServer::new(move |request| match request.line.as_str() {
@@ -77,7 +79,9 @@ fn an_issuer_and_its_keys_are_reached_through_the_https_proxy() {
 #[test]
 fn keys_are_fetched_when_they_are_needed_and_not_for_every_login() {
     let server = AclServer::new();
-    let (http, old, new) = (server.http(), Issuer::new("old"), Issuer::new("new"));
+    let http = server.http();
+    let old = Issuer::new("old");
+    let new = Issuer::new("new");
     let set = old.jwks();
     let key_server = HttpsServer::new(move |_| (200, set.clone()));
     create_method(&http, "ci", &jwks_config(&key_server));
@@ -113,7 +117,8 @@ fn keys_are_fetched_when_they_are_needed_and_not_for_every_login() {
 #[test]
 fn logins_fail_while_the_key_server_is_untrusted_or_its_answer_invalid() {
     let server = AclServer::new();
-    let (http, issuer) = (server.http(), Issuer::new("a"));
+    let http = server.http();
+    let issuer = Issuer::new("a");
     let bearer = issuer.bearer("web", &json!({}));
     let set = issuer.jwks();
     let good = HttpsServer::new(move |_| (200, set.clone()));
@@ -160,13 +165,12 @@ fn logins_fail_while_the_key_server_is_untrusted_or_its_answer_invalid() {
 #[test]
 fn keys_are_found_by_oidc_discovery() {
     let server = AclServer::new();
-    let (http, issuer) = (server.http(), Issuer::new("a"));
+    let http = server.http();
+    let issuer = Issuer::new("a");
     let key_server = HttpsServer::new(|_| (404, String::new()));
-    let (url, keys, set) = (
-        key_server.url("/corp"),
-        key_server.url("/published"),
-        issuer.jwks(),
-    );
+    let url = key_server.url("/corp");
+    let keys = key_server.url("/published");
+    let set = issuer.jwks();
     let document = json!({ "issuer": url, "jwks_uri": keys }).to_string();
     let discover = |document: String| {
         let set = set.clone();

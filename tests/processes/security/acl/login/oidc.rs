@@ -165,8 +165,10 @@ fn call_back(http: &Http, back: &Url, more: &Value) -> Reply {
 
 #[test]
 fn a_login_begins_at_one_agent_and_ends_at_another() {
-    let (cluster, provider) = (cluster_with_acls(), Provider::new());
-    let (begin, end) = (cluster[follower(&cluster)].http(), cluster["D"].http());
+    let cluster = cluster_with_acls();
+    let provider = Provider::new();
+    let begin = cluster[follower(&cluster)].http();
+    let end = cluster["D"].http();
     provider.create_method(&begin);
     // Without a token, people see what they can log in with, and no more.
     let methods = end.get("/v1/internal/ui/oidc-auth-methods");
@@ -176,7 +178,8 @@ fn a_login_begins_at_one_agent_and_ends_at_another() {
     );
     let back = provider.log_in(&login_page(&begin), &json!({}));
     let reply = call_back(&end, &back, &json!({}));
-    let (token, shown) = (secret(&reply), reply.json());
+    let token = secret(&reply);
+    let shown = reply.json();
     assert_eq!(shown["Name"], "ann by corp");
     assert_eq!(
         shown["Description"],
@@ -193,7 +196,8 @@ fn a_login_begins_at_one_agent_and_ends_at_another() {
 
 #[test]
 fn logins_are_refused_with_a_reason() {
-    let (server, provider) = (AclServer::new(), Provider::new());
+    let server = AclServer::new();
+    let provider = Provider::new();
     let http = server.http();
     provider.create_method(&http);
     let before = count_tokens(&http);
@@ -250,7 +254,8 @@ fn logins_are_refused_with_a_reason() {
 
 #[test]
 fn the_command_line_waits_for_the_browser() {
-    let (server, provider) = (AclServer::new(), Provider::new());
+    let server = AclServer::new();
+    let provider = Provider::new();
     let http = server.http();
     provider.create_method(&http);
     let sink = server.cluster.path("sink");

@@ -155,7 +155,8 @@ fn cluster_tags(prefix: &str, skipped: &str) -> Vec<(String, String)> {
         };
         tags.push(tag(name, cluster));
     }
-    let (target, rest) = (pattern(target, ""), pattern(rest, ""));
+    let target = pattern(target, "");
+    let rest = pattern(rest, "");
     tags.push(tag("target", format!("({target}){rest}")));
     tags.push(tag("full_target", format!("({target}{rest})")));
     tags

@@ -15,7 +15,8 @@ pub(super) fn render(template: &str, settings: &Settings, parts: &Parts) -> Resu
         let unclosed = || invalid(KEY, "{{ is not closed");
         let (action, after) = after.split_once("}}").ok_or_else(unclosed)?;
         // The dashes of Go trim white space.
-        let (trims_before, trims_after) = (action.starts_with('-'), action.ends_with('-'));
+        let trims_before = action.starts_with('-');
+        let trims_after = action.ends_with('-');
         let action = action.trim_matches('-').trim();
         let name = action.strip_prefix(".GRPC").unwrap_or(action);
         let value = name.strip_prefix('.');
@@ -71,7 +72,8 @@ fn text_field(name: &str, settings: &Settings, parts: &Parts) -> Option<Option<S
         EnvoyAddress::Socket(socket) => (Some(socket), None),
         EnvoyAddress::Pipe(path) => (None, Some(path)),
     };
-    let (prometheus, tls) = (&settings.prometheus, settings.prometheus.tls.as_ref());
+    let prometheus = &settings.prometheus;
+    let tls = settings.prometheus.tls.as_ref();
     Some(match name {
         "ProxyID" => Some(settings.proxy_id.clone()),
         "ProxyCluster" | "ProxySourceService" => Some(settings.service.clone()),

@@ -25,7 +25,8 @@ fn set(key: &str, value: u8) -> Command {
         value: vec![value].into(),
         flags: 0,
     };
-    let (key, op) = (key.to_owned(), KvOp::Set(write));
+    let key = key.to_owned();
+    let op = KvOp::Set(write);
     Command::Kv(KvCommand { key, op })
 }
 
