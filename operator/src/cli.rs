@@ -77,7 +77,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<()> {
     }
 }
 
-/// A status command has printed that the cluster is stalled.
+/// Returned by a status command after it has printed that the cluster is stalled.
 #[derive(Debug, thiserror::Error)]
 #[error("the cluster is stalled")]
 pub struct Stalled;

@@ -76,6 +76,7 @@ pub async fn serve(listener: TcpListener, health: Arc<Health>) {
                 continue;
             }
         };
+
         let health = Arc::clone(&health);
         tokio::spawn(async move {
             let _place = place;
@@ -90,6 +91,7 @@ pub async fn serve(listener: TcpListener, health: Arc<Health>) {
                     .insert(http::header::CONTENT_TYPE, kind);
                 std::future::ready(Ok::<_, Infallible>(response))
             });
+
             let mut server = http1::Builder::new();
             server
                 .timer(TokioTimer::new())
@@ -128,7 +130,7 @@ mod tests {
         assert!(text.contains(series), "{text}");
     }
 
-    /// Open connections only block others until one of them ends.
+    /// At the limit, a new connection waits until an open one is closed.
     #[tokio::test]
     async fn the_number_of_connections_is_limited() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -148,7 +150,7 @@ mod tests {
             held.push(stream);
         }
         let mut next = ask().await;
-        // Only a failing test depends on this time.
+        // This timeout cannot make a correct server fail the test.
         let early = timeout(Duration::from_millis(200), answer(&mut next)).await;
         assert!(early.is_err(), "more than {CONNECTIONS_MAX} are served");
         drop(held.pop());

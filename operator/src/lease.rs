@@ -2,7 +2,7 @@
 //!
 //! The clocks of other machines are not trusted: a Lease has expired when this process has seen it
 //! unchanged for its whole duration. A leader stops writing well before another replica may take
-//! over, and whatever it has sent until then is cut: [`Elector::keep`].
+//! over, and cancels its in-flight requests at that point: see [`Elector::keep`].
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -28,7 +28,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// Time limit for one request. After two failures, the third attempt still renews in time.
 pub(crate) const CALL_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// Whether this process is the leader, shared with everything that writes.
+/// Shared handle that tells every writer whether this process is the leader.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Held(Arc<Mutex<Option<Instant>>>);
 
@@ -102,7 +102,7 @@ impl Elector {
         }
     }
 
-    /// Notes in the Lease that the operator watches only this namespace, so that the kubectl plugin finds the right one.
+    /// Records the watched namespace in the Lease, so that the kubectl plugin can find the responsible operator.
     pub(crate) fn watching(self, namespace: Option<&str>) -> Self {
         let watched = namespace.unwrap_or_default().to_owned();
         Elector { watched, ..self }
@@ -115,8 +115,7 @@ impl Elector {
 
     /// Waits until this replica is the leader. Returns `false` if `stop` completes before.
     ///
-    /// An attempt that is under way is completed: its write would take effect anyway, and nobody
-    /// would release that Lease.
+    /// An attempt in progress is not cancelled: its write could still take effect, and that Lease would never be released.
     pub(crate) async fn win(&mut self, stop: impl Future<Output = ()>) -> bool {
         let mut stop = pin!(stop);
         loop {
@@ -140,10 +139,9 @@ impl Elector {
     /// Renews the Lease until that fails for too long. The process must then end, because another
     /// replica may be the leader.
     ///
-    /// Ends exactly when this replica has to stop writing, even during an attempt to renew. The
-    /// caller then drops all requests that are under way. This is what keeps a late write away from
-    /// the next leader: requests may take longer than the Lease still holds, above all those to
-    /// agents. What was already sent has [`DURATION`] - [`WRITE_TIME`] to arrive.
+    /// Returns exactly when this replica has to stop writing, even during a renewal. The caller then cancels all in-flight
+    /// requests. This prevents late writes under the next leader: requests, especially those to agents, may take longer than the
+    /// Lease remains valid. A request that was already sent has [`DURATION`] - [`WRITE_TIME`] to arrive.
     pub(crate) async fn keep(&mut self) {
         // A pause after a slow attempt would use up the time for the next one.
         let mut attempts = tokio::time::interval(INTERVAL);
@@ -173,7 +171,7 @@ impl Elector {
         self.held.set(None);
         let released = async {
             match self.clear_holder().await {
-                // The last renewal was still under way, and arrived in between.
+                // The last renewal was still in flight and was applied between the read and the write.
                 Err(kube::Error::Api(status)) if status.code == 409 => self.clear_holder().await,
                 result => result,
             }
@@ -202,8 +200,8 @@ impl Elector {
     /// Reads the Lease and updates it if possible. Returns whether this replica is the leader.
     async fn turn(&mut self) -> Result<bool, String> {
         let lease = within_time_limit(self.api.get_opt(&self.name)).await?;
-        // After the read, so that another replica's Lease never expires early. Before the write, so
-        // that this replica's time never ends late.
+        // Take the time after the read, so that another replica's Lease is never considered expired too early, and before the
+        // write, so that this replica never overestimates its own Lease.
         let now = Instant::now();
         let version = lease.as_ref().and_then(Lease::resource_version);
         self.seen.take_if(|(seen, _)| *seen != version);
@@ -215,6 +213,7 @@ impl Elector {
         if action == Action::Wait {
             return Ok(false);
         }
+
         let mut lease = lease.unwrap_or_default();
         lease.metadata.name = Some(self.name.clone());
         set_label(&mut lease.metadata, names::OPERATOR_LEASE, "true");
@@ -227,7 +226,7 @@ impl Elector {
         Ok(is_written)
     }
 
-    /// Returns `false` if another replica was faster.
+    /// Writes the Lease. Returns `false` if another replica acquired it first.
     async fn write(&self, lease: &Lease, action: Action) -> Result<bool, kube::Error> {
         let params = PostParams::default();
         // The update contains the resource version, so only one of two replicas can succeed.
@@ -237,7 +236,7 @@ impl Elector {
         };
         match written {
             Ok(_) => Ok(true),
-            // A renewal may conflict with an earlier one that arrived late. The next read names the holder.
+            // A renewal may conflict with an earlier, delayed renewal, so it returns an error. The next read shows the holder.
             Err(kube::Error::Api(status)) if status.code == 409 && action != Action::Renew => {
                 Ok(false)
             }
@@ -305,7 +304,7 @@ mod tests {
     #[test]
     fn nothing_is_written_long_before_others_may_take_over() {
         assert!(WRITE_TIME + CALL_TIME_MAX < DURATION);
-        // No call of the controller takes as long as a Lease holds.
+        // The controller's request timeout is shorter than the Lease duration.
         assert!(client::CALL_TIME_MAX < DURATION);
         let held = Held::default();
         assert!(!held.holds());
@@ -315,8 +314,8 @@ mod tests {
         assert!(!held.holds());
     }
 
-    /// The first attempt to renew fails at once, and the others get no response. So the last one
-    /// begins shortly before the time to write is over.
+    /// The first renewal fails immediately and the later ones get no response, so the last attempt starts shortly before the
+    /// write deadline.
     #[tokio::test(start_paused = true)]
     async fn a_leader_that_cannot_renew_ends_when_it_has_to_stop_writing() {
         let mut calls = 0;

@@ -10,7 +10,7 @@ mod health;
 mod lease;
 mod yaml;
 
-// The crates below this one, under the paths that programs know.
+// Re-exports of the lower-level crates, under the paths that dependent code uses.
 pub use operator_api::crd;
 pub use operator_catalog_sync as catalog_sync;
 pub use operator_plan::{observe, plan, problem};

@@ -14,10 +14,11 @@ fn main() -> ExitCode {
         return plugin::main(given);
     }
     if let Some(text) = completions(&|name| std::env::var(name).ok()) {
-        // A shell that reads no further has its answer.
+        // Ignore write errors: the shell may close the pipe early.
         let _ = std::io::stdout().write_all(text.as_bytes());
         return ExitCode::SUCCESS;
     }
+
     let cli = Cli::parse_from(given);
     let configured = std::env::var("OPERATOR_LOG").ok();
     let filter = tracing_subscriber::EnvFilter::try_new(cli.log_filter(configured.as_deref()));
@@ -31,6 +32,7 @@ fn main() -> ExitCode {
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .init();
+
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -41,6 +43,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+
     match runtime.block_on(operator::cli::run(cli)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is::<Stalled>() => ExitCode::from(2),

@@ -1,6 +1,6 @@
 //! Reading of YAML files, with limits.
 //!
-//! serde_yaml parses a whole document before it looks at the depth, in quadratic time, and copies an alias for each use.
+//! serde_yaml parses a whole document, in quadratic time, before it checks the depth. It also copies an alias for each use.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -10,10 +10,10 @@ use saphyr_parser::{Event, Parser};
 use serde_yaml::with::singleton_map_recursive;
 
 const DEPTH_MAX: usize = 128;
-/// Most bytes of text, and one for each value, once aliases are replaced.
+/// Maximum size after aliases are expanded: the bytes of all scalars, plus one for each value.
 const SIZE_MAX: usize = 8 << 20;
 
-/// The text of a file that is within the limits.
+/// Reads a YAML file and checks it against the limits.
 pub(crate) fn read_file(path: &Path) -> anyhow::Result<String> {
     let text = agent_env::text_file::read(path)?;
     check(&text).map_err(|why| anyhow!("{}: {why}", path.display()))?;
@@ -27,13 +27,14 @@ pub(crate) fn without_tags(value: &impl serde::Serialize) -> anyhow::Result<Stri
     Ok(String::from_utf8(text)?)
 }
 
-/// Syntax errors are left to serde_yaml.
+/// Checks the depth and the expanded size. Syntax errors are left to serde_yaml.
 fn check(text: &str) -> Result<(), String> {
     let too_deep = |line| {
         format!(
             "line {line} is nested more than {DEPTH_MAX} deep: look for a bracket that is not closed"
         )
     };
+
     let mut size = 0;
     let mut open = Vec::new();
     let mut anchors = HashMap::new();
@@ -45,6 +46,7 @@ fn check(text: &str) -> Result<(), String> {
             }
             Err(_) => break,
         };
+
         match event {
             Event::SequenceStart(anchor, ..) | Event::MappingStart(anchor, ..) => {
                 open.push((anchor, size));
@@ -60,6 +62,7 @@ fn check(text: &str) -> Result<(), String> {
             Event::Alias(anchor) => size += anchors.get(&anchor).unwrap_or(&1),
             _ => {}
         }
+
         if open.len() > DEPTH_MAX {
             return Err(too_deep(line));
         }

@@ -1,4 +1,4 @@
-//! `operator completion`, and the answers for the shells, which ask this program for completions.
+//! `operator completion`, and the handler for completion requests from shells.
 
 use clap::{Args as ClapArgs, CommandFactory as _, ValueEnum};
 
@@ -19,7 +19,7 @@ enum Shell {
     Zsh,
 }
 
-/// Prints the script that makes a shell ask this program.
+/// Prints the completion script, which makes the shell call this binary for candidates.
 pub(super) fn run(args: &Args) -> anyhow::Result<()> {
     // The packages of a release install the same files.
     let script = match args.shell {
@@ -30,7 +30,7 @@ pub(super) fn run(args: &Args) -> anyhow::Result<()> {
     super::print(&script.replace("PROGRAM", "operator"))
 }
 
-/// The completions for a shell, which sets `COMP_LINE`. `None` for every other call.
+/// Returns the completion candidates if a shell requested them by setting `COMP_LINE`, otherwise `None`.
 pub fn completions(env: &dyn Fn(&str) -> Option<String>) -> Option<String> {
     let line = env("COMP_LINE")?;
     let point = env("COMP_POINT").and_then(|point| point.parse().ok());

@@ -4,7 +4,7 @@ mod reference;
 
 use clap::Args as ClapArgs;
 
-/// Which resources, and in which form.
+/// Arguments of `operator crd`.
 #[derive(Debug, ClapArgs)]
 pub(super) struct Args {
     /// Print only this CRD, for example `consulsnapshots.consulcluster.dev` [default: all]

@@ -66,8 +66,9 @@ pub(super) struct Args {
 }
 
 pub(super) async fn run(args: Args) -> anyhow::Result<()> {
-    // First, because a container's first process ignores the signals that it does not handle yet.
+    // Install the handlers first: PID 1 in a container ignores signals for which it has no handler.
     let stop = stop_signal()?;
+
     let listener = listen_tcp(args.listen)
         .await
         .map_err(|e| anyhow::anyhow!("cannot listen on {}: {e}", args.listen))?;
@@ -77,6 +78,7 @@ pub(super) async fn run(args: Args) -> anyhow::Result<()> {
         )
     })?;
     let client = client::for_controller(config)?;
+
     let identity = args.identity.clone().unwrap_or_else(host_name);
     let metrics = Arc::new(Metrics::default());
     let health = Arc::new(Health {
@@ -108,6 +110,7 @@ pub(super) async fn run(args: Args) -> anyhow::Result<()> {
         identity,
         leads: Arc::new(move || held.as_ref().is_none_or(|held| held.holds())),
     };
+
     let shutdown = stopped(stop.clone());
     let work = async {
         health.leads.store(true, Ordering::Relaxed);
@@ -116,8 +119,8 @@ pub(super) async fn run(args: Args) -> anyhow::Result<()> {
     lead(work, elector, stop).await
 }
 
-/// Wins the election, if there is one. Then runs the controller until SIGTERM or SIGINT, or until
-/// the Lease is lost.
+/// Waits to become the leader, if leader election is enabled. Then runs the controller until SIGTERM or SIGINT, or until the
+/// Lease is lost.
 async fn lead(
     work: impl Future<Output = ()>,
     mut elector: Option<Elector>,
@@ -128,6 +131,7 @@ async fn lead(
     {
         return Ok(());
     }
+
     let overdue = async {
         stopped(stop).await;
         tokio::time::sleep(SHUTDOWN_TIME_MAX).await;
@@ -138,9 +142,10 @@ async fn lead(
             None => std::future::pending().await,
         }
     };
+
     tokio::select! {
         () = work => {}
-        // The Lease is left to expire, so that what was sent arrives before another replica leads.
+        // Let the Lease expire, so that in-flight requests arrive before another replica becomes the leader.
         () = overdue => {
             tracing::warn!(limit = ?SHUTDOWN_TIME_MAX, "reconciles did not finish in time, exiting");
             return Ok(());
@@ -148,6 +153,7 @@ async fn lead(
         // Exits immediately, because another replica may already be the leader.
         () = lost => anyhow::bail!("lost the Lease; another replica may be the leader"),
     }
+
     if let Some(elector) = &mut elector {
         elector.release().await;
     }

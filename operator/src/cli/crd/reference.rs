@@ -18,7 +18,7 @@ is set. Types with the prefix \"Kubernetes\" are Kubernetes' own; `kubectl expla
 `kubectl explain consulcluster.spec.affinity --recursive`, or `kubectl explain pod.spec.volumes`.
 ";
 
-/// Fields of Kubernetes' own types, which are named and not expanded.
+/// Fields that have a Kubernetes type. The reference names the type instead of listing its fields.
 const KUBERNETES_TYPES: [(&str, &str); 14] = [
     ("affinity", "Affinity"),
     ("conditions", "Condition"),
@@ -36,15 +36,15 @@ const KUBERNETES_TYPES: [(&str, &str); 14] = [
     ("volumes", "Volume"),
 ];
 
-/// An object with fewer fields is repeated, because a link would not be shorter.
+/// Minimum number of fields for which a repeated object becomes a link. For smaller objects, a link would not be shorter.
 const LINKED_FIELDS_MIN: usize = 3;
 
-/// The objects whose fields have rows already, each with a link to them.
+/// Objects that are already documented, each with a link to its rows.
 #[derive(Default)]
 struct Described(Vec<(JSONSchemaProps, String)>);
 
 impl Described {
-    /// A link to an earlier object with the same fields. Otherwise, records this one under `link`.
+    /// Returns a link to an earlier object with the same fields. If there is none, records `object` under `link`.
     fn earlier(&mut self, object: &JSONSchemaProps, link: String) -> Option<String> {
         if object.properties.as_ref()?.len() < LINKED_FIELDS_MIN {
             return None;
@@ -63,7 +63,7 @@ impl Described {
 /// Renders the whole page.
 ///
 /// # Errors
-/// The serializer's own; none is known to be possible.
+/// Serialization errors, which are not expected.
 pub(super) fn page() -> anyhow::Result<String> {
     let mut page = HEAD.to_owned();
     let mut described = Described::default();
@@ -86,6 +86,7 @@ fn resource(
         let Some(root) = schema.and_then(|schema| schema.open_api_v3_schema.as_ref()) else {
             continue;
         };
+
         writeln!(page, "\n## {}\n\n{}\n", names.kind, text(root))?;
         writeln!(
             page,
@@ -94,6 +95,7 @@ fn resource(
             version.name,
             short_names.join(", ")
         )?;
+
         let fields = root.properties.iter().flatten();
         for (part, schema) in fields.filter(|(_, schema)| schema.properties.is_some()) {
             writeln!(page, "\n### {} `{part}`\n", names.kind)?;
@@ -107,7 +109,9 @@ fn resource(
                 writeln!(page, "| --- | --- | --- | --- | --- |")?;
                 rows(page, described, &link, "", schema)?;
             }
-            // Of the resource itself: only its spec is written by people, and so are its labels and names.
+
+            // List the resource's top-level rules under `spec`: like the spec, the labels and names that they check are written
+            // by users.
             let own = (part == "spec").then_some(root);
             let rules: Vec<_> = own.into_iter().chain([schema]).flat_map(rules).collect();
             if !rules.is_empty() {
@@ -121,7 +125,7 @@ fn resource(
     Ok(())
 }
 
-/// Writes a row for each field of an object, each followed by the fields that it has itself.
+/// Writes a row for each field of an object, followed by the rows of its nested fields.
 fn rows(
     page: &mut String,
     described: &mut Described,
@@ -135,20 +139,22 @@ fn rows(
         let required = object.required.iter().flatten().any(|field| field == name);
         let default = match &field.default {
             _ if required => "required".to_owned(),
-            // Of an object: its fields have the same ones.
+            // Object defaults are omitted, because the nested fields show the same values.
             Some(value) if !value.0.is_object() => format!("`{}`", value.0).replace('"', ""),
-            // The schema leaves out the default of a flag that is not written when it is false.
+            // The schema has no default for a boolean that is omitted when false.
             None if field.type_.as_deref() == Some("boolean") && field.nullable != Some(true) => {
                 "`false`".to_owned()
             }
             _ => String::new(),
         };
+
         let (kind, limits) = match (own, items(field)) {
             (Some((_, kind)), Some(_)) => (format!("list of Kubernetes {kind}"), limits(field)),
             (Some((_, kind)), None) => (format!("Kubernetes {kind}"), Vec::new()),
             (None, _) => (type_name(field), limits(field)),
         };
-        // Other columns have the default and the limit already.
+
+        // Remove the default and the limit from the description, because other columns show them.
         let mut text = text(field);
         for value in [default.as_str(), default.trim_matches('`')] {
             text = text.replace(&format!(" Default: {value}. "), " ");
@@ -159,7 +165,8 @@ fn rows(
         if let Some(max) = field.max_items {
             text = text.replace(&format!(" At most {max}."), "");
         }
-        // An object of any shape names only fields that it refuses: a rule lists them.
+
+        // A free-form object declares only the fields that it rejects, and a validation rule already lists those.
         let mut has_rows =
             own.is_none() && field.x_kubernetes_preserve_unknown_fields != Some(true);
         let object = items(field).unwrap_or(field);
@@ -167,6 +174,7 @@ fn rows(
             write!(text, " {earlier}")?;
             has_rows = false;
         }
+
         let cells = [default, limits.join("; "), text].map(|cell| cell.replace('|', "\\|"));
         writeln!(page, "| `{path}` | {kind} | {} |", cells.join(" | "))?;
         if !has_rows {
@@ -210,12 +218,13 @@ fn type_name(schema: &JSONSchemaProps) -> String {
     schema.type_.clone().unwrap_or_default()
 }
 
-/// What the API server checks of one field.
+/// The constraints that the API server validates for a field.
 fn limits(schema: &JSONSchemaProps) -> Vec<String> {
     let values = schema.enum_.iter().flatten();
     let values: Vec<_> = values
         .map(|value| format!("`{}`", value.0).replace('"', ""))
         .collect();
+
     let mut all = Vec::new();
     if !values.is_empty() {
         all.push(values.join(", "));
@@ -283,7 +292,7 @@ mod tests {
         ] {
             assert!(page.contains(row), "{row}");
         }
-        // Named in the schema only to be refused.
+        // This field appears in the schema only so that it can be rejected.
         assert!(!page.contains("`config.data_dir`"));
     }
 

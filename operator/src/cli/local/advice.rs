@@ -1,4 +1,4 @@
-//! Advice in terms of processes and files, where the planner's texts speak of Kubernetes. Pure.
+//! Rewords the planner's Kubernetes-specific messages in terms of processes and files. Does no I/O.
 
 use operator_api::crd::ConsulClusterStatus;
 use operator_api::names;
@@ -14,7 +14,7 @@ pub(super) fn step(step: &Step) -> String {
     }
 }
 
-/// Why the operator needs the user, and what to do.
+/// Describes why the cluster is stalled and what the user should do.
 pub(super) fn stall(stall: &Stall) -> String {
     match stall {
         Stall::RolledBack(failure) => {
@@ -38,7 +38,7 @@ pub(super) fn stall(stall: &Stall) -> String {
     }
 }
 
-/// The text of the wait for another try of a failed change.
+/// The message shown while a failed change waits to be retried.
 pub(super) fn retry(failure: &Failure) -> String {
     format!(
         "{failure}; the change may not be the cause; {}",

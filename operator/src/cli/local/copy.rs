@@ -1,4 +1,4 @@
-//! Recognises the directory of a local cluster that was copied, or copied and cloned.
+//! Detects that a local cluster's directory is a copy, and whether `agent clone` was run on it.
 
 use std::path::Path;
 
@@ -7,8 +7,8 @@ use anyhow::{Result, bail};
 use operator_local::cluster_dir::{ClusterDir, State};
 use operator_plan::observe::BootstrapState;
 
-/// Refuses the copy of a directory that still exists. Otherwise returns the state for this directory,
-/// with the new cluster ID if `agent clone` has given it one. `agent` is the path of that program.
+/// Fails if the directory is a copy of one that still exists. Otherwise returns the state for this directory, with the new
+/// cluster ID if `agent clone` has assigned one. `agent` is the path of the agent binary.
 pub(super) fn adopt(cluster_dir: &ClusterDir, mut state: State, agent: &Path) -> Result<State> {
     let here = cluster_dir.path();
     let ids = cluster_dir.cluster_ids();
@@ -26,6 +26,7 @@ pub(super) fn adopt(cluster_dir: &ClusterDir, mut state: State, agent: &Path) ->
             agent = agent.display(),
         );
     }
+
     if let (BootstrapState::Done(recorded), Some(id), 1) =
         (&state.bootstrap, ids.first(), ids.len())
         && cluster_dir.is_clone_of(*recorded)

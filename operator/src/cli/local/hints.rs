@@ -1,4 +1,4 @@
-//! What the user can do next with a local cluster, with commands that work in the current directory.
+//! Hints about what to do next with a local cluster. Their commands work from the current directory.
 
 use std::path::Path;
 
@@ -27,13 +27,13 @@ impl Hint {
         }
     }
 
-    /// The line, without its end.
+    /// Formats the hint as one line, without a trailing newline.
     pub(super) fn paint(&self, palette: Palette) -> String {
         format!("{}: {}", self.label, palette.paint(self.tone, &self.text))
     }
 }
 
-/// The ways to look at a steady cluster.
+/// Hints for inspecting a steady cluster.
 pub(super) fn for_cluster(local: &Local) -> Vec<Hint> {
     let first = local.desired().server_slots.first();
     let first = first.map_or("", |slot| &slot.address);
@@ -53,7 +53,7 @@ pub(super) fn for_cluster(local: &Local) -> Vec<Hint> {
     hints
 }
 
-/// What to try while the operator stays in the foreground and watches `file`.
+/// Hints for an operator that stays in the foreground and watches `file`.
 pub(super) fn for_foreground(local: &Local, leader: &str, file: Option<&Path>) -> Vec<Hint> {
     let mut hints = Vec::new();
     if let Some(pid) = local.pid(leader) {
@@ -102,12 +102,12 @@ fn selector(local: &Local) -> String {
     }
 }
 
-/// The operator's binary as a word for a shell.
+/// The path of the operator binary, quoted for a shell.
 pub(super) fn own_command() -> String {
     std::env::current_exe().map_or_else(|_| "operator".to_owned(), |path| shell_path(&path))
 }
 
-/// The path as a word for a shell. A file in the working directory gets `./`, or a shell would search `PATH` for it.
+/// Quotes a path for a shell. A file in the working directory gets `./`, so that the shell does not search `PATH` for it.
 pub(super) fn shell_path(path: &Path) -> String {
     let mut text = display_path(path);
     if path.is_absolute() && !text.contains('/') {

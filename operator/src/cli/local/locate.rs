@@ -1,4 +1,4 @@
-//! Finds the directory of a local cluster, and restores what is known about it.
+//! Finds the directory of a local cluster and loads its saved state.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -30,7 +30,7 @@ pub(super) fn find(selector: &ClusterSelector) -> anyhow::Result<PathBuf> {
     };
     ensure!(dir.is_dir(), "there is no cluster in {}", dir.display());
     fs::read_dir(&dir).with_context(|| format!("cannot read {}", dir.display()))?;
-    // A typing error must not delete anything else.
+    // A mistyped path must not lead to the deletion of an unrelated directory.
     ensure!(
         is_cluster(&dir),
         "{} is not a cluster directory",

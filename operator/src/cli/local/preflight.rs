@@ -1,4 +1,4 @@
-//! What `operator local up` checks before it starts or changes agents.
+//! Checks that `operator local up` runs before it starts or changes agents.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
@@ -17,7 +17,7 @@ use operator_plan::plan::Desired;
 /// How long an address may be in use before the start fails: the kernel releases the address of a
 /// killed agent after a moment.
 const ADDRESS_TIME_MAX: Duration = Duration::from_secs(1);
-/// Interval for trying such an address again.
+/// Interval between attempts to bind an address that is in use.
 const ADDRESS_INTERVAL: Duration = Duration::from_millis(10);
 /// Ports of a server: RPC, LAN gossip, WAN gossip and HTTP.
 const PORTS: [u16; 4] = [8300, 8301, 8302, 8500];
@@ -29,8 +29,8 @@ pub(super) fn warn(cluster: &ConsulCluster) {
     }
 }
 
-/// Reads the file, and checks that the agents would answer the operator, and that nothing is asked for
-/// that has no local effect and would be missed.
+/// Reads the cluster file. Fails if the operator would lack the tokens to query the agents, or if the spec relies on a feature
+/// that only works on Kubernetes.
 pub(super) fn read_cluster(path: &Path) -> Result<ConsulCluster> {
     let cluster = crate::cli::read_cluster(path)?;
     if let Some(from) = cluster.spec.copies_from() {
@@ -44,7 +44,7 @@ pub(super) fn read_cluster(path: &Path) -> Result<ConsulCluster> {
     Ok(cluster)
 }
 
-/// Checks that running agents will answer the operator, and each other, while they are replaced.
+/// Checks that the operator and the agents can still communicate during a rolling restart.
 pub(super) fn check_rolling_change(before: &ConsulCluster, now: &ConsulCluster) -> Result<()> {
     if splits_gossip(&before.spec, &now.spec) {
         bail!(
@@ -76,14 +76,14 @@ pub(super) fn check_change(before: &ConsulCluster, now: &ConsulCluster) -> Resul
     Ok(())
 }
 
-/// Checks what a new cluster needs. This comes before its directory is created, so that a refusal leaves nothing behind.
+/// Checks the prerequisites of a new cluster. Runs before the directory is created, so that a failure leaves nothing behind.
 pub(super) fn check_new(cluster: &ConsulCluster, base: Ipv4Addr) -> Result<()> {
     super::snapshot::check_restore_file(cluster)?;
     let desired = desired_state(cluster, base);
     wait_for_addresses(|| address_in_use(cluster, &desired, &BTreeMap::new()))
 }
 
-/// Fails if an agent that is not running cannot have its address.
+/// Fails if the address of a stopped agent is already in use.
 pub(super) fn check_addresses(local: &mut Local) -> Result<()> {
     wait_for_addresses(|| {
         let running = local.running();

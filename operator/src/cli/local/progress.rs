@@ -94,7 +94,7 @@ impl Progress {
         ));
     }
 
-    /// Shows what the operator is waiting for. Printed once, and only if it lasts.
+    /// Shows what the operator is waiting for. Without a terminal, the text is printed once, and only if the wait lasts.
     pub(super) fn waiting(&mut self, text: &str) {
         let (since, said) = match &self.waiting {
             Some((known, since, said)) if known == text => (*since, *said),

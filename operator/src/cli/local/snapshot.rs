@@ -44,7 +44,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     super::super::print(&text)
 }
 
-/// Client of the leader, with limits for the size of a snapshot.
+/// A client for the leader, with a timeout and a response size limit that suit snapshots.
 fn leader(local: &Local, observed: &Observed) -> Result<Client> {
     let state = ClusterState::new(local.desired(), observed);
     let leader = state
@@ -112,10 +112,12 @@ pub(super) async fn restore_initial(
         note(local, JobPhase::Completed, text)?;
         return Ok(Some(format!("spec.restoreFrom: {text}")));
     }
+
     let bytes = bytes::Bytes::from(read_file(&file)?);
     let about = check(&bytes)?;
     let client = leader(local, observed)?;
     note(local, JobPhase::Running, "started; the result is unknown")?;
+
     let put = client.put("/v1/snapshot", bytes).await;
     let put = put.and_then(agent_client::Response::success);
     match put {
@@ -132,7 +134,8 @@ pub(super) async fn restore_initial(
     }
 }
 
-/// What the agent has left out of a snapshot of Consul, a line each. It answers nothing to other ones.
+/// Lists the items that the agent skipped when it restored a Consul snapshot, one per line. For other snapshots, the response is
+/// empty.
 fn left_out(answer: &[u8]) -> String {
     #[derive(serde::Deserialize)]
     #[serde(rename_all = "PascalCase")]

@@ -57,17 +57,19 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     if is_abandoned {
         mark_abandoned(&mut status, &step);
     }
+
     let cluster = ConsulCluster {
         status: Some(status.clone()),
         ..local.cluster().clone()
     };
+
     super::super::print(&match args.output {
         Output::Json => serde_json::to_string_pretty(&cluster)? + "\n",
         Output::Yaml => serde_yaml::to_string(&cluster)?,
         Output::Observed => crate::yaml::without_tags(&observed)?,
         Output::Table | Output::Wide => {
             let palette = progress::palette();
-            // A stall, such as lost data, matters even if nothing runs.
+            // Report a stall, such as lost data, even if no agent is running.
             let is_stopped =
                 is_abandoned && local.running().is_empty() && !matches!(step, Step::Stalled(_));
             let text = if is_stopped {
@@ -102,8 +104,8 @@ pub(super) fn current(local: &Local, observed: &Observed, step: &Step) -> Consul
     status
 }
 
-/// Whether the kernel lists no lock on the directory's lock file. Taking the lock to find out would refuse an operator
-/// that starts at the same time.
+/// Whether `/proc/locks` lists no lock on the directory's lock file. Probing by taking the lock could make an operator fail that
+/// starts at the same time.
 fn is_unlocked(dir: &Path) -> bool {
     let Ok(file) = dir.join(LOCK).metadata() else {
         return true;
@@ -112,7 +114,7 @@ fn is_unlocked(dir: &Path) -> bool {
     fs::read_to_string("/proc/locks").is_ok_and(|locks| !locks.contains(&inode))
 }
 
-/// Says in the status that nothing carries out the next step.
+/// Marks the status as stalled because no operator is running.
 fn mark_abandoned(status: &mut ConsulClusterStatus, step: &Step) {
     let message = format!(
         "no operator is running for this cluster; the next step would be: {}",
@@ -124,7 +126,7 @@ fn mark_abandoned(status: &mut ConsulClusterStatus, step: &Step) {
             condition::RECONCILING => "False",
             _ => continue,
         };
-        // A stall keeps its reason, which scripts match.
+        // An existing stall keeps its reason, because scripts match on it.
         if found.status != value {
             (found.status, found.reason) = (value.to_owned(), "OperatorNotRunning".to_owned());
             found.message.clone_from(&message);
@@ -133,7 +135,7 @@ fn mark_abandoned(status: &mut ConsulClusterStatus, step: &Step) {
     (status.phase, status.message) = (Some(Phase::Stalled), Some(message));
 }
 
-/// The diagnosis of the leader, or of another server, and its HTTP address.
+/// Fetches the diagnosis from the leader, or else from another server. Also returns that server's HTTP address.
 async fn findings(local: &Local, status: &ConsulClusterStatus) -> Option<(Findings, String)> {
     let mut servers: Vec<_> = status.members.iter().filter(|m| m.role.is_some()).collect();
     servers.sort_by_key(|member| member.role != Some(MemberRole::Leader));

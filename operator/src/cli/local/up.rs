@@ -1,5 +1,4 @@
-//! `operator local up`: observes, plans and applies until the cluster matches its file, and keeps
-//! it so.
+//! `operator local up`: continuously reconciles a local cluster with its manifest.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -24,9 +23,9 @@ use operator_plan::plan::{ClusterState, Launch, Plan, Stall, Step, Waiting};
 /// Interval between observations while a change is in progress. Agents need 50 to 100 ms for most
 /// of them.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The same for changes that take longer than [`SLOW_AFTER`].
+/// Interval between observations for changes that take longer than [`SLOW_AFTER`].
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Duration after which a change counts as long.
+/// Duration after which a change counts as slow.
 const SLOW_AFTER: Duration = Duration::from_secs(5);
 /// Interval between full observations of a steady cluster.
 const STEADY_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,10 +33,10 @@ const STEADY_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Delay before a failed step is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Interval for writing a status in which only numbers changed.
+/// Minimum interval between status writes if only counters and indexes have changed.
 const STATUS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The cluster of `operator local up` without a file.
+/// The manifest that `operator local up` uses if no file is given.
 const DEFAULT_CLUSTER: &str = include_str!("../../../local/demo.yaml");
 
 /// Arguments of `operator local up`.
@@ -72,7 +71,7 @@ pub(super) async fn run(args: Args) -> Result<()> {
     if args.detach {
         return end;
     }
-    // Without --detach, agents never outlive this program.
+    // Without --detach, the agents never outlive the operator.
     if let Ok(()) = end {
         up.progress.step("interrupted: stopping the agents");
     }
@@ -104,7 +103,7 @@ impl Interrupt {
         })
     }
 
-    /// Waits for that time; true if interrupted. Cancel safe.
+    /// Sleeps for `time` and returns true if a signal arrived first. Cancel safe.
     async fn within(&mut self, time: Duration) -> bool {
         tokio::select! {
             _ = self.int.recv() => true,
@@ -137,7 +136,7 @@ impl File {
         let now = meta
             .and_then(|meta| Ok((meta.modified()?, meta.len())))
             .ok();
-        // A missing file is being replaced.
+        // A missing file is not a change: it is probably being replaced.
         let changed = now.is_some() && now != self.seen;
         self.seen = now.or(self.seen);
         changed
@@ -151,12 +150,12 @@ struct Up {
     detach: bool,
     steady: bool,
     ever_steady: bool,
-    /// Why nothing happens, as it was printed.
+    /// The last printed reason why the operator is idle.
     rests: Option<String>,
     /// The last step and its error, if it failed. A retry prints only a new error.
     failure: Option<(Step, String)>,
     kept: Option<(ConsulClusterStatus, Instant)>,
-    /// The hints of the last steady state. Only new ones are printed.
+    /// The hints printed at the last steady state, so that they are not repeated.
     hints: Vec<Hint>,
 }
 
@@ -173,12 +172,14 @@ impl Up {
         } else {
             None
         };
+
         let cluster = match (&args.file, &resumed) {
             (Some(path), _) => read_cluster(path)?,
             (None, Some(before)) => before.cluster().clone(),
             (None, None) => operator_api::crd::read(DEFAULT_CLUSTER)?,
         };
         warn(&cluster);
+
         let agent = args
             .agent
             .as_deref()
@@ -188,6 +189,7 @@ impl Up {
         if let Some(base) = args.bind_base {
             address::check(base)?;
         }
+
         let dir = match &resumed {
             Some(before) => before.cluster_dir().path().to_owned(),
             None => locate::path(&name, args.dir.as_deref()),
@@ -207,6 +209,7 @@ impl Up {
                 check_rolling_change(before, &cluster)?;
             }
         }
+
         let known = locate::base(&state, &found);
         let base = args.bind_base.unwrap_or(known);
         // Servers know each other by ID, not by address, but a running server keeps its address.
@@ -216,6 +219,7 @@ impl Up {
                 cluster_dir.path().display()
             );
         }
+
         let status = before.and_then(|before| before.status.clone());
         let cluster = ConsulCluster { status, ..cluster };
         snapshot::check_restore_file(&cluster)?;
@@ -223,6 +227,7 @@ impl Up {
         check_addresses(&mut local)?;
         // From here on `locate::is_cluster` recognizes the directory.
         local.save_resource()?;
+
         Ok(Up {
             local,
             progress: Progress::new(),
@@ -247,6 +252,7 @@ impl Up {
             desired.client_slots.len(),
             self.local.cluster_dir().path().display()
         ));
+
         let mut waiting_since = Instant::now();
         loop {
             let observed = self.local.observe().await?;
@@ -255,6 +261,7 @@ impl Up {
             let evidence = self.local.evidence();
             self.progress.evidence(&evidence);
             self.save_status(&observed, &step)?;
+
             let pause = match &step {
                 Step::Steady => {
                     if let Some(said) =
@@ -299,6 +306,7 @@ impl Up {
                     self.carry_out(step, &observed).await
                 }
             };
+
             if interrupt.within(pause).await {
                 if self.detach {
                     bail!("interrupted before the cluster was ready; its agents keep running");
@@ -320,6 +328,7 @@ impl Up {
             }
             self.progress.step(&step.to_string());
         }
+
         match self.local.apply(step).await {
             Ok(()) => {
                 match step {
@@ -379,7 +388,7 @@ impl Up {
         self.hints = hints;
     }
 
-    /// Prints the process and the log of each agent that a step has started.
+    /// Prints the PID and the log path of each agent that a step has started.
     fn report_processes(&mut self, launches: &[Launch]) {
         for Launch { name, .. } in launches {
             if let Some(pid) = self.local.pid(name) {
@@ -413,7 +422,7 @@ impl Up {
         Ok(())
     }
 
-    /// Prints once why nothing happens.
+    /// Prints why the operator is idle, unless the same text was just printed.
     fn report_rest(&mut self, tone: Tone, text: String) {
         self.steady = false;
         if self.rests.as_ref() != Some(&text) {
@@ -429,7 +438,7 @@ impl Up {
         changed.inspect(|path| self.reload_file(path)).is_some()
     }
 
-    /// An invalid file changes nothing.
+    /// Applies the changed file. An invalid file is reported and ignored.
     fn reload_file(&mut self, path: &Path) {
         let read = read_cluster(path).and_then(|cluster| {
             check_change(self.local.cluster(), &cluster)?;
@@ -481,7 +490,7 @@ impl Up {
     }
 }
 
-/// Evidence of step 4 of the manual bootstrap.
+/// The evidence line for step 4 of the manual bootstrap procedure.
 fn verified(state: &ClusterState<'_>) -> String {
     let Some(leader) = state.leader else {
         return String::new();

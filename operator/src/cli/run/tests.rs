@@ -1,4 +1,4 @@
-//! What becomes of the Lease when the operator is stopped, or the API server is slow.
+//! Tests of Lease handling at shutdown and with a slow API server.
 
 use std::convert::Infallible;
 use std::sync::Mutex;
@@ -12,13 +12,13 @@ use tokio::time::{Instant, sleep, timeout};
 use super::*;
 use crate::lease;
 
-/// Time until a read has been carried out, and until any response has arrived.
+/// Latency of a read, and also of every response.
 const TRIP: Duration = Duration::from_millis(100);
-/// Time until a write has been carried out. A later read can overtake it.
+/// Latency of a write. A later read can overtake a write.
 const WRITE: Duration = Duration::from_millis(300);
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// An API server with one Lease. It also carries out requests whose sender has given up.
+/// A fake API server with one Lease. It completes a request even if the client has cancelled it.
 #[derive(Clone, Default)]
 struct LeaseServer(Arc<Mutex<Option<Value>>>);
 
@@ -27,7 +27,7 @@ impl LeaseServer {
         self.delayed_elector([])
     }
 
-    /// An elector whose requests arrive late, each by the next of `delays`.
+    /// An elector whose n-th request is delayed by the n-th element of `delays`.
     fn delayed_elector(
         &self,
         delays: impl IntoIterator<Item = Duration, IntoIter: Send + 'static>,
@@ -100,7 +100,7 @@ fn stop_after(time: Duration) -> watch::Receiver<bool> {
     receiver
 }
 
-/// The times cover the election and the first two renewals.
+/// The signal times cover the election and the first two renewals.
 #[tokio::test(start_paused = true)]
 async fn the_lease_is_released_whenever_the_signal_arrives() {
     let mut left_held = Vec::new();
@@ -127,7 +127,7 @@ async fn a_waiting_replica_ends_without_touching_the_lease() {
     assert_eq!(server.holder().await, "b");
 }
 
-/// A request of that work may still arrive, and must not meet the next leader.
+/// A request of the aborted work may still be in flight, and must arrive before the next leader starts.
 #[tokio::test(start_paused = true)]
 async fn the_lease_is_left_to_expire_if_work_had_to_be_cut() {
     let server = LeaseServer::default();
@@ -156,7 +156,7 @@ async fn two_requests_without_a_response_do_not_cost_the_lease() {
     }
 }
 
-/// Some of the times fall between the read and the write of a renewal.
+/// Some of the edits happen between the read and the write of a renewal.
 #[tokio::test(start_paused = true)]
 async fn a_changed_lease_is_lost_only_if_it_names_another_holder() {
     for time in (1000..4000).step_by(150).map(Duration::from_millis) {

@@ -8,7 +8,7 @@ use operator_api::crd::{ConsulClusterStatus, MemberRole, MemberStatus, Phase};
 use operator_local::Local;
 use operator_plan::observe::{Agent, Observed};
 
-/// The cluster, one line per agent and per alarm, and the place of the files.
+/// Renders the cluster summary, one line per agent and per alarm, and the location of data and logs.
 pub(super) fn paint(
     local: &Local,
     status: &ConsulClusterStatus,
