@@ -91,7 +91,7 @@ fn read_cluster(path: &std::path::Path) -> anyhow::Result<operator_api::crd::Con
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_cluster_file_may_be_saved_by_any_editor() {
+    fn cluster_file_may_use_crlf_a_bom_or_utf16() {
         let text = "apiVersion: consulcluster.dev/v1alpha1\r\nkind: ConsulCluster\r\nmetadata: {name: demo}\r\nspec:\r\n  servers: 1\r\n";
         let marked = format!("\u{feff}{text}");
         let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn message_of_an_error_has_each_cause_once() {
+    fn error_message_lists_each_cause_once() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("cluster.yaml");
         let error = super::read_cluster(&path).unwrap_err().context("outside");
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn log_level_of_the_chart_keeps_the_library_quiet() {
+    fn explicit_log_level_keeps_kube_logs_off() {
         let filter =
             <super::Cli as clap::Parser>::parse_from(["operator", "run"]).log_filter(Some("debug"));
         assert!(

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_written_long_before_others_may_take_over() {
+    fn writes_stop_well_before_the_lease_expires() {
         assert!(WRITE_TIME + CALL_TIME_MAX < DURATION);
         // The controller's request timeout is shorter than the Lease duration.
         assert!(client::CALL_TIME_MAX < DURATION);
@@ -317,7 +317,7 @@ mod tests {
     /// The first renewal fails immediately and the later ones get no response, so the last attempt starts shortly before the
     /// write deadline.
     #[tokio::test(start_paused = true)]
-    async fn a_leader_that_cannot_renew_ends_when_it_has_to_stop_writing() {
+    async fn a_leader_that_cannot_renew_exits_at_the_write_deadline() {
         let mut calls = 0;
         let service = tower::service_fn(move |_: Request<Body>| {
             calls += 1;

@@ -268,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_under_docs_is_what_is_printed() {
+    fn reference_page_in_docs_is_up_to_date() {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/../docs/reference/crd-reference.md"
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_of_lists_and_objects_have_rows_of_their_own() {
+    fn nested_fields_have_their_own_rows() {
         let page = page().unwrap();
         for row in [
             "| `servers` | integer | `3` | 1 to 7; ",
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_of_several_resources_has_its_rows_once() {
+    fn shared_object_is_documented_once() {
         let page = page().unwrap();
         assert_eq!(page.matches("toConsul.nodePortAddress` |").count(), 1);
         assert!(page.contains(

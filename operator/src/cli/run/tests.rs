@@ -117,7 +117,7 @@ async fn the_lease_is_released_whenever_the_signal_arrives() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiting_replica_ends_without_touching_the_lease() {
+async fn a_standby_replica_exits_without_changing_the_lease() {
     let server = LeaseServer::default();
     let stop = stop_after(Duration::from_secs(3));
     let lease = json!({"spec": {"holderIdentity": "b"}});
@@ -129,7 +129,7 @@ async fn a_waiting_replica_ends_without_touching_the_lease() {
 
 /// A request of the aborted work may still be in flight, and must arrive before the next leader starts.
 #[tokio::test(start_paused = true)]
-async fn the_lease_is_left_to_expire_if_work_had_to_be_cut() {
+async fn the_lease_is_left_to_expire_if_work_was_aborted() {
     let server = LeaseServer::default();
     let stop = stop_after(Duration::from_secs(1));
     let work = std::future::pending();
@@ -142,13 +142,13 @@ async fn leads_for_a_minute(mut elector: Elector) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_api_server_does_not_cost_the_lease() {
+async fn the_lease_is_kept_with_a_slow_api_server() {
     let delays = std::iter::repeat(Duration::from_millis(2500));
     assert!(leads_for_a_minute(LeaseServer::default().delayed_elector(delays)).await);
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_requests_without_a_response_do_not_cost_the_lease() {
+async fn the_lease_is_kept_after_two_unanswered_requests() {
     for answered in 2..8 {
         let delays = std::iter::repeat_n(Duration::ZERO, answered).chain([MINUTE * 2; 2]);
         let elector = LeaseServer::default().delayed_elector(delays);
@@ -191,7 +191,7 @@ async fn a_slow_read_does_not_shorten_the_lease_of_another_replica() {
 
 /// `install.yaml` is generated from the chart.
 #[test]
-fn kubernetes_waits_for_the_longest_shutdown() {
+fn grace_period_covers_the_longest_shutdown() {
     for file in ["install.yaml", "operator.yaml"] {
         let path = format!("{}/../deploy/{file}", env!("CARGO_MANIFEST_DIR"));
         let text = std::fs::read_to_string(path).unwrap();
