@@ -124,14 +124,14 @@ pub(super) fn base<'a>(
     state: &State,
     running: impl IntoIterator<Item = (&'a String, &'a Found)>,
 ) -> Ipv4Addr {
-    let told = running.into_iter().find_map(|(name, found)| {
+    let derived = running.into_iter().find_map(|(name, found)| {
         let bind: Ipv4Addr = found.bind.as_deref()?.parse().ok()?;
         let (_, number) = slot(name)?;
         Some(Ipv4Addr::from(
             u32::from(bind).checked_sub(u32::try_from(number).ok()?)?,
         ))
     });
-    state.base.or(told).unwrap_or(BASE)
+    state.base.or(derived).unwrap_or(BASE)
 }
 
 #[cfg(test)]
@@ -151,9 +151,9 @@ mod tests {
             fs::create_dir(&data).unwrap();
             fs::write(data.join("node-id"), "").unwrap();
         }
-        let told = cluster(&cluster_dir, &State::default()).unwrap();
+        let derived = cluster(&cluster_dir, &State::default()).unwrap();
         assert_eq!(
-            (told.metadata.name.as_deref(), told.spec.servers),
+            (derived.metadata.name.as_deref(), derived.spec.servers),
             (Some("demo"), 5)
         );
         assert!(is_cluster(cluster_dir.path()));
