@@ -1,22 +1,22 @@
-//! Alarms: threats to "one cluster, one history" that an agent has found.
+//! Alarms, which an agent raises when it detects a risk of split brain or of diverging replicas.
 //!
-//! An agent lists them in the block `alarms` of `Stats` in `/v1/agent/self`, where the operator reads them.
+//! An agent lists its alarms in the block `alarms` of `Stats` in `/v1/agent/self`, where the operator reads them.
 
 use std::fmt;
 
 /// Name of the block in `agent info`.
 pub const INFO_BLOCK: &str = "alarms";
 
-/// What an alarm is about, the most severe first.
+/// The kind of an alarm, ordered from most to least severe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AlarmKind {
     /// Two servers have committed different entries under one cluster id.
     DivergedHistory,
-    /// A server's state differs from that of others at the same index.
+    /// A server's state differs from the state of other servers at the same Raft index.
     StateMismatch,
-    /// Two running processes have the identity of one member.
+    /// Two running processes use the same member identity.
     DuplicateIdentity,
-    /// An agent of another cluster is in contact with this one.
+    /// An agent of another cluster has contacted this cluster.
     ForeignCluster,
 }
 
@@ -39,32 +39,32 @@ impl AlarmKind {
         }
     }
 
-    /// Whether data differs already. The other kinds report a contact that was refused.
+    /// Whether the servers' data has already diverged. The other kinds only report a refused contact.
     pub fn is_critical(self) -> bool {
         matches!(self, Self::DivergedHistory | Self::StateMismatch)
     }
 }
 
-/// An alarm. It ends by itself when its cause is gone.
+/// An alarm. It clears automatically once its cause is gone.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Alarm {
-    /// What it is about.
+    /// The kind of the alarm.
     pub kind: AlarmKind,
-    /// Name of the node that it is about.
+    /// Name of the affected node.
     pub node: String,
-    /// What was found, in whole sentences.
+    /// Description of the finding, in whole sentences.
     pub what: String,
-    /// What to do, in whole sentences.
+    /// The recommended action, in whole sentences.
     pub remedy: String,
 }
 
 impl Alarm {
-    /// Its key in [`INFO_BLOCK`]: `KIND.NODE`. The value is the alarm as it is displayed.
+    /// The alarm's key in [`INFO_BLOCK`]: `KIND.NODE`. The value under that key is the alarm's `Display` text.
     pub fn info_key(&self) -> String {
         format!("{}.{}", self.kind.name(), self.node)
     }
 
-    /// Kind and node of a key in [`INFO_BLOCK`]; `None` for a kind of a later release.
+    /// Parses a key of [`INFO_BLOCK`] into kind and node; `None` for an unknown kind, such as one from a newer release.
     pub fn parse_info_key(key: &str) -> Option<(AlarmKind, &str)> {
         let (name, node) = key.split_once('.')?;
         let kind = AlarmKind::ALL.into_iter().find(|kind| kind.name() == name);

@@ -1,12 +1,12 @@
 //! The snapshot file format, written by `snapshot save` and read by `snapshot restore`. Pure.
 //!
-//! Snapshots use this project's own checksummed format. Those of Consul have another one, which `agent-consul-snapshot`
+//! Snapshots use this project's own checksummed format. Consul's snapshots have a different format, which `agent-consul-snapshot`
 //! reads. Numbers are little endian:
 //!
 //! ```text
 //! magic, u32 length, JSON of About      the header
-//! bytes                                 what `Store::encode` wrote
-//! u32 CRC32C                            of everything before it
+//! bytes                                 the output of `Store::encode`
+//! u32 CRC32C                            checksum of all preceding bytes
 //! ```
 
 use bytes::Bytes;
@@ -17,10 +17,10 @@ const MAGIC: [u8; 8] = *b"CCSTATE\n";
 /// First bytes of Consul's archives, which are compressed with gzip.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
-/// Largest snapshot in bytes that can be restored on any machine. With much memory, the limit is higher.
+/// Maximum size in bytes of a snapshot that any machine can restore. Machines with more memory have a higher limit.
 pub const ARCHIVE_BYTES_MAX: usize = 1 << 30;
 
-/// Largest header in bytes.
+/// Maximum header size in bytes.
 const HEADER_BYTES_MAX: usize = 64 << 10;
 
 /// Format version.
@@ -35,9 +35,9 @@ pub struct About {
     pub id: String,
     /// Size of the state in bytes.
     pub size: u64,
-    /// Index of the last command in it.
+    /// Raft index of the last command included in the snapshot.
     pub index: u64,
-    /// Term of the leader that took it.
+    /// Term of the leader that took the snapshot.
     pub term: u64,
     /// Format version.
     pub version: u32,
@@ -59,7 +59,7 @@ impl About {
 /// Why a file is not a usable snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A snapshot of Consul.
+    /// The file is in Consul's snapshot format.
     #[error("this is a Consul snapshot: convert it with 'agent snapshot restore'")]
     OfConsul,
     /// Not a snapshot.
@@ -76,7 +76,7 @@ pub enum Error {
     },
 }
 
-/// The bytes before the state.
+/// Encodes the file header, which precedes the state.
 pub fn header(about: &About) -> Vec<u8> {
     let json = serde_json::to_vec(about).expect("numbers and a text have a JSON form");
     let mut bytes = MAGIC.to_vec();
@@ -98,7 +98,7 @@ pub fn write(about: &About, state: Vec<Bytes>) -> Vec<Bytes> {
 /// Checks the first bytes of a file.
 ///
 /// # Errors
-/// When they are neither those of this format nor of Consul's.
+/// When the bytes match neither this format nor Consul's.
 pub fn check_start(first: &[u8]) -> Result<(), Error> {
     let is_known = first.starts_with(&MAGIC) || first.starts_with(&GZIP);
     is_known.then_some(()).ok_or(Error::Foreign)
@@ -107,7 +107,7 @@ pub fn check_start(first: &[u8]) -> Result<(), Error> {
 /// Checks a snapshot file and splits it into metadata and state. The state is not decoded.
 ///
 /// # Errors
-/// When it is not a snapshot, or damaged.
+/// When the file is not a snapshot, or is damaged.
 pub fn read(bytes: &Bytes) -> Result<(About, Bytes), Error> {
     if bytes.starts_with(&GZIP) {
         return Err(Error::OfConsul);
@@ -115,6 +115,7 @@ pub fn read(bytes: &Bytes) -> Result<(About, Bytes), Error> {
     if !bytes.starts_with(&MAGIC) {
         return Err(Error::Foreign);
     }
+
     let cut = Error::Damaged("it ends too early");
     let Some((body, crc)) = bytes.split_last_chunk::<4>() else {
         return Err(cut);
@@ -126,6 +127,7 @@ pub fn read(bytes: &Bytes) -> Result<(About, Bytes), Error> {
     let Some(json) = rest.get(..len).filter(|_| len <= HEADER_BYTES_MAX) else {
         return Err(cut);
     };
+
     let about = serde_json::from_slice::<About>(json)
         .map_err(|_| Error::Damaged("its header cannot be read"))?;
     if about.version != VERSION {
@@ -133,6 +135,7 @@ pub fn read(bytes: &Bytes) -> Result<(About, Bytes), Error> {
             found: about.version,
         });
     }
+
     if crc32c::crc32c(body) != u32::from_le_bytes(*crc) {
         return Err(Error::Damaged("checksum mismatch"));
     }

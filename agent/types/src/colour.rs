@@ -1,24 +1,24 @@
 //! Colour in the output of commands. Pure.
 //!
-//! Colour only stresses what the words say, so the text is the same without it.
+//! Colour is only used for emphasis, so uncoloured output carries the same information.
 
 use anstyle::{AnsiColor, Style};
 
-/// Whether an output gets colour.
+/// Whether output is coloured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Palette {
     /// Text without escape sequences.
     Plain,
-    /// The terminal's own colours.
+    /// Text with ANSI colours, which follow the terminal's theme.
     Ansi,
 }
 
-/// What a piece of text means to the reader.
+/// The meaning of a piece of text, which determines its colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tone {
     /// Ordinary text.
     Normal,
-    /// The head of a table.
+    /// A table header.
     Heading,
     /// Supporting detail, such as a time or a log line.
     Detail,
@@ -33,7 +33,8 @@ pub enum Tone {
 }
 
 impl Palette {
-    /// Selects colour for a terminal that can show it, unless `NO_COLOR` has a value. `env` looks up a variable.
+    /// Selects colour if the output is a colour-capable terminal and `NO_COLOR` is unset or empty. `env` looks up an environment
+    /// variable.
     pub fn select(is_terminal: bool, env: impl Fn(&str) -> Option<String>) -> Self {
         let is_refused = env("NO_COLOR").is_some_and(|value| !value.is_empty());
         let is_capable = env("TERM").is_some_and(|name| name != "dumb");
@@ -44,7 +45,7 @@ impl Palette {
         }
     }
 
-    /// The text in the colour of its tone.
+    /// Wraps the text in the escape sequences for `tone`, if colour is enabled.
     pub fn paint(self, tone: Tone, text: &str) -> String {
         match self {
             Self::Plain => text.to_owned(),

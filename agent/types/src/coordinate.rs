@@ -1,8 +1,8 @@
 //! Vivaldi network coordinates, which estimate round-trip times between nodes. Pure.
 //!
 //! Source: Dabek, Cox, Kaashoek, Morris: "Vivaldi: A Decentralized Network Coordinate System", SIGCOMM 2004. As in Serf,
-//! coordinates also have a height for the access link, an adjustment for errors that the model cannot express, and gravity
-//! towards the origin against drift. All constants are Serf's, so that estimates are comparable.
+//! coordinates also have a height for the access link, an adjustment for errors that the model cannot express, and a gravity term
+//! that pulls them towards the origin to prevent drift. All constants are Serf's, so that estimates are comparable.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Dimensions of the space. More do not improve estimates.
+/// Number of dimensions of the coordinate space. More dimensions do not improve the estimates.
 pub const DIMENSIONS: usize = 8;
 /// Error estimate of a new coordinate, and its maximum.
 const ERROR_MAX: f64 = 1.5;
@@ -22,13 +22,13 @@ const FORCE_SHARE: f64 = 0.25;
 const ADJUSTMENT_WINDOW: usize = 20;
 /// Smallest height in seconds.
 const HEIGHT_MIN: f64 = 10e-6;
-/// Most peers in the median filter. Among more, the next sample of a peer comes too late to be of use.
+/// Maximum number of peers in the median filter. With more peers, the samples of each peer are too far apart to be useful.
 const FILTERED_PEERS_MAX: usize = 1024;
 /// Number of samples per peer in the median filter, which ignores single slow answers.
 const LATENCY_WINDOW: usize = 3;
 /// Distance from the origin, in seconds, at which gravity is one second.
 const GRAVITY_RHO: f64 = 150.0;
-/// Smallest meaningful time in seconds.
+/// Times below this threshold, in seconds, are treated as zero.
 const ZERO: f64 = 1e-6;
 /// Longest accepted round-trip time.
 const RTT_MAX: Duration = Duration::from_secs(10);
@@ -60,7 +60,7 @@ impl Default for Coordinate {
 }
 
 impl PartialEq for Coordinate {
-    /// Compares bit by bit, as replicated rows need.
+    /// Compares bit by bit, which replicated rows require.
     fn eq(&self, other: &Self) -> bool {
         let bits = |c: &Self| c.numbers().map(f64::to_bits);
         bits(self) == bits(other)
@@ -103,7 +103,7 @@ impl Coordinate {
         if adjusted > 0.0 { adjusted } else { raw }
     }
 
-    /// As [`Coordinate::distance`], as a [`Duration`].
+    /// Returns [`Coordinate::distance`] as a [`Duration`].
     pub fn rtt(&self, other: &Self) -> Duration {
         Duration::try_from_secs_f64(self.distance(other)).unwrap_or(Duration::MAX)
     }
@@ -158,7 +158,7 @@ fn any_direction(random: &mut dyn FnMut() -> f64) -> [f64; DIMENSIONS] {
     vec
 }
 
-/// A node's own coordinate with the samples behind it.
+/// A node's own coordinate and the samples from which it is computed.
 #[derive(Debug, Clone, Default)]
 pub struct Vivaldi {
     coordinate: Coordinate,
@@ -175,7 +175,7 @@ impl Vivaldi {
         &self.coordinate
     }
 
-    /// Number of resets because of a value that was not finite.
+    /// Number of times that the coordinate was reset because a value was not finite.
     pub fn resets(&self) -> u64 {
         self.resets
     }
@@ -209,7 +209,7 @@ impl Vivaldi {
         self.latencies.remove(&peer);
     }
 
-    /// Adds a sample and returns the median of the peer's latest ones.
+    /// Adds a sample and returns the median of the peer's latest samples.
     fn filter(&mut self, peer: Uuid, seconds: f64) -> f64 {
         if self.latencies.len() >= FILTERED_PEERS_MAX && !self.latencies.contains_key(&peer) {
             return seconds;
@@ -254,7 +254,8 @@ pub struct RttOrder {
 }
 
 impl RttOrder {
-    /// Sorts by distance from the node `from`; `None` if it has no coordinate. The case of names does not matter.
+    /// Creates an ordering by distance from the node `from`; `None` if that node has no coordinate. Node names are
+    /// case-insensitive.
     pub fn new<'a>(
         from: &str,
         places: impl IntoIterator<Item = (&'a str, &'a Coordinate)>,

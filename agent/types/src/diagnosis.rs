@@ -1,7 +1,7 @@
-//! What an agent finds wrong with its cluster, and the remedies. Pure.
+//! Problems that an agent diagnoses in its cluster, and their remedies. Pure.
 //!
-//! Agents answer `GET /v1/internal/ui/cluster` with these. The web interface, `agent status` and the operator's status
-//! commands all show the same.
+//! Agents return these types from `GET /v1/internal/ui/cluster`. The web interface, `agent status` and the operator's status
+//! commands all show the same diagnosis.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -11,20 +11,20 @@ use serde::{Deserialize, Serialize};
 use super::colour::{Palette, Tone};
 use super::escape;
 
-/// Path at which an agent answers with its diagnosis.
+/// HTTP path at which an agent serves its diagnosis.
 pub const PATH: &str = "/v1/internal/ui/cluster";
 
-/// How urgent a problem is, the worst first.
+/// The severity of a problem, ordered from most to least severe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// The cluster or this agent does not work.
     Critical,
-    /// They work, but something needs attention.
+    /// The cluster and this agent work, but something needs attention.
     Warning,
 }
 
-/// What a problem is about. Scripts match these names.
+/// The kind of a problem. Scripts match these names.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
@@ -40,7 +40,7 @@ pub enum Kind {
     DiskStalled,
     /// The Raft data of a server is damaged, and has not been repaired.
     DamagedData,
-    /// A part of this agent makes no progress, although its disk responds.
+    /// A component of this agent makes no progress, although the disk responds.
     Stuck,
     /// Two servers have committed different entries.
     DivergedHistory,
@@ -64,11 +64,11 @@ pub enum Kind {
     MixedReleases,
     /// A TLS certificate of this agent expires soon, or has expired.
     CertificateExpiry,
-    /// The same for the root certificate of the service mesh, or it is unusable.
+    /// The root certificate of the service mesh expires soon, has expired, or is unusable.
     MeshRootExpiry,
     /// No server of another datacenter is alive in the WAN pool.
     DatacenterUnreachable,
-    /// This secondary datacenter does not get all of the primary's data.
+    /// This secondary datacenter does not replicate all of the primary's data.
     NotReplicated,
     /// Members other than Raft peers have failed.
     FailedMembers,
@@ -78,34 +78,35 @@ pub enum Kind {
     CriticalNodes,
     /// Services have a critical instance.
     CriticalServices,
-    /// Proxies have no stream, or their agent cannot read their configuration.
+    /// Proxies have no xDS stream, or their agent cannot read their configuration.
     ProxiesCutOff,
     /// Proxies have rejected a part of their configuration.
     ProxiesRejecting,
-    /// The tokens of proxies are refused, or cannot read something that they need.
+    /// Proxy tokens are rejected, or lack a read permission that the proxy needs.
     ProxiesUnauthorized,
-    /// The state is near its quota, or above one that is not enforced.
+    /// The state is close to its quota, or exceeds a quota that is not enforced.
     StateLarge,
     /// The state has reached its quota, so writes are refused.
     StateFull,
-    /// The catalog does not follow services or checks of this agent.
+    /// Services or checks of this agent are not synced to the catalog.
     NotSynced,
-    /// The data directory lacks changes of this agent's services or checks.
+    /// Changes to this agent's services or checks are not persisted in the data directory.
     NotStored,
     /// A live server is not a voter, and is not becoming one.
     ServerNotVoting,
-    /// Clients have other ACL settings than the servers.
+    /// The ACL settings of clients differ from those of the servers.
     AclMismatch,
     /// A server has stopped gracefully a short time ago. Nothing needs to be done, but no other server should stop.
     ServerRestarting,
-    /// A kind of another release.
+    /// An unknown kind, reported by an agent of another release.
     #[default]
     #[serde(other)]
     Other,
 }
 
 impl Kind {
-    /// Whether the remedy starts, stops or configures agents. Where an operator does that, nobody else should.
+    /// Whether the remedy starts, stops or reconfigures agents. Users should not do that by hand if an operator manages the
+    /// agents.
     pub fn changes_agents(self) -> bool {
         match self {
             Self::NoServers
@@ -156,9 +157,9 @@ pub struct Step {
     pub text: String,
     /// A command line for a POSIX shell; empty if the step has none.
     pub command: String,
-    /// If the command is `agent`: its sub-command, after which flags for the connection belong.
+    /// For an `agent` command, its subcommand. Connection flags are inserted after the subcommand.
     pub verb: String,
-    /// The node on whose machine the command must run; empty if it only needs the API of the agent that has answered.
+    /// The node on whose machine the command must run; empty if the command only needs the API of the reporting agent.
     pub node: String,
 }
 
@@ -190,14 +191,14 @@ impl Step {
         }
     }
 
-    /// The same on the machine of a node.
+    /// Sets the node on whose machine the step must run.
     #[must_use]
     pub fn on(self, node: &str) -> Self {
         let node = node.to_owned();
         Self { node, ..self }
     }
 
-    /// Makes a command of `agent` run as `program`, with further flags.
+    /// Rewrites an `agent` command to run the binary `program` with the additional connection `flags`.
     pub fn connect(&mut self, program: &str, flags: &[String]) {
         let verb = &self.verb;
         let arguments = self.command.strip_prefix(&format!("agent {verb}"));
@@ -212,19 +213,19 @@ impl Step {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Problem {
-    /// What it is about.
+    /// The kind of the problem.
     #[serde(default)]
     pub kind: Kind,
-    /// How urgent it is.
+    /// The severity of the problem.
     pub severity: Severity,
-    /// What was found, in whole sentences.
+    /// Description of the problem, in whole sentences.
     pub what: String,
-    /// The steps as one text. Agents of 0.2.0 have only this.
+    /// All steps joined into one string. Agents of 0.2.0 send only this field, not `steps`.
     pub remedy: String,
-    /// What to do, in order.
+    /// The steps of the remedy, in order.
     #[serde(default)]
     pub steps: Vec<Step>,
-    /// The kind of the problem that fully explains this one. People are shown only the cause.
+    /// The kind of another problem that fully explains this one. Only that root cause is shown to users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caused_by: Option<Kind>,
 }
@@ -270,13 +271,13 @@ impl Problem {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct HealthCounts {
-    /// All of them.
+    /// The total number.
     pub total: usize,
-    /// Those whose checks all pass.
+    /// The number whose checks all pass.
     pub passing: usize,
-    /// Those whose worst check is a warning.
+    /// The number whose worst check is a warning.
     pub warning: usize,
-    /// Those with a critical check.
+    /// The number with a critical check.
     pub critical: usize,
 }
 
@@ -293,15 +294,15 @@ impl std::fmt::Display for HealthCounts {
     }
 }
 
-/// The health of the catalog, as far as a token may read it.
+/// The health of the services and nodes that the token is allowed to read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CatalogHealth {
-    /// Services by their worst instance, with the checks of its node and of sidecar proxies.
+    /// Services, counted by the health of their worst instance, including its node checks and sidecar proxy checks.
     pub services: HealthCounts,
-    /// Nodes by their node checks.
+    /// Nodes, counted by the status of their node checks.
     pub nodes: HealthCounts,
-    /// Whether the server that has counted has no leader.
+    /// Whether the counts come from a server that has no leader.
     pub stale: bool,
     /// Whether the token lacks `service:read` or `node:read` for some names.
     #[serde(rename = "FilteredByACLs")]
@@ -309,7 +310,7 @@ pub struct CatalogHealth {
 }
 
 impl CatalogHealth {
-    /// The lines `services` and `nodes` of a status.
+    /// The `services` and `nodes` lines of the status output.
     pub fn lines(&self) -> [(&'static str, String); 2] {
         let line = |counts: HealthCounts, resource: &str| {
             let mut text = counts.to_string();
@@ -329,7 +330,7 @@ impl CatalogHealth {
     }
 }
 
-/// The server with which a cluster that has lost its quorum can go on.
+/// The surviving server from which a cluster that has lost its quorum can be recovered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Survivor {
@@ -346,8 +347,8 @@ pub struct Survivor {
     pub last_index: u64,
 }
 
-/// Formats problems for a terminal, each after an empty line, without those that another one explains. A command stands
-/// alone on its line.
+/// Formats problems for a terminal, each preceded by an empty line. Problems that are caused by another one are omitted. Each
+/// command is printed on its own line.
 pub fn print(problems: &[Problem]) -> String {
     paint(problems, Palette::Plain)
 }
@@ -360,6 +361,7 @@ pub fn paint(problems: &[Problem], palette: Palette) -> String {
         if problem.caused_by.is_some() {
             continue;
         }
+
         let severity = match problem.severity {
             Severity::Critical => palette.paint(Tone::Bad, "CRITICAL"),
             Severity::Warning if problem.kind == Kind::ServerRestarting => {
@@ -371,6 +373,7 @@ pub fn paint(problems: &[Problem], palette: Palette) -> String {
         if problem.steps.is_empty() && !problem.remedy.is_empty() {
             let _ = writeln!(text, "  {}", escape::line(&problem.remedy));
         }
+
         for (step, number) in problem.steps.iter().zip(1..) {
             let _ = match problem.steps.len() {
                 1 => writeln!(text, "  {}", escape::line(&step.text)),
@@ -385,7 +388,7 @@ pub fn paint(problems: &[Problem], palette: Palette) -> String {
     text
 }
 
-/// The tone of a count of live voters, of which a quorum is `needed`.
+/// The tone in which to show the number of live voters. `needed` is the quorum size.
 pub fn quorum_tone(alive: usize, voters: usize, needed: usize) -> Tone {
     if alive < needed.max(1) {
         Tone::Bad

@@ -16,8 +16,8 @@ pub use tree::{Entry, Node, Position, TreeError, Value};
 
 /// The fields of a JSON object that are set. As in Go, a field that is `null` counts as missing.
 ///
-/// Newer clients send `null` for the fields that their user has not set. So a decoder that refuses unknown fields reads
-/// an object through this function, or a tree through [`Entry::is_set`].
+/// Newer clients send `null` for unset fields. A decoder that rejects unknown fields must therefore filter an object with this
+/// function, or a tree with [`Entry::is_set`].
 pub fn set_fields<K, V: Borrow<serde_json::Value>>(
     fields: impl IntoIterator<Item = (K, V)>,
 ) -> impl Iterator<Item = (K, V)> {
@@ -25,8 +25,8 @@ pub fn set_fields<K, V: Borrow<serde_json::Value>>(
     fields.filter(|(_, value)| !value.borrow().is_null())
 }
 
-/// Removes the entries that set a key again to the value that it has, as generated files do. Repeated blocks stay: they
-/// form a list.
+/// Removes entries that repeat a key with the same value, as generated files do. Repeated blocks are kept, because they form a
+/// list.
 pub fn remove_repetitions(node: &mut Node) {
     match &mut node.value {
         Value::List(nodes) => nodes.iter_mut().for_each(remove_repetitions),
@@ -49,7 +49,7 @@ pub fn remove_repetitions(node: &mut Node) {
     }
 }
 
-/// Whether two nodes have equal values without blocks.
+/// Whether two nodes have equal values. Blocks never count as equal.
 fn is_same_value(one: &Node, other: &Node) -> bool {
     match (&one.value, &other.value) {
         (Value::Object(_), _) => false,
@@ -119,7 +119,7 @@ mod tests {
         assert_eq!(read(hcl), Ok(wanted.clone()));
         assert_eq!(read(&wanted.to_string()), Ok(wanted));
         assert!(read("Kind = ").is_err());
-        // Old Mac programs end lines so.
+        // Classic Mac OS programs end lines with a bare CR.
         assert_eq!(read("# a\rb = 1\r"), Ok(json!({"b": 1})));
     }
 }

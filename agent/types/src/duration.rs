@@ -1,4 +1,4 @@
-//! Durations as Go writes them: `30s`, `1h30m`, `1.5ms`. Pure.
+//! Durations in Go's format: `30s`, `1h30m`, `1.5ms`. Pure.
 //!
 //! Consul uses this format in its configuration, on its command line and in its HTTP API.
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::de::{Deserialize, Deserializer, Visitor};
 
-/// Why a text is not a duration. Messages begin with Go's, as Consul shows them to users.
+/// Why a string is not a valid duration. Each message starts with Go's wording, because Consul shows that to users.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParseError {
     /// A number without a unit: `5`.
@@ -24,12 +24,12 @@ pub enum ParseError {
     /// Any other syntax error, or more than 292 years.
     #[error("time: invalid duration {0:?}")]
     Invalid(String),
-    /// A negative duration. Go has them, but no setting accepts them.
+    /// A negative duration. Go allows negative durations, but no setting accepts one.
     #[error("time: negative duration {0:?}")]
     Negative(String),
 }
 
-/// Longest duration: Go uses signed 64-bit nanoseconds.
+/// Maximum duration: Go uses signed 64-bit nanoseconds.
 const NANOSECONDS_MAX: u128 = i64::MAX as u128;
 
 /// Parses a Go duration: one or more numbers, each with a unit (`ns us ms s m h`) and an optional fraction.
@@ -51,6 +51,7 @@ pub fn parse(text: &str) -> Result<Duration, ParseError> {
     if rest.is_empty() {
         return Err(invalid());
     }
+
     let mut total: u128 = 0;
     while !rest.is_empty() {
         let (nanoseconds, after) = parse_part(text, rest)?;
@@ -60,6 +61,7 @@ pub fn parse(text: &str) -> Result<Duration, ParseError> {
         }
         rest = after;
     }
+
     if negative && total > 0 {
         return Err(ParseError::Negative(text.to_owned()));
     }
@@ -67,7 +69,8 @@ pub fn parse(text: &str) -> Result<Duration, ParseError> {
     Ok(Duration::new(seconds, (total % 1_000_000_000) as u32))
 }
 
-/// Reads the first number with its unit; returns nanoseconds, at most a little above the maximum, and the rest.
+/// Parses the first number and its unit. Returns the nanoseconds, which the caller checks against the maximum, and the remaining
+/// text.
 fn parse_part<'a>(text: &str, part: &'a str) -> Result<(u128, &'a str), ParseError> {
     let invalid = || ParseError::Invalid(text.to_owned());
     let digits = |s: &str| s.bytes().take_while(u8::is_ascii_digit).count();
@@ -81,6 +84,7 @@ fn parse_part<'a>(text: &str, part: &'a str) -> Result<(u128, &'a str), ParseErr
     if whole.is_empty() && fraction.is_empty() {
         return Err(invalid());
     }
+
     let unit_len = rest
         .find(|c: char| c == '.' || c.is_ascii_digit())
         .unwrap_or(rest.len());
@@ -100,7 +104,8 @@ fn parse_part<'a>(text: &str, part: &'a str) -> Result<(u128, &'a str), ParseErr
             });
         }
     };
-    // 19 digits hold every valid value; more can only be leading zeros or too much.
+
+    // Every valid value fits in 19 digits once leading zeros are removed.
     let whole = whole.trim_start_matches('0');
     if whole.len() > 19 {
         return Err(invalid());
@@ -110,6 +115,7 @@ fn parse_part<'a>(text: &str, part: &'a str) -> Result<(u128, &'a str), ParseErr
     } else {
         whole.parse().map_err(|_| invalid())?
     };
+
     let mut nanoseconds = whole * scale;
     let mut place = scale;
     for digit in fraction.bytes() {
@@ -146,7 +152,7 @@ pub fn print(duration: Duration) -> String {
     }
 }
 
-/// `value / scale` with as many decimals as it has.
+/// Formats `value / scale` as a decimal without trailing zeros.
 fn decimal(value: u128, scale: u128) -> String {
     let width = scale.ilog10() as usize;
     let fraction = format!("{:0width$}", value % scale);

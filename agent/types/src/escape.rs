@@ -1,6 +1,6 @@
-//! Text of others in the output: names, descriptions and messages that somebody stored in the cluster. Pure.
+//! Escapes untrusted text for output, such as names, descriptions and messages that are stored in the cluster. Pure.
 //!
-//! A line end in a name would add a row to a table, and terminal codes could hide one.
+//! A newline in a name would add a row to a table, and terminal escape codes could hide a row.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ pub fn line(text: &str) -> Cow<'_, str> {
     escape(text, is_control)
 }
 
-/// As [`line()`], for text that may have several lines and tabs.
+/// Like [`line()`], but keeps newlines and tabs.
 pub fn lines(text: &str) -> Cow<'_, str> {
     escape(text, |c| is_control(c) && !matches!(c, '\n' | '\t'))
 }

@@ -1,4 +1,4 @@
-//! What agents and watches have to agree on about user events.
+//! The index of user event lists, which agents and watches must compute in the same way.
 
 use uuid::Uuid;
 

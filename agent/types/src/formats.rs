@@ -1,5 +1,5 @@
-//! Versions of the formats in which agents keep and exchange data. By these, the operator knows before an upgrade or a
-//! downgrade whether another program can take over a cluster.
+//! Versions of the formats in which agents store and exchange data. The operator uses them to check before an upgrade or
+//! downgrade that the new binary is compatible with the cluster.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
@@ -7,10 +7,10 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Versions by the name of the format. A feature that servers announce in their gossip tags counts as a format.
+/// Version ranges by format name. A feature that servers announce in their gossip tags counts as a format.
 pub type Formats = BTreeMap<String, VersionRange>;
 
-/// A range of versions. As a text it is `2` or `1-2`.
+/// A range of versions, written as `2` or `1-2`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct VersionRange {
@@ -26,7 +26,7 @@ impl VersionRange {
         Self { min, max }
     }
 
-    /// The range of one version.
+    /// A range that contains a single version.
     pub const fn only(version: u8) -> Self {
         Self::new(version, version)
     }
@@ -47,7 +47,7 @@ impl VersionRange {
         self.highest_common(other).is_some()
     }
 
-    /// Whether these are the versions of an older program than `other`.
+    /// Whether the highest version of this range is lower than that of `other`, which indicates an older binary.
     pub fn is_older_than(self, other: Self) -> bool {
         self.max < other.max
     }
@@ -62,7 +62,7 @@ impl Display for VersionRange {
     }
 }
 
-/// A text that is neither a version nor a range of versions.
+/// The error for a string that is neither a version nor a range of versions.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not the version of a format")]
 pub struct ParseError(String);
@@ -93,7 +93,7 @@ impl TryFrom<String> for VersionRange {
     }
 }
 
-/// The first format in use that a program does not understand, with the versions in use.
+/// Returns the name and versions of the first format in `in_use` that `understood` does not support.
 pub fn first_unknown<'a>(
     understood: &Formats,
     in_use: &'a Formats,
@@ -106,7 +106,7 @@ pub fn first_unknown<'a>(
     Some((name.as_str(), *used))
 }
 
-/// What agents of release 0.1.0 understand, and may use. They do not say so themselves.
+/// The formats that agents of release 0.1.0 support and may use. Those agents do not report their formats.
 pub fn release_0_1_0() -> Formats {
     let formats = [
         ("command", 1),

@@ -1,12 +1,12 @@
-//! Base64 as Go decodes it, in commands, requests and keys. Pure.
+//! Go-compatible base64 decoding for commands, requests and keys. Pure.
 
 use base64::engine::general_purpose::STANDARD;
 use base64::{DecodeError, Engine as _};
 
-/// Decodes standard base64. Line ends in it have no meaning: the tool `base64` breaks lines after 76 characters.
+/// Decodes standard base64. Line breaks are ignored, because the `base64` tool wraps lines after 76 characters.
 ///
 /// # Errors
-/// The first wrong character, with its offset without line ends.
+/// The first invalid character. Its offset does not count line breaks.
 pub fn decode(text: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let is_line_end = |byte: &u8| matches!(byte, b'\r' | b'\n');
     if !text.iter().any(is_line_end) {

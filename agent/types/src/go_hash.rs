@@ -1,8 +1,8 @@
 //! Hashes of Go values, as Consul computes them (`mitchellh/hashstructure`): 64-bit FNV-1 over types and fields.
 //!
-//! Consul shows such hashes, and tests of programs for Consul compare them with known values.
+//! Consul exposes such hashes in its API, and the tests of Consul clients compare them with known values.
 
-/// The hash of a missing value, which is that of the number 0.
+/// The hash of a missing value, which equals the hash of the number 0.
 pub const ABSENT: u64 = fnv(&[0; 8]);
 
 const fn fnv(bytes: &[u8]) -> u64 {
@@ -35,13 +35,13 @@ pub fn list(elements: impl IntoIterator<Item = u64>) -> u64 {
     elements.into_iter().fold(0, pair)
 }
 
-/// The hash of a map from texts, whose order does not matter.
+/// The hash of a map with string keys. The order of the entries does not matter.
 pub fn map<'a>(entries: impl IntoIterator<Item = (&'a str, u64)>) -> u64 {
     let entries = entries.into_iter();
     entries.fold(0, |hash, (key, value)| hash ^ pair(text(key), value))
 }
 
-/// The hash of a struct with all its fields. `name` is that of its type.
+/// The hash of a struct with all its fields. `name` is the name of the Go type.
 pub fn structure<const N: usize>(name: &str, fields: [(&str, u64); N]) -> u64 {
     text(name) ^ map(fields)
 }

@@ -8,11 +8,11 @@ use serde::{Deserialize, Deserializer};
 
 use crate::go_base64;
 
-/// A gossip encryption key: 16, 24 or 32 random bytes, in base64 as text (`agent keygen` prints one). `Debug` hides it.
+/// A gossip encryption key: 16, 24 or 32 random bytes, written in base64 (`agent keygen` prints one). `Debug` redacts the key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct GossipKey(Vec<u8>);
 
-/// Why a text is not a gossip key. The message omits the text, which may be a key with a typing error.
+/// Why a string is not a gossip key. The message omits the string, which may be a real key with a typo.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// Not base64.
@@ -20,7 +20,7 @@ pub enum KeyError {
         "a gossip key is 16, 24 or 32 bytes in base64, and this is not base64: 'agent keygen' prints a key"
     )]
     NotBase64,
-    /// Base64 of something else.
+    /// Valid base64, but the decoded length is wrong.
     #[error(
         "a gossip key is 16, 24 or 32 bytes in base64, and this is {0} bytes long: 'agent keygen' prints a key"
     )]
@@ -34,7 +34,7 @@ impl GossipKey {
         Self(numbers.concat())
     }
 
-    /// The bytes.
+    /// The raw bytes of the key.
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }

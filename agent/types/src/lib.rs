@@ -1,5 +1,5 @@
-//! Types that several crates share: HCL and JSON documents, durations, names, secrets, coordinates, versions of formats,
-//! PEM text, URLs, SPIFFE ids, tables, the snapshot file, and the keys that a reload applies. Pure.
+//! Types that several crates share: HCL and JSON documents, durations, names, secrets, coordinates, format versions, PEM text,
+//! URLs, SPIFFE ids, tables, the snapshot file format, and the reloadable configuration keys. Pure.
 
 pub mod alarm;
 pub mod archive;

@@ -1,9 +1,9 @@
-//! The configuration keys that a running agent takes over at a reload. Pure.
+//! The configuration keys that a running agent applies on reload. Pure.
 //!
-//! `agent/config/src/reload.rs` applies them, and a test compares it with this list. The operator restarts no agent when
-//! only such keys change.
+//! `agent/config/src/reload.rs` applies these keys, and a test compares that code with this list. The operator does not restart
+//! agents when only reloadable keys change.
 
-/// Key paths in the order of their bytes. A path includes everything below it.
+/// The paths of the reloadable keys, sorted bytewise. A path includes everything below it.
 ///
 /// Clusters may run an older agent than their operator, so a key belongs here only if every agent that has the key
 /// applies it at a reload.
@@ -68,12 +68,12 @@ pub const LIVE_KEYS: &[&str] = &[
     "watches",
 ];
 
-/// Whether a reload of any agent applies a change of the key at this path, in lower case.
+/// Whether agents of every release apply a change of this key on reload. `path` must be in lower case.
 pub fn is_live(path: &str) -> bool {
     LIVE_KEYS.binary_search(&path).is_ok()
 }
 
-/// Whether a reload of this release's agent applies a change of the key. Agents before 0.4.0 need a restart for DNS.
+/// Whether an agent of this release applies a change of this key on reload. Agents before 0.4.0 need a restart for DNS settings.
 pub fn is_live_in_this_release(path: &str) -> bool {
     is_live(path) || matches!(path.split('.').next(), Some("dns_config" | "recursors"))
 }

@@ -1,6 +1,6 @@
-//! Which names can be part of a request path. Pure.
+//! Checks that a name can be used in a request path. Pure.
 
-/// A name that no request path can contain.
+/// The error for a name with non-printable characters, which request paths cannot contain.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "Invalid {what} {name:?}: remove newlines, tabs and other characters that are not printable"
@@ -21,8 +21,8 @@ pub fn is_printable(text: &str) -> bool {
         if c.is_ascii() {
             return (' '..='~').contains(&c);
         }
-        // The standard library's table of what needs no escape in a debug print is the same set. The letter before
-        // keeps a combining mark from being escaped for standing first.
+        // `escape_debug` leaves exactly the printable characters unescaped. It also escapes a combining mark at the start of a
+        // string, so prepend a letter.
         buffer.clear();
         buffer.push('a');
         buffer.push(c);
@@ -30,10 +30,10 @@ pub fn is_printable(text: &str) -> bool {
     })
 }
 
-/// Refuses a name that no request path can contain, because what is stored under it could not be found again.
+/// Rejects a name with non-printable characters, because an object stored under that name could not be requested again.
 ///
 /// # Errors
-/// With the name, and `what` it names.
+/// When the name is not printable. `what` describes the name in the message, such as "node name".
 pub fn check(what: &'static str, name: &str) -> Result<(), NotPrintable> {
     if is_printable(name) {
         return Ok(());

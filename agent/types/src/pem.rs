@@ -1,15 +1,15 @@
-//! Reads PEM text as people copy and join it.
+//! Parses PEM text, tolerating the usual damage from copying and concatenating files.
 
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::{Error as PemError, PemObject as _};
 
-/// The problem of a text without a certificate.
+/// The error message for a text without a certificate.
 pub const NONE: &str = "there is no certificate in it";
 
 /// Checks that a PEM text has CA certificates.
 ///
 /// # Errors
-/// The problem.
+/// A message that describes the problem.
 pub fn check_authorities(pem: &str) -> Result<(), String> {
     let check = |root: &CertificateDer<'_>| match webpki::anchor_from_trusted_cert(root) {
         Ok(_) => Ok(()),
@@ -22,7 +22,7 @@ pub fn check_authorities(pem: &str) -> Result<(), String> {
 /// Parses the certificates in a PEM text, at least one.
 ///
 /// # Errors
-/// The problem of the first invalid certificate, or that there is none.
+/// A message about the first invalid certificate, or [`NONE`] if the text has no certificate.
 pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let all = all(pem)?;
     if all.is_empty() {
@@ -35,7 +35,7 @@ pub fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
 /// Parses the certificates in a PEM text; there may be none.
 ///
 /// # Errors
-/// The problem of the first invalid certificate.
+/// A message about the first invalid certificate.
 pub fn all(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let pem = normalize(pem);
     CertificateDer::pem_slice_iter(pem.as_bytes())
@@ -43,7 +43,8 @@ pub fn all(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
         .map_err(|error| format!("it is not in PEM format: {}", reason(&error, &pem)))
 }
 
-/// Why a normalized PEM text cannot be used. The library's own message contains bytes of the text, which may be a key.
+/// Describes why a normalized PEM text cannot be parsed. The library's own message is not used, because it quotes bytes of the
+/// text, which may be a private key.
 pub fn reason(error: &PemError, pem: &str) -> String {
     let damaged = "it is damaged: copy the whole file again";
     match error {
@@ -59,11 +60,11 @@ pub fn reason(error: &PemError, pem: &str) -> String {
     }
 }
 
-/// Puts each `-----BEGIN ...-----` and `-----END ...-----` on a line of its own, without which parsers skip the
-/// certificate silently. Text that is in order stays as it is.
+/// Puts each `-----BEGIN ...-----` and `-----END ...-----` on its own line; otherwise parsers silently skip the certificate.
+/// Well-formed text is unchanged.
 ///
-/// Such texts were joined without a line end or with a byte-order mark between them, are indented, or were copied as one
-/// line, with spaces or `\n` for line ends.
+/// This repairs texts that were concatenated without a newline or with a byte order mark between them, that are indented, or that
+/// were copied as one line, with spaces or `\n` in place of newlines.
 pub fn normalize(pem: &str) -> String {
     let pem = pem.replace("\\r", "").replace("\\n", "\n");
     let mut lines = String::with_capacity(pem.len() + 1);

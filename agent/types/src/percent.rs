@@ -10,11 +10,11 @@ pub const COMPONENT: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'.')
     .remove(b'_')
     .remove(b'~');
-/// Also keeps slashes.
+/// Like [`COMPONENT`], but keeps slashes.
 pub const PATH: &AsciiSet = &COMPONENT.remove(b'/');
-/// Also keeps the colons and brackets of an address.
+/// Like [`COMPONENT`], but keeps the colons and brackets of an address.
 pub const ADDRESS: &AsciiSet = &COMPONENT.remove(b':').remove(b'[').remove(b']');
-/// Also keeps the delimiters that may stand in a segment of a path.
+/// Like [`COMPONENT`], but keeps the delimiters that are allowed in a path segment.
 pub const SEGMENT: &AsciiSet = &COMPONENT
     .remove(b'$')
     .remove(b'&')
@@ -30,12 +30,12 @@ pub fn encode<'a>(text: &'a str, set: &'static AsciiSet) -> Cow<'a, str> {
     utf8_percent_encode(text, set).into()
 }
 
-/// Decodes `%XX`; `None` if an escape is broken or the result is not UTF-8.
+/// Decodes `%XX`; `None` if an escape is malformed or the result is not UTF-8.
 pub fn decode(text: &str) -> Option<Cow<'_, str>> {
     if !text.contains('%') {
         return Some(Cow::Borrowed(text));
     }
-    // The library keeps broken escapes as they are.
+    // The library passes malformed escapes through unchanged, so check them here.
     let is_escape = |rest: &str| matches!(rest.as_bytes(), [a, b, ..] if a.is_ascii_hexdigit() && b.is_ascii_hexdigit());
     let is_valid = text.split('%').skip(1).all(is_escape);
     is_valid.then(|| percent_decode_str(text).decode_utf8().ok())?

@@ -1,4 +1,4 @@
-//! Reasons for which an agent is not ready that the operator recognises. They are part of `info`.
+//! The not-ready reasons that agents report in `info` and that the operator recognises.
 
 /// The agent is leaving the cluster.
 pub const LEAVING: &str = "leaving";
@@ -6,10 +6,10 @@ pub const LEAVING: &str = "leaving";
 pub const NOT_A_VOTER: &str = "not a voter";
 /// An election is under way, or there is no quorum.
 pub const NO_LEADER: &str = "no leader is known";
-/// End of the reason of a server that is catching up.
+/// Suffix of the reason that a server reports while it is catching up.
 pub const NOT_APPLIED: &str = "not applied yet";
 
-/// Whether `reason` also occurs during an ordinary change, while writes go on.
+/// Whether `reason` also occurs during a routine change, while the cluster still accepts writes.
 pub fn is_transient(reason: &str) -> bool {
     let parts = [LEAVING, NOT_A_VOTER, NO_LEADER, NOT_APPLIED];
     parts.iter().any(|part| reason.contains(part))

@@ -1,4 +1,4 @@
-//! The protocol of `agent exec`: an event, and entries of the KV store.
+//! The protocol of `agent exec`, which consists of a user event and KV entries.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ pub const EVENT: &str = "_rexec";
 pub const JOB: &str = "job";
 /// Key with which a node confirms that it runs the job, below `PREFIX/SESSION/NODE/`.
 pub const ACK: &str = "ack";
-/// Folder of the command's output below the same path, in numbered entries.
+/// Prefix of the numbered entries with the command's output, below `PREFIX/SESSION/NODE/`.
 pub const OUTPUT: &str = "out";
-/// Key of the command's exit code below the same path.
+/// Key of the command's exit code, below `PREFIX/SESSION/NODE/`.
 pub const EXIT: &str = "exit";
 
 /// The command of a job, as JSON in the job's entry.
@@ -24,7 +24,7 @@ pub struct Spec {
     /// Program and arguments, instead of `command`.
     #[serde(deserialize_with = "null_is_empty")]
     pub args: Vec<String>,
-    /// Content of a script, instead of both.
+    /// Content of a script to run instead of `command` or `args`.
     #[serde(with = "base64")]
     pub script: Vec<u8>,
     /// Time without output after which the caller gives up on a node; in nanoseconds on the wire.

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Gossip tag of a server that has found damage at its start, and waits for a leader. It does not take part in Raft.
+/// Gossip tag of a server that found damaged data at startup and is waiting for a leader. Such a server does not take part in
+/// Raft.
 pub const DAMAGED_TAG: &str = "damaged";
 
 /// Gossip tag of a server that has recently been repaired. See [`Repair::tag`].
@@ -17,9 +18,9 @@ pub const INFO_BLOCK: &str = "last_repair";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum RepairKind {
-    /// A starting server has set its data aside, and has rejoined under a new Raft ID.
+    /// The server moved its data aside at startup and rejoined under a new Raft ID.
     Rejoined,
-    /// A running server has replaced a file from the state in its memory.
+    /// The running server rewrote a damaged file from its in-memory state.
     Rewritten,
 }
 
@@ -27,11 +28,11 @@ pub enum RepairKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Repair {
-    /// What was done.
+    /// How the damage was repaired.
     pub kind: RepairKind,
-    /// When it was done, by the server's clock, in milliseconds since the Unix epoch.
+    /// Time of the repair by the server's clock, in milliseconds since the Unix epoch.
     pub unix_ms: u64,
-    /// The damage, with the name of the file.
+    /// Description of the damage, including the file name.
     pub damage: String,
 }
 
@@ -47,7 +48,7 @@ impl RepairKind {
         }
     }
 
-    /// What the server has done, to follow its name in a sentence.
+    /// Describes the repair as a phrase that follows the server's name in a message.
     pub fn description(self) -> &'static str {
         match self {
             Self::Rejoined => "set its damaged Raft data aside, and rejoined",

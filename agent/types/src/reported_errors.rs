@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 
-/// Most remembered errors. After that, none is reported: so many distinct errors are deliberate.
+/// Maximum number of remembered errors. Further errors are not logged, because so many distinct errors indicate abuse.
 const REPORTED_MAX: usize = 64;
 
 /// Errors that were already logged, by address, so that a remote host cannot fill the log by repeating one.
@@ -10,7 +10,7 @@ const REPORTED_MAX: usize = 64;
 pub struct ReportedErrors(Mutex<BTreeSet<(IpAddr, String)>>);
 
 impl ReportedErrors {
-    /// Records an error of an address. Returns whether it is new and should be logged.
+    /// Records an error for a remote address. Returns whether the error is new and should be logged.
     pub fn is_new(&self, from: IpAddr, error: &str) -> bool {
         // A panic cannot leave the set inconsistent.
         let mut reported = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! The announcement with which a server tells a planned restart from a failure.
+//! The gossip tag that distinguishes a server's planned restart from a failure.
 
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use std::time::Duration;
 /// milliseconds since the Unix epoch.
 pub const STOPPED_TAG: &str = "stopped";
 
-/// Time for which a server that has stopped gracefully counts as restarting. It covers a new pod or a quick reboot.
+/// How long a gracefully stopped server counts as restarting. This is enough for a pod replacement or a quick reboot.
 pub const RESTART_TIME_MAX: Duration = Duration::from_secs(120);
 
-/// Whether a server that stopped at `stopped_ms` may still be restarting. The two times come from different clocks, so a
-/// stop far in the future does not count either.
+/// Whether a server that stopped at `stopped_ms` may still be restarting. The two times come from different clocks, so a stop
+/// time far in the future is treated as expired too.
 pub fn is_in_time(stopped_ms: u64, unix_ms: u64) -> bool {
     Duration::from_millis(unix_ms.abs_diff(stopped_ms)) < RESTART_TIME_MAX
 }

@@ -1,4 +1,4 @@
-//! Sizes in bytes as text. Pure.
+//! Parses and formats sizes in bytes. Pure.
 
 const UNITS: [(&str, u64); 4] = [
     ("Ti", 1 << 40),
@@ -30,7 +30,7 @@ pub fn parse(text: &str) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(factor)
 }
 
-/// Such as `1.5 MiB`.
+/// Formats a size with a binary unit, such as `1.5 MiB`.
 pub fn print(bytes: u64) -> String {
     match UNITS.iter().find(|(_, size)| bytes >= *size) {
         Some((unit, size)) => {

@@ -1,10 +1,10 @@
 //! Suggestions for mistyped names. Pure.
 
-/// Longest word that is compared. No name is longer, and a comparison takes time in proportion to both lengths.
+/// Maximum length of a word to compare. No name is longer, and the cost of a comparison is the product of both lengths.
 const WORD_BYTES_MAX: usize = 128;
 
-/// The name that `word` most likely stands for: one that differs in case, in `-` and `_`, or by about one typing error in
-/// four letters; else the only one that begins with it.
+/// Returns the name that `word` most likely means: a name that differs only in case, in `-` and `_`, or by about one typo per
+/// four letters. Otherwise returns the only name that starts with `word`.
 pub fn closest<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     if word.is_empty() || word.len() > WORD_BYTES_MAX {
         return None;

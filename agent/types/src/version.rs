@@ -6,13 +6,13 @@ pub const PRODUCT: &str = "consulcluster";
 /// Gossip tag with the version of the agent itself. Agents before 0.3.0 do not have it.
 pub const RELEASE_TAG: &str = "release";
 
-/// The version of Consul whose API, flags and output this program matches, as programs that parse it expect it.
+/// The Consul version whose API, flags and output this binary matches, in the format that Consul clients parse.
 pub const VERSION: &str = "1.19.0";
 
 /// The `build` tag of members.
 pub const BUILD: &str = "1.19.0:";
 
-/// Version of this program itself.
+/// Version of this binary.
 pub const AGENT_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The build date of a binary that was built without git.

@@ -13,7 +13,7 @@ fn at(x: f64, height: f64, adjustment: f64) -> Coordinate {
     coordinate
 }
 
-/// Nodes that measure each other in turns, with the true times given by `rtt`; afterwards their coordinates.
+/// Lets the nodes probe each other in turn and returns their final coordinates. `rtt` gives the true round-trip times.
 fn converge(
     nodes: usize,
     rounds: usize,
@@ -137,7 +137,7 @@ fn nodes_on_a_plane_converge_in_nine_of_ten_layouts() {
         let random = SeededRandom::new(seed);
         let place = || random.below(100_000) as f64 / 1e6;
         let places: Vec<_> = (0..4 + seed % 8).map(|_| (place(), place())).collect();
-        // A millisecond of access line on either side, so that no two nodes are at the same place.
+        // Add 1 ms of access link latency on either side, so that no two nodes are at distance zero.
         let rtt = |a: usize, b: usize| {
             let (ax, ay) = places[a];
             let (bx, by) = places[b];

@@ -1,14 +1,14 @@
-//! A position in a text, with the tokens that JSON and HCL share.
+//! A cursor over source text, which also scans the tokens that JSON and HCL share.
 
 use std::str::Chars;
 
 use super::tree::{Position, TreeError, Value};
 
-/// Deepest nesting. Real files have three levels; the limit prevents a stack overflow.
+/// Maximum nesting depth. Real files have three levels; the limit prevents a stack overflow.
 pub(crate) const MAX_DEPTH: usize = 64;
 
-/// Whether a character separates words. Text copied from a web page may contain spaces that are not ASCII, and some
-/// without a width, which nobody can see.
+/// Whether a character is whitespace. This includes non-ASCII and zero-width spaces, which text copied from a web page may
+/// contain.
 pub(crate) fn is_blank(c: char) -> bool {
     c.is_whitespace() || matches!(c, '\u{200b}' | '\u{feff}')
 }
@@ -51,7 +51,7 @@ impl<'a> Cursor<'a> {
         Some(c)
     }
 
-    /// Takes `c` if it comes next.
+    /// Consumes `c` if it is the next character.
     pub(crate) fn eat(&mut self, c: char) -> bool {
         let found = self.peek() == Some(c);
         if found {
@@ -60,7 +60,7 @@ impl<'a> Cursor<'a> {
         found
     }
 
-    /// Takes `text` if it comes next.
+    /// Consumes `text` if the input starts with it.
     pub(crate) fn eat_str(&mut self, text: &str) -> bool {
         let found = self.rest().starts_with(text);
         if found {
@@ -71,7 +71,7 @@ impl<'a> Cursor<'a> {
         found
     }
 
-    /// Takes characters as long as `wanted` holds.
+    /// Consumes characters as long as `wanted` returns true.
     pub(crate) fn take_while(&mut self, wanted: impl Fn(char) -> bool) -> &'a str {
         let start = self.rest();
         while self.peek().is_some_and(&wanted) {
@@ -84,7 +84,7 @@ impl<'a> Cursor<'a> {
         TreeError::new(self.at, message)
     }
 
-    /// An error that says what should stand here and what does.
+    /// An error of the form "expected X, found Y" at the current position.
     pub(crate) fn expected(&self, wanted: &str) -> TreeError {
         match self.peek() {
             None => self.error(format!("expected {wanted}, but the file ends here")),
@@ -99,12 +99,12 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// A decimal number, as JSON writes it.
+    /// Parses a decimal number in JSON syntax.
     pub(crate) fn number(&mut self) -> Result<Value, TreeError> {
         let start = self.at;
         let text =
             self.take_while(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '+' | '-' | '_'));
-        // With the letters: `1x` is one wrong number, not a number and something else.
+        // Letters were consumed too, so that `1x` is reported as one invalid number and not as a number and another token.
         if serde_json::from_str::<serde_json::Number>(text).is_ok() {
             if let Ok(n) = text.parse() {
                 return Ok(Value::Integer(n));
@@ -118,7 +118,7 @@ impl<'a> Cursor<'a> {
                 });
             }
         }
-        // The text is not repeated: tokens without quotes begin with a digit, too.
+        // Do not echo the text: it may be an unquoted ACL token that starts with a digit.
         Err(TreeError::new(start, "not a number: text needs quotes"))
     }
 
@@ -166,7 +166,7 @@ impl<'a> Cursor<'a> {
         })
     }
 
-    /// The rest of `\uXXXX`, or of a surrogate pair of them.
+    /// Parses the digits of a `\uXXXX` escape, and the second escape if the two form a surrogate pair.
     fn unicode(&mut self, start: Position) -> Result<char, TreeError> {
         let error = || TreeError::new(start, "\\u must be followed by four hexadecimal digits");
         let high = self.hex4().ok_or_else(error)?;

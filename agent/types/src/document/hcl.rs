@@ -67,7 +67,8 @@ const REPEATED: [&str; 6] = [
     "watches",
 ];
 
-/// `firsts` has the position in `found` of each block of [`REPEATED`]: a search for it would take quadratic time.
+/// Appends an entry, or merges it into the list of an earlier block with the same key. `firsts` caches the position in `found` of
+/// each block of [`REPEATED`], because searching for it would take quadratic time.
 fn add(found: &mut Vec<Entry>, firsts: &mut [Option<usize>; REPEATED.len()], entry: Entry) {
     let repeated = REPEATED
         .iter()
@@ -172,7 +173,7 @@ fn word(cursor: &mut Cursor<'_>) -> Result<Value, TreeError> {
                 "expected a value: a boolean is true or false, and text needs quotes",
             ))
         }
-        // The word is not repeated: it may be the beginning of a secret.
+        // Do not echo the word: it may be the beginning of a secret.
         _ => Err(TreeError::new(at, "expected a value: text needs quotes")),
     }
 }
@@ -193,7 +194,7 @@ fn list(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, TreeError> {
     }
 }
 
-/// `<<END` or `<<-END` up to a line that holds only `END`. The second form drops the indent that all lines share.
+/// Parses a heredoc: `<<END` or `<<-END` up to a line that holds only `END`. The second form strips the common indentation.
 fn heredoc(cursor: &mut Cursor<'_>) -> Result<String, TreeError> {
     let start = cursor.at();
     if !cursor.eat_str("<<") {
@@ -208,6 +209,7 @@ fn heredoc(cursor: &mut Cursor<'_>) -> Result<String, TreeError> {
             "<< must be followed by a word and a newline",
         ));
     }
+
     let mut lines = Vec::new();
     loop {
         let line = cursor.take_while(|c| c != '\n');
@@ -222,6 +224,7 @@ fn heredoc(cursor: &mut Cursor<'_>) -> Result<String, TreeError> {
             ));
         }
     }
+
     let indent = |line: &str| line.len() - line.trim_start_matches([' ', '\t']).len();
     let common = if indented {
         lines
@@ -254,7 +257,7 @@ mod tests {
         agent_testing::fuzz::run("hcl", &seeds, |bytes| {
             let text = String::from_utf8_lossy(bytes);
             let word = parse(&text).map_or_else(|error| error.to_string(), |_| "ok".to_owned());
-            // Behind the first words is what was found.
+            // Keep only the first two words: the rest of the message quotes the input.
             word.split_whitespace().take(2).collect()
         });
     }

@@ -23,7 +23,7 @@ pub fn parse(text: &str) -> Result<Node, TreeError> {
     }
 }
 
-/// An error with the remedy for what other languages allow.
+/// Like `Cursor::expected`, but reports a comment with a specific message, since JSON does not allow comments.
 fn expected(cursor: &Cursor<'_>, wanted: &str) -> TreeError {
     match cursor.peek() {
         Some('/' | '#') => cursor.error("JSON has no comments: remove this one"),
@@ -31,7 +31,7 @@ fn expected(cursor: &Cursor<'_>, wanted: &str) -> TreeError {
     }
 }
 
-/// Skips what is between a comma and the next item.
+/// Skips the whitespace after a comma, and rejects a trailing comma.
 fn skip_to_next(cursor: &mut Cursor<'_>) -> Result<(), TreeError> {
     skip_space(cursor);
     match cursor.peek() {
@@ -91,6 +91,7 @@ fn object(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, TreeError> {
     if cursor.eat('}') {
         return Ok(Value::Object(entries));
     }
+
     loop {
         let at = cursor.at();
         if cursor.peek() != Some('"') {

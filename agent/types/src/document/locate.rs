@@ -1,10 +1,10 @@
-//! Finds fields by the paths that messages about them contain.
+//! Finds the source position of a field from its path in an error message.
 
 use super::tree::{Entry, Node, Position, Value};
 
 impl Node {
-    /// Position of the field with this path, such as `Sources[0].Name`. Case and underscores of names do not matter.
-    /// Without an index, it is in the first item of a list that has the field.
+    /// Position of the field with this path, such as `Sources[0].Name`. Names are compared ignoring case and underscores. If the
+    /// path has no index for a list, the first item that has the field is used.
     pub fn locate(&self, path: &str) -> Option<Position> {
         let entries = match &self.value {
             Value::Object(entries) => entries,
@@ -12,6 +12,7 @@ impl Node {
             Value::List(items) if items.len() == 1 => return items[0].locate(path),
             _ => return None,
         };
+
         let (step, rest) = match path.split_once('.') {
             Some((step, rest)) => (step, Some(rest)),
             None => (path, None),
@@ -20,6 +21,7 @@ impl Node {
             Some((name, index)) => (name, Some(index.strip_suffix(']')?.parse::<usize>().ok()?)),
             None => (step, None),
         };
+
         let name = normalize_key(name);
         let named = entries
             .iter()
@@ -27,7 +29,7 @@ impl Node {
         if index.is_none() && rest.is_none() {
             return named.map(|entry| entry.at).next();
         }
-        // Repeated blocks are the items of a list, too.
+        // Repeated blocks also count as list items.
         let mut items = named.flat_map(items).skip(index.unwrap_or(0));
         match (index, rest) {
             (None, Some(rest)) => items.find_map(|(_, item)| item.locate(rest)),
@@ -37,7 +39,7 @@ impl Node {
     }
 }
 
-/// The items of a list, or the value as the only one.
+/// The items of a list. Any other value is treated as a list of one item.
 fn items(entry: &Entry) -> Vec<(Position, &Node)> {
     match &entry.node.value {
         Value::List(items) => items.iter().map(|item| (item.at, item)).collect(),

@@ -23,7 +23,7 @@ impl fmt::Display for Position {
 /// A value with its position.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Node {
-    /// Where it starts.
+    /// Position at which the value starts.
     pub at: Position,
     /// The value.
     pub value: Value,
@@ -55,12 +55,12 @@ pub struct Entry {
     pub key: String,
     /// Where the key starts.
     pub at: Position,
-    /// Its value.
+    /// The value of the key.
     pub node: Node,
 }
 
 impl Entry {
-    /// Whether it has a value other than `null`. See [`set_fields`](super::set_fields).
+    /// Whether the entry's value is not `null`. See [`set_fields`](super::set_fields).
     pub fn is_set(&self) -> bool {
         self.node.value != Value::Null
     }
@@ -71,7 +71,7 @@ impl Entry {
 pub struct TreeError {
     /// Position, if known.
     pub at: Option<Position>,
-    /// Keys from the root to the value, innermost first.
+    /// The key path of the value, innermost key first.
     path: Vec<String>,
     kind: Kind,
 }
@@ -79,7 +79,7 @@ pub struct TreeError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Kind {
     Message(String),
-    /// With the keys that are valid there.
+    /// An unknown key, and the keys that are valid in its block.
     UnknownKey(String, &'static [&'static str]),
 }
 
@@ -93,7 +93,7 @@ impl TreeError {
         }
     }
 
-    /// For an unknown key, the valid one of the same block that was probably meant.
+    /// For an unknown key, the most similar valid key of the same block.
     pub fn suggestion(&self) -> Option<&'static str> {
         match &self.kind {
             Kind::UnknownKey(key, valid) => crate::suggest::closest(key, valid.iter().copied()),
@@ -173,7 +173,7 @@ impl de::Error for TreeError {
     }
 }
 
-/// The kind of a value. The value itself may be a secret.
+/// Names the type of a value for an error message. The value itself is omitted, because it may be a secret.
 fn kind(found: de::Unexpected<'_>) -> &str {
     match found {
         de::Unexpected::Bool(_) => "a boolean",
@@ -223,8 +223,8 @@ impl Value {
 
 /// Deserialises typed values from a node.
 ///
-/// As in Consul, keys of a struct match in any case, a list of one object is accepted for an object, and a single value for
-/// a list of one, because HCL blocks are lists.
+/// As in Consul, struct keys are case-insensitive. Because HCL blocks are lists, a list of one object is accepted in place of an
+/// object, and a single value in place of a list.
 impl<'de> de::Deserializer<'de> for &'de Node {
     type Error = TreeError;
 
@@ -318,7 +318,7 @@ impl<'de, I: Iterator<Item = &'de Node>> SeqAccess<'de> for Elements<I> {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Case {
-    /// The object is stored as it is, even its `null` values.
+    /// The object is kept verbatim, including its `null` values.
     Verbatim,
     /// Keys are user data, such as node metadata.
     Exact,
