@@ -78,7 +78,7 @@ pub enum Error {
 
 /// Encodes the file header, which precedes the state.
 pub fn header(about: &About) -> Vec<u8> {
-    let json = serde_json::to_vec(about).expect("numbers and a text have a JSON form");
+    let json = serde_json::to_vec(about).expect("numbers and strings always serialize to JSON");
     let mut bytes = MAGIC.to_vec();
     bytes.extend((json.len() as u32).to_le_bytes());
     bytes.extend(json);
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read_back() {
+    fn snapshot_file_round_trips() {
         let (about, bytes) = archive();
         assert_eq!(about.id, "3-9-1000");
         assert_eq!(read(&bytes), Ok((about, Bytes::from("state!"))));
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn archives_of_consul_are_recognised() {
+    fn consul_archives_are_recognised() {
         let error = read(&Bytes::from_static(&[0x1f, 0x8b, 8, 0])).unwrap_err();
         assert_eq!(error, Error::OfConsul);
         assert_eq!(read(&Bytes::from("{}")), Err(Error::Foreign));

@@ -414,7 +414,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_stays_one_argument() {
+    fn names_are_quoted_as_one_shell_argument() {
         let mut step = Step::agent("Do:", "force-leave", &["a b; it's $(x)"]);
         step.connect("/bin/agent", &["-http-addr=[::1]:8500".to_owned()]);
         assert_eq!(

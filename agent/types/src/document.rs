@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn both_languages_are_read_and_repeated_blocks_are_lists() {
+    fn hcl_and_json_are_parsed_and_repeated_blocks_become_lists() {
         let read = |text: &str| parse(text).map(to_json);
         let hcl = r#"
             Kind = "service-intentions" # a comment

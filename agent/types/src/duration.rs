@@ -212,7 +212,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn reads_what_go_reads() {
+    fn parses_valid_go_durations() {
         let ms = Duration::from_millis;
         for (text, wanted) in [
             ("0", ms(0)),
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_go_refuses() {
+    fn rejects_invalid_durations_with_go_messages() {
         for (text, wanted) in [
             ("5", "time: missing unit in duration \"5\""),
             ("1m5", "time: missing unit in duration \"1m5\""),
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn prints_as_go_prints() {
+    fn prints_in_go_format() {
         for (nanoseconds, wanted) in [
             (0, "0s"),
             (1, "1ns"),
@@ -276,13 +276,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn printed_durations_read_back(nanoseconds in 0..=i64::MAX as u64) {
+        fn printed_durations_round_trip(nanoseconds in 0..=i64::MAX as u64) {
             let duration = Duration::from_nanos(nanoseconds);
             prop_assert_eq!(parse(&print(duration)), Ok(duration));
         }
 
         #[test]
-        fn any_text_is_answered_without_a_panic(text in "\\PC{0,24}|[0-9.hmsnuµ+-]{0,40}") {
+        fn arbitrary_input_never_panics(text in "\\PC{0,24}|[0-9.hmsnuµ+-]{0,40}") {
             let _ = parse(&text);
         }
     }

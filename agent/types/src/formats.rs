@@ -64,7 +64,7 @@ impl Display for VersionRange {
 
 /// The error for a string that is neither a version nor a range of versions.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not the version of a format")]
+#[error("{0:?} is not a valid format version")]
 pub struct ParseError(String);
 
 impl FromStr for VersionRange {
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_must_understand_every_format_in_use() {
+    fn a_binary_must_support_every_format_in_use() {
         let in_use = formats(&[("log", "2"), ("rpc", "2-3")]);
         for (understood, unknown) in [
             (&[("log", "1-2"), ("rpc", "3-4"), ("other", "9")][..], None),

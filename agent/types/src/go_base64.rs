@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn line_ends_have_no_meaning() {
+    fn line_breaks_are_ignored() {
         for text in ["ZWlucw==", "ZWlucw==\n", "ZWl\r\nucw=\n=\r\n"] {
             assert_eq!(decode(text.as_bytes()).as_deref(), Ok(&b"eins"[..]));
         }

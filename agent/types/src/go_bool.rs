@@ -14,7 +14,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_spellings_of_go_are_truth_values() {
+    fn only_go_spellings_are_accepted() {
         for text in ["1", "t", "T", "true", "TRUE", "True"] {
             assert_eq!(parse(text), Some(true), "{text}");
         }

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_have_the_lengths_of_aes_and_are_not_shown() {
+    fn keys_have_aes_lengths_and_are_redacted_in_debug_output() {
         for length in [16, 24, 32] {
             let text = STANDARD.encode(vec![7; length]);
             let key: GossipKey = text.parse().unwrap();

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_whole_paths_are_found() {
+    fn only_exact_paths_match() {
         assert!(LIVE_KEYS.is_sorted());
         assert!(LIVE_KEYS.iter().all(|key| is_live(key)));
         for other in ["limits", "limits.kv_max_value_size", "node_meta.rack", ""] {

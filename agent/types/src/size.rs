@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_read_as_people_and_kubernetes_write_them() {
+    fn sizes_are_parsed_with_binary_and_decimal_units() {
         for text in ["64MiB", "64Mi", "64 mib", "67108864"] {
             assert_eq!(parse(text).map(print).as_deref(), Some("64 MiB"), "{text}");
         }

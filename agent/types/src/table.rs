@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn colour_takes_no_width_and_stored_text_is_still_escaped() {
+    fn colour_codes_do_not_affect_alignment_and_cells_are_still_escaped() {
         let rows = [
             toned(Tone::Good, ["a", "\u{1b}"]),
             toned(Tone::Normal, ["abc", "d"]),

@@ -53,7 +53,7 @@ fn distance_includes_height_and_adjustment() {
     let absurd = at(-0.2, 0.02, -9.0);
     assert!(
         (a.distance(&absurd) - 0.33).abs() < 1e-12,
-        "no time is negative"
+        "a distance is never negative"
     );
     assert_eq!(a.rtt(&b), Duration::from_secs_f64(a.distance(&b)));
 }
@@ -122,7 +122,7 @@ fn nearest_come_first_and_unknown_nodes_last() {
 }
 
 #[test]
-fn consuls_json() {
+fn json_encoding_matches_consul() {
     let json = serde_json::to_string(&at(0.5, 0.25, 0.125)).unwrap();
     assert_eq!(
         json,
@@ -153,7 +153,7 @@ fn nodes_on_a_plane_converge_in_nine_of_ten_layouts() {
 
 proptest! {
     #[test]
-    fn distance_is_the_same_both_ways_and_never_negative(
+    fn distance_is_symmetric_and_never_negative(
         a in proptest::array::uniform11(-1.0..1.0_f64),
         b in proptest::array::uniform11(-1.0..1.0_f64),
     ) {
