@@ -124,7 +124,10 @@ pub fn read(bytes: &Bytes) -> Result<(About, Bytes), Error> {
         return Err(cut);
     };
     let len = u32::from_le_bytes(*len) as usize;
-    let Some(json) = rest.get(..len).filter(|_| len <= HEADER_BYTES_MAX) else {
+    if len > HEADER_BYTES_MAX {
+        return Err(cut);
+    }
+    let Some(json) = rest.get(..len) else {
         return Err(cut);
     };
 

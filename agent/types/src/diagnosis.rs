@@ -202,7 +202,9 @@ impl Step {
     pub fn connect(&mut self, program: &str, flags: &[String]) {
         let verb = &self.verb;
         let arguments = self.command.strip_prefix(&format!("agent {verb}"));
-        if let Some(arguments) = arguments.filter(|_| !verb.is_empty()) {
+        if let Some(arguments) = arguments
+            && !verb.is_empty()
+        {
             let flags = flags.iter().map(|flag| format!(" {}", quote(flag)));
             self.command = format!("{program} {verb}{}{arguments}", flags.collect::<String>());
         }

@@ -50,17 +50,17 @@ pub fn remove_repetitions(node: &mut Node) {
 }
 
 /// Whether two nodes have equal values. Blocks never count as equal.
-fn is_same_value(one: &Node, other: &Node) -> bool {
-    match (&one.value, &other.value) {
+fn is_same_value(left: &Node, right: &Node) -> bool {
+    match (&left.value, &right.value) {
         (Value::Object(_), _) => false,
-        (Value::List(ones), Value::List(others)) => {
-            ones.len() == others.len()
-                && ones
+        (Value::List(left_items), Value::List(right_items)) => {
+            left_items.len() == right_items.len()
+                && left_items
                     .iter()
-                    .zip(others)
-                    .all(|(one, other)| is_same_value(one, other))
+                    .zip(right_items)
+                    .all(|(left, right)| is_same_value(left, right))
         }
-        (one, other) => one == other,
+        (left, right) => left == right,
     }
 }
 
@@ -80,7 +80,7 @@ pub fn to_json(node: Node) -> serde_json::Value {
                 match fields.get_mut(&entry.key) {
                     None => drop(fields.insert(entry.key, value)),
                     Some(serde_json::Value::Array(all)) => all.push(value),
-                    Some(one) => *one = vec![one.take(), value].into(),
+                    Some(first) => *first = vec![first.take(), value].into(),
                 }
             }
             serde_json::Value::Object(fields)

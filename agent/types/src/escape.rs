@@ -40,14 +40,14 @@ mod tests {
 
     #[test]
     fn line_ends_and_terminal_codes_are_escaped() {
-        for (text, one, several) in [
+        for (text, as_line, as_lines) in [
             ("naïve 名前 \\ \u{1f600}", "naïve 名前 \\ \u{1f600}", None),
             ("a\r\nb\tc", "a\\r\\nb\\tc", Some("a\\r\nb\tc")),
             ("\u{1b}[2Ja\u{9b}", "\\u{1b}[2Ja\\u{9b}", None),
             ("\u{202e}gnp\u{2028}", "\\u{202e}gnp\\u{2028}", None),
         ] {
-            assert_eq!(line(text), one);
-            assert_eq!(lines(text), several.unwrap_or(one));
+            assert_eq!(line(text), as_line);
+            assert_eq!(lines(text), as_lines.unwrap_or(as_line));
         }
     }
 }

@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn both_sides_agree_on_the_highest_common_version() {
         let range = VersionRange::new;
-        for (one, other, expected) in [
+        for (left, right, expected) in [
             (range(2, 2), range(2, 2), Some(2)),
             (range(2, 3), range(2, 2), Some(2)),
             (range(2, 3), range(2, 3), Some(3)),
@@ -166,8 +166,8 @@ mod tests {
             (range(3, 3), range(2, 2), None),
             (range(4, 5), range(2, 3), None),
         ] {
-            assert_eq!(one.highest_common(other), expected, "{one} {other}");
-            assert_eq!(other.highest_common(one), expected, "{other} {one}");
+            assert_eq!(left.highest_common(right), expected, "{left} {right}");
+            assert_eq!(right.highest_common(left), expected, "{right} {left}");
         }
     }
 

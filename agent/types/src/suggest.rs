@@ -19,8 +19,9 @@ pub fn closest<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> Opti
     let near = distances.min().filter(|(found, _)| *found <= tolerance);
     near.map(|(_, name)| name).or_else(|| {
         let mut longer = names.iter().filter(|(_, name)| name.starts_with(&word));
-        let only = longer.next().filter(|_| longer.next().is_none())?;
-        (word.len() >= 3).then_some(only.0)
+        let only = longer.next()?;
+        let is_unique = longer.next().is_none();
+        (is_unique && word.len() >= 3).then_some(only.0)
     })
 }
 

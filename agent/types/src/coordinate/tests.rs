@@ -31,7 +31,7 @@ fn converge(
             all[a].update(Uuid::from_u128(b as u128), &other, time, &mut unit);
         }
     }
-    all.iter().map(|one| *one.coordinate()).collect()
+    all.iter().map(|node| *node.coordinate()).collect()
 }
 
 /// The mean of |estimate - truth| / truth over all pairs.
@@ -80,31 +80,35 @@ fn two_datacenters_are_separated() {
 
 #[test]
 fn single_slow_sample_is_ignored() {
-    let mut one = Vivaldi::default();
+    let mut vivaldi = Vivaldi::default();
     let peer = Uuid::from_u128(1);
     let other = at(0.0, 10e-6, 0.0);
     let mut half = || 0.7;
     for _ in 0..50 {
-        one.update(peer, &other, Duration::from_millis(10), &mut half);
+        vivaldi.update(peer, &other, Duration::from_millis(10), &mut half);
     }
-    let before = one.coordinate().distance(&other);
-    one.update(peer, &other, Duration::from_secs(9), &mut half);
-    assert!((one.coordinate().distance(&other) - before).abs() < 0.001);
-    let placed = *one.coordinate();
-    one.update(peer, &other, Duration::from_secs(11), &mut half);
-    assert_eq!(*one.coordinate(), placed, "not believed");
+    let before = vivaldi.coordinate().distance(&other);
+    vivaldi.update(peer, &other, Duration::from_secs(9), &mut half);
+    assert!((vivaldi.coordinate().distance(&other) - before).abs() < 0.001);
+    let placed = *vivaldi.coordinate();
+    vivaldi.update(peer, &other, Duration::from_secs(11), &mut half);
+    assert_eq!(
+        *vivaldi.coordinate(),
+        placed,
+        "samples above the limit are ignored"
+    );
 }
 
 #[test]
 fn invalid_coordinates_are_ignored() {
-    let mut one = Vivaldi::default();
+    let mut vivaldi = Vivaldi::default();
     let mut half = || 0.5;
     let broken = at(f64::NAN, 0.0, 0.0);
-    one.update(Uuid::nil(), &broken, Duration::from_millis(1), &mut half);
-    assert_eq!(*one.coordinate(), Coordinate::default());
+    vivaldi.update(Uuid::nil(), &broken, Duration::from_millis(1), &mut half);
+    assert_eq!(*vivaldi.coordinate(), Coordinate::default());
     let huge = at(f64::MAX, f64::MAX, 0.0);
-    one.update(Uuid::nil(), &huge, Duration::from_millis(1), &mut half);
-    assert!(one.coordinate().is_valid());
+    vivaldi.update(Uuid::nil(), &huge, Duration::from_millis(1), &mut half);
+    assert!(vivaldi.coordinate().is_valid());
     assert_eq!(Coordinate::from_numbers(broken.numbers()), None);
     let good = at(0.1, 0.2, 0.3);
     assert_eq!(Coordinate::from_numbers(good.numbers()), Some(good));
@@ -161,7 +165,8 @@ proptest! {
             numbers[10] = numbers[10].abs();
             Coordinate::from_numbers(numbers).unwrap()
         };
-        let (a, b) = (height(a), height(b));
+        let a = height(a);
+        let b = height(b);
         prop_assert!((a.distance(&b) - b.distance(&a)).abs() < 1e-12);
         prop_assert!(a.distance(&b) >= 0.0);
     }
