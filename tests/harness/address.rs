@@ -3,7 +3,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 /// Port whose listener locks a block. Nothing else listens on it.
 const LOCK_PORT: u16 = 8999;
 
-/// Number of addresses of a block that are checked for agents of an earlier run.
+/// Number of addresses in a block that are checked for leftover agents from an earlier run.
 const CHECKED_HOSTS: u8 = 8;
 
 /// The loopback addresses `127.X.Y.1` to `127.X.Y.250`, reserved for one test.
@@ -19,11 +19,11 @@ impl AddressBlock {
     /// Reserves a free block.
     ///
     /// # Panics
-    /// When there is none.
+    /// If no block is free.
     pub fn take() -> Self {
         let start = std::process::id().wrapping_mul(0x9E37_79B9) >> 16;
         for step in 0..0x7F00 {
-            // From 127.64.0 up: people use the lower ones by hand.
+            // Start at 127.64.0, because developers use the lower addresses for manual tests.
             let number = (start + step) % 0xBF00;
             let prefix = [127, 64 + (number >> 8) as u8, number as u8];
             if let Some(block) = Self::try_take(prefix) {
@@ -37,7 +37,7 @@ impl AddressBlock {
 
     fn try_take(prefix: [u8; 3]) -> Option<Self> {
         let lock = TcpListener::bind((address(prefix, 254), LOCK_PORT)).ok()?;
-        // The lock of a killed test is free again, but its agents may still run.
+        // A killed test releases its lock, but its agents may still be running.
         let free = (1..=CHECKED_HOSTS).all(|host| {
             let ip = address(prefix, host);
             UdpSocket::bind((ip, 8301)).is_ok() && TcpListener::bind((ip, 8500)).is_ok()
@@ -58,7 +58,7 @@ impl AddressBlock {
         SocketAddr::from((self.ip(host), port))
     }
 
-    /// Replaces this block's addresses in `text` by those of the manual, `127.0.0.N`.
+    /// Replaces this block's addresses in `text` with the `127.0.0.N` addresses that the manual uses.
     pub fn with_manual_addresses(&self, text: &str) -> String {
         let [a, b, c] = self.prefix;
         text.replace(&format!("{a}.{b}.{c}."), "127.0.0.")

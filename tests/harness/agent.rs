@@ -22,9 +22,9 @@ pub struct Agent {
     /// Data directory.
     pub data: PathBuf,
     process: Option<Process>,
-    /// The program, if it is not the agent of this workspace.
+    /// The binary to run instead of this workspace's agent.
     program: Option<PathBuf>,
-    /// Command that the agent's own is appended to; empty to start it directly.
+    /// Wrapper command that is put before the agent's command line. If empty, the agent is started directly.
     launcher: Vec<String>,
     /// Flags that are added at every start.
     common_flags: Vec<String>,
@@ -68,11 +68,11 @@ impl Output {
     }
 }
 
-/// Copies a data directory as a snapshot of the disk would, in the place of what is at `to`. A running agent must be
-/// frozen meanwhile.
+/// Copies a data directory like a disk snapshot, replacing any existing directory at `to`. A running agent must be frozen during
+/// the copy.
 ///
 /// # Panics
-/// If that fails.
+/// If the copy fails.
 pub fn copy_data(from: &Path, to: &Path) {
     if to.exists() {
         std::fs::remove_dir_all(to).expect("a directory of the test");
@@ -81,7 +81,7 @@ pub fn copy_data(from: &Path, to: &Path) {
     assert!(copied.expect("cp runs").success(), "cannot copy {from:?}");
 }
 
-/// Runs a program of this workspace and waits for it.
+/// Runs a binary of this workspace and waits for it to exit.
 ///
 /// # Panics
 /// When it cannot be started.
@@ -117,18 +117,17 @@ impl Agent {
         self.common_flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
     }
 
-    /// Starts this program from now on, such as the agent of an earlier release.
+    /// Uses this binary for later starts, such as the agent of an earlier release.
     pub fn set_program(&mut self, program: &Path) {
         self.program = Some(program.to_owned());
     }
 
-    /// Starts it through another program from now on, which must replace itself by the agent, as `ip netns exec NAME`
-    /// does.
+    /// Uses a wrapper command for later starts. The wrapper must `exec` the agent, as `ip netns exec NAME` does.
     pub fn start_through(&mut self, launcher: &[&str]) {
         self.launcher = launcher.iter().map(|word| (*word).to_owned()).collect();
     }
 
-    /// Starts it with its identity flags, followed by `flags`.
+    /// Starts the agent with its identity flags, followed by `flags`.
     ///
     /// # Panics
     /// When it runs already, or cannot be started.
@@ -143,6 +142,7 @@ impl Agent {
                 command
             }
         };
+
         command
             .args(self.identity_flags())
             .args(&self.common_flags)
@@ -168,12 +168,12 @@ impl Agent {
         .collect()
     }
 
-    /// Whether it was started and has not exited.
+    /// Whether the agent was started and has not exited.
     pub fn is_running(&self) -> bool {
         self.process.as_ref().is_some_and(Process::is_running)
     }
 
-    /// Kills it with SIGKILL.
+    /// Kills the agent with SIGKILL.
     pub fn kill(&mut self) {
         if let Some(process) = self.process.take() {
             process.kill();
@@ -190,7 +190,7 @@ impl Agent {
         self.wait_for_exit()
     }
 
-    /// Waits until it exits. Returns exit code and log.
+    /// Waits until the agent exits. Returns its exit code and log.
     ///
     /// # Panics
     /// If it is not running or does not exit.
@@ -201,19 +201,19 @@ impl Agent {
         (status.code(), process)
     }
 
-    /// Client for its HTTP API.
+    /// Client for the agent's HTTP API.
     pub fn http(&self) -> Http {
         Http {
             address: SocketAddr::from((self.ip, 8500)),
         }
     }
 
-    /// Its server RPC address, as the output of `info` and `operator raft` shows it.
+    /// The server RPC address, in the format that `info` and `operator raft` print.
     pub fn server_address(&self) -> String {
         format!("{}:8300", self.ip)
     }
 
-    /// Runs a sub-command against it: `agent VERB -http-addr=... REST`.
+    /// Runs a sub-command against this agent: `agent VERB -http-addr=... REST`.
     pub fn cli(&self, arguments: &[&str]) -> Output {
         // The address follows the words of the sub-command (`kv get`, `operator raft list-peers`) and precedes its
         // flags.
@@ -226,12 +226,13 @@ impl Agent {
             ] => 2,
             _ => 1,
         };
+
         let (verb, rest) = arguments.split_at(words.min(arguments.len()));
         let address = format!("-http-addr={}", self.http().address);
         run("agent", &[verb, &[address.as_str()], rest].concat())
     }
 
-    /// Waits until its HTTP API answers.
+    /// Waits until the agent's HTTP API responds.
     ///
     /// # Panics
     /// If it does not answer.
@@ -245,7 +246,7 @@ impl Agent {
     /// Sends a GET and returns the JSON of the answer.
     ///
     /// # Panics
-    /// When there is no answer, or not 200.
+    /// If the request fails or the status is not 200.
     #[track_caller]
     pub fn json(&self, path: &str) -> Value {
         let reply = self.get(path);
@@ -267,7 +268,7 @@ impl Agent {
     /// Sends a PUT, which must be answered with `true`.
     ///
     /// # Panics
-    /// If the answer is another one.
+    /// On any other response.
     #[track_caller]
     pub fn put(&self, path: &str, body: &str) {
         let reply = self
@@ -300,7 +301,7 @@ impl Agent {
     /// Reads a value of `info`, for example `("raft", "num_peers")`.
     ///
     /// # Errors
-    /// The answer that lacks the value.
+    /// If the request fails or the response lacks the value.
     pub fn info(&self, block: &str, key: &str) -> Result<String, String> {
         let reply = self
             .http()
@@ -324,7 +325,7 @@ impl Agent {
         serde_json::from_slice(&reply.body).map_err(|_| reply.text())
     }
 
-    /// Waits until it knows a leader, and returns the leader's server address.
+    /// Waits until the agent knows a leader, and returns the leader's server address.
     ///
     /// # Panics
     /// If there is no leader in time.
@@ -341,7 +342,7 @@ impl Agent {
         })
     }
 
-    /// Waits until it accepts an ACL token. A new leader creates the management token after its election.
+    /// Waits until the agent accepts an ACL token. A new leader creates the management token only after its election.
     ///
     /// # Panics
     /// If that does not happen in time.
@@ -354,7 +355,7 @@ impl Agent {
         });
     }
 
-    /// Its node ID.
+    /// The agent's node ID.
     ///
     /// # Panics
     /// If it does not answer.
@@ -365,8 +366,8 @@ impl Agent {
         id.expect("a node ID").to_owned()
     }
 
-    /// Waits until this server has formed or joined a cluster, and says so in its gossip tags. Only then does it refuse a
-    /// join of another cluster.
+    /// Waits until this server has formed or joined a cluster and advertises the cluster in its gossip tags. Only then does it
+    /// reject a join with another cluster.
     pub fn wait_for_cluster_tag(&self) {
         eventually(&format!("{} announces its cluster", self.name), || {
             let reply = self.http().get("/v1/agent/self");
@@ -395,6 +396,7 @@ impl Agent {
         if reply.status != 200 {
             return Err(reply.text());
         }
+
         let mut voters: Vec<String> = reply.json()["Servers"]
             .as_array()
             .ok_or_else(|| reply.text())?

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 /// `target/PROFILE` of the running test.
 fn folder() -> PathBuf {
     let test = env::current_exe().expect("the running test has a path");
-    // target/PROFILE/deps/TEST for a test, target/PROFILE/bench for a program.
+    // The executable is target/PROFILE/deps/TEST for a test, and target/PROFILE/bench for a binary.
     let folder = test
         .ancestors()
         .skip(1)
@@ -16,7 +16,7 @@ fn folder() -> PathBuf {
         .to_owned()
 }
 
-/// The release before this one, which `make test-e2e` builds.
+/// The previous release. `make test-e2e` builds it.
 pub const LAST_RELEASE: &str = "0.6.0";
 
 /// Path of the agent of an earlier release.
@@ -34,8 +34,8 @@ pub fn released_agent(version: &str) -> PathBuf {
     program
 }
 
-/// Brings both binaries up to date, because `cargo test` builds those of a package only for that package's own tests.
-/// Does nothing outside of `cargo test`, or if make has built them.
+/// Builds the agent and the operator, because `cargo test` builds a package's binaries only for that package's own tests. Does
+/// nothing outside of `cargo test`, or if make has already built them.
 fn build_binaries() -> Result<(), String> {
     let folder = folder();
     let is_test = env::current_exe().is_ok_and(|test| test.starts_with(folder.join("deps")));
@@ -49,7 +49,7 @@ fn build_binaries() -> Result<(), String> {
     if !folder.ends_with("debug") {
         build.arg("--profile").args(folder.file_name());
     }
-    // Build scripts watch the variables that describe a package. With those of the test, cargo would run them again.
+    // Build scripts track the package variables, so inheriting the test's values would make cargo rerun them.
     for (name, _) in env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
@@ -60,7 +60,7 @@ fn build_binaries() -> Result<(), String> {
     crate::run_command(&mut build).map(drop)
 }
 
-/// Path of the program `name`, in the profile of the running test.
+/// Path of the binary `name`, in the profile of the running test.
 ///
 /// # Panics
 /// When it is missing and cannot be built.

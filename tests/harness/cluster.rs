@@ -8,19 +8,19 @@ use crate::agent::Agent;
 use crate::http::Http;
 use crate::wait::eventually;
 
-/// The servers of the manual.
+/// Names of the three servers in the manual.
 pub const SERVERS: [&str; 3] = ["A", "B", "C"];
 
 /// The agents of a test, each with its own address and data directory: A has `.1`, B `.2`, and so on.
 pub struct Cluster {
-    /// The addresses.
+    /// The loopback addresses reserved for this cluster.
     pub block: AddressBlock,
     agents: Vec<Agent>,
-    // After the agents: fields are dropped in order, and agents write to it.
+    // Declared after `agents`, so that the agents are dropped before the directory that they write to.
     folder: Folder,
 }
 
-/// The folder of a test. It is kept if the test fails.
+/// The temporary directory of a test. It is kept if the test fails.
 struct Folder(Option<TempDir>);
 
 impl Folder {
@@ -52,7 +52,7 @@ impl Cluster {
     /// Agents A to H, none of them started.
     ///
     /// # Panics
-    /// If no temporary folder can be created.
+    /// If the temporary directory cannot be created.
     pub fn new() -> Self {
         let block = AddressBlock::take();
         let folder = tempfile::Builder::new()
@@ -122,7 +122,7 @@ impl Cluster {
         self[name].ip.to_string()
     }
 
-    /// The folder that contains all data directories.
+    /// The directory that contains all data directories.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
@@ -137,7 +137,7 @@ impl Cluster {
         names.iter().map(|name| self[*name].http()).collect()
     }
 
-    /// Waits until the voters are exactly `names`, every one of them knows this, and they agree on a leader.
+    /// Waits until every server in `names` reports exactly `names` as the voters, and all agree on a leader.
     ///
     /// # Panics
     /// If that does not happen in time.
@@ -204,7 +204,7 @@ impl Cluster {
         })
     }
 
-    /// Transfers the leadership to `name`, until all of `names` know it as their leader.
+    /// Transfers leadership to `name`, retrying until all of `names` report it as their leader.
     ///
     /// # Panics
     /// If that does not happen in time.

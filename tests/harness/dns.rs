@@ -6,17 +6,17 @@ use hickory_proto::rr::{Name, RecordType};
 
 use crate::{Agent, eventually};
 
-/// How long to wait for an answer until the question is sent again.
+/// How long to wait for a response before the query is sent again.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Asks an agent's DNS server over UDP.
+/// Queries an agent's DNS server over UDP.
 #[track_caller]
 pub fn resolve(agent: &Agent, name: &str, kind: RecordType) -> Message {
     resolve_at(SocketAddr::from((agent.ip, 8600)), name, kind)
 }
 
-/// As [`resolve`], for a DNS server at any address. A busy machine may drop a datagram, so the question is repeated until
-/// there is an answer.
+/// Like [`resolve`], for a DNS server at any address. A busy machine may drop a datagram, so the query is retried until there is
+/// a response.
 #[track_caller]
 pub fn resolve_at(server: SocketAddr, name: &str, kind: RecordType) -> Message {
     let mut message = Message::query();

@@ -32,10 +32,10 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     runtime.expect("threads can be started")
 });
 
-/// The binary of the Envoy version in `ENVOY`, or of the newest one. It is downloaded if necessary.
+/// Path of the Envoy binary, which is downloaded if necessary. The version is `$ENVOY`, or the newest supported one.
 ///
 /// # Panics
-/// If that fails.
+/// If the download fails.
 pub fn envoy_binary() -> PathBuf {
     static PATH: LazyLock<PathBuf> = LazyLock::new(|| {
         let version = std::env::var("ENVOY").ok().filter(|one| !one.is_empty());
@@ -51,7 +51,7 @@ pub fn envoy_binary() -> PathBuf {
     PATH.clone()
 }
 
-/// The binary in `CONSUL`, which then takes the agent's place in a [`Mesh`].
+/// The Consul binary from `$CONSUL`. If set, a [`Mesh`] runs it instead of the agent.
 pub fn consul_binary() -> Option<PathBuf> {
     let path = std::env::var_os("CONSUL").filter(|path| !path.is_empty());
     path.map(PathBuf::from)
@@ -59,9 +59,9 @@ pub fn consul_binary() -> Option<PathBuf> {
 
 /// A running Envoy. It dereferences to its [`Process`].
 ///
-/// When it is dropped, the test fails if it has exited, rejected a resource or logged a deprecation.
+/// Dropping it fails the test if Envoy has exited, rejected a resource or logged a deprecation.
 pub struct Envoy {
-    /// Its admin interface.
+    /// Client for Envoy's admin interface.
     pub admin: Http,
     name: String,
     process: Process,
@@ -69,7 +69,7 @@ pub struct Envoy {
 }
 
 impl Envoy {
-    /// Arguments for Envoy that keep it small and its log short.
+    /// Envoy arguments that limit its resource use and log volume.
     const ARGUMENTS: [&str; 6] = [
         "--concurrency",
         "1",
@@ -79,9 +79,9 @@ impl Envoy {
         "50",
     ];
 
-    /// Starts a command that is or becomes an Envoy with its admin interface at `admin`.
+    /// Starts a command that runs Envoy, directly or through `exec`, with the admin interface at `admin`.
     pub fn start(name: &str, admin: SocketAddr, mut command: Command) -> Self {
-        // `connect envoy` adds this itself, and Envoy refuses to get it twice.
+        // `connect envoy` adds this flag itself, and Envoy rejects a duplicate.
         if !command.get_args().any(|argument| argument == "--") {
             command.arg("--disable-hot-restart");
         }
@@ -95,12 +95,12 @@ impl Envoy {
         }
     }
 
-    /// Lets it reject resources, for tests that are about this.
+    /// Allows Envoy to reject resources, for tests of rejected configuration.
     pub fn allow_rejections(&mut self) {
         self.may_reject = true;
     }
 
-    /// Waits until it has its first configuration and listens.
+    /// Waits until Envoy has received its initial configuration and is listening.
     #[track_caller]
     pub fn wait_until_ready(&self) {
         eventually(&format!("{} is ready", self.name), || {
@@ -134,7 +134,7 @@ impl Envoy {
         })
     }
 
-    /// Sends it a signal.
+    /// Sends a signal to Envoy.
     pub fn signal(&self, signal: rustix::process::Signal) {
         self.process.signal(signal);
     }
@@ -159,7 +159,7 @@ impl Drop for Envoy {
             "{} has rejected resources",
             self.name
         );
-        // Consul 1.16 is older than these versions of Envoy.
+        // Consul 1.16 predates these Envoy versions, so deprecations are allowed with Consul.
         let deprecations = self.count("deprecated") + self.count("Deprecated");
         assert!(
             deprecations == 0 || consul_binary().is_some(),

@@ -18,7 +18,7 @@ pub struct Http {
 pub struct Reply {
     /// Status code.
     pub status: u16,
-    /// Names in lower case, in the order of the response.
+    /// Headers in response order, with lower-case names.
     pub headers: Vec<(String, String)>,
     /// The body with its transfer encoding removed.
     pub body: Vec<u8>,
@@ -33,7 +33,7 @@ impl Reply {
             .map(|(_, value)| value.as_str())
     }
 
-    /// `X-Consul-Index`.
+    /// The value of the `X-Consul-Index` header.
     ///
     /// # Panics
     /// When it is missing or not a number.
@@ -84,7 +84,7 @@ impl Http {
         Connection::open(self.address, limit)?.request(method, path, body)
     }
 
-    /// GET.
+    /// Sends a GET request.
     ///
     /// # Errors
     /// As [`Http::request`].
@@ -92,7 +92,7 @@ impl Http {
         self.request("GET", path, b"")
     }
 
-    /// PUT.
+    /// Sends a PUT request.
     ///
     /// # Errors
     /// As [`Http::request`].
@@ -100,7 +100,7 @@ impl Http {
         self.request("PUT", path, body.as_ref())
     }
 
-    /// DELETE.
+    /// Sends a DELETE request.
     ///
     /// # Errors
     /// As [`Http::request`].
@@ -109,7 +109,7 @@ impl Http {
     }
 }
 
-/// A connection for many requests.
+/// A keep-alive connection for several requests.
 #[derive(Debug)]
 pub struct Connection {
     stream: BufReader<TcpStream>,
@@ -165,7 +165,7 @@ impl Connection {
         self.reply()
     }
 
-    /// Sends a GET with a response that does not end, and reads its status. [`Connection::next_lines`] reads the body.
+    /// Sends a GET for a streaming response, and reads its status. [`Connection::next_lines`] reads the body.
     ///
     /// # Errors
     /// As [`Http::request`]; also for any other status than 200, with the body.
@@ -286,7 +286,7 @@ impl Connection {
         }
     }
 
-    /// One chunk; an empty one is the last.
+    /// Reads one chunk. An empty chunk marks the end of the body.
     fn chunk(&mut self) -> io::Result<Vec<u8>> {
         let length = usize::from_str_radix(self.line()?.trim(), 16).map_err(io::Error::other)?;
         let chunk = self.exactly(length)?;

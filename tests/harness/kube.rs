@@ -22,8 +22,8 @@ pub use writers::{Attempt, Writers, longest_gap, outages, unexpected_failures};
 use std::fmt::Display;
 use std::time::Duration;
 
-/// Time limit for every condition, as [`crate::DEADLINE`]. It is longer, because pods start, volumes are created and
-/// images are unpacked on a machine that may be busy with other tests.
+/// Timeout for every condition in Kubernetes tests. It is longer than [`crate::DEADLINE`], because pods start, volumes are
+/// created and images are unpacked on a machine that may be busy with other tests.
 pub const KUBE_DEADLINE: Duration = Duration::from_secs(600);
 
 /// Interval at which the API is polled for everything that has no watch.

@@ -20,7 +20,7 @@ pub struct LargeCatalog {
 }
 
 impl LargeCatalog {
-    /// Registers everything.
+    /// Registers all nodes, instances and checks.
     ///
     /// # Panics
     /// If a transaction fails.

@@ -64,8 +64,7 @@ impl Load {
     /// If there is no progress.
     #[track_caller]
     pub fn wait_for_progress(&self, more: usize) {
-        /// Number of writes that the time limit applies to. It detects that nothing happens, not that a machine is
-        /// slow.
+        /// The timeout restarts after this many writes, so that it detects a stall and not a slow machine.
         const STEP: usize = 500;
         let from = self.acknowledged();
         let steps = (STEP..more).step_by(STEP).chain([more]);
@@ -118,6 +117,7 @@ fn write(shared: &Shared, agents: &[Http], number: usize, prefix: &str) {
         if shared.stop.load(Ordering::Relaxed) {
             break;
         }
+
         let key = format!("{prefix}/{serial}");
         let value = format!("value of {key}");
         let address = agents[agent % agents.len()].address;
@@ -130,6 +130,7 @@ fn write(shared: &Shared, agents: &[Http], number: usize, prefix: &str) {
             let reply = open.request("PUT", &format!("/v1/kv/{key}"), value.as_bytes())?;
             Ok((open, reply))
         });
+
         match reply {
             Ok((open, reply)) if reply.status == 200 && reply.text().trim() == "true" => {
                 connection = Some(open);
@@ -148,6 +149,7 @@ fn write(shared: &Shared, agents: &[Http], number: usize, prefix: &str) {
             }
         }
     }
+
     let mut all = shared.written.lock().expect("writers do not panic");
     all.unknown.append(&mut written.unknown);
     all.latencies.append(&mut written.latencies);
@@ -158,7 +160,7 @@ impl WriteResults {
     /// Checks that `agent` returns every acknowledged write, read in `mode` (empty, `stale` or `consistent`).
     ///
     /// # Panics
-    /// If one is lost or changed.
+    /// If a write is lost or changed.
     #[track_caller]
     pub fn check(&self, agent: Http, prefix: &str, mode: &str) {
         let path = format!("/v1/kv/{prefix}/?recurse&{mode}");
@@ -176,6 +178,7 @@ impl WriteResults {
             .iter()
             .filter_map(|entry| Some((entry["Key"].as_str()?, entry["Value"].as_str()?)))
             .collect();
+
         let lost: Vec<&str> = self
             .acknowledged
             .iter()
@@ -196,7 +199,7 @@ impl WriteResults {
 /// Repeats a write until one of the agents accepts it, and returns the time that this took.
 ///
 /// # Panics
-/// If none accepts it in time.
+/// If no agent accepts the write in time.
 #[track_caller]
 pub fn write_until_accepted(agents: &[Http], key: &str) -> Duration {
     let start = Instant::now();

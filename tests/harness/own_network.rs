@@ -2,7 +2,7 @@ use std::process::Command;
 
 use crate::tier::require_e2e_tier;
 
-/// Environment variable with the name of the test, in the process that has its own network.
+/// Environment variable that is set to the test's name in the child process that runs in its own network namespace.
 const INSIDE: &str = "TEST_IN_OWN_NETWORK";
 
 /// Runs `ip` with these arguments, separated by spaces.
@@ -20,8 +20,8 @@ pub fn ip(arguments: &str) {
     );
 }
 
-/// For tests that mount file systems or trace processes. Returns true for root. For another user, it runs the current test
-/// again as root of a user namespace, as [`in_own_network`] does, and returns false when it has passed there.
+/// Obtains root for tests that mount file systems or trace processes. Returns true if the caller is root. Otherwise reruns the
+/// current test as root of a user namespace, like [`in_own_network`], and returns false after it has passed there.
 ///
 /// # Panics
 /// If the test fails there, or if the kernel allows no unprivileged user namespaces.
@@ -40,11 +40,11 @@ pub fn as_root() -> bool {
     )
 }
 
-/// Runs the test with this name again, in a process with a network and mounts of its own. Returns true in that process,
-/// where loopback is the only interface, and false when the test has passed there.
+/// Reruns the named test in a child process with its own network and mount namespaces. Returns true in the child, where loopback
+/// is the only interface, and false in the parent after the child has passed.
 ///
 /// # Panics
-/// If the test fails there, or if this needs more rights: root, or unprivileged user namespaces.
+/// If the test fails in the child, or if the caller is not root and unprivileged user namespaces are disabled.
 #[track_caller]
 pub fn in_own_network(test: &str) -> bool {
     require_e2e_tier("namespaces");
@@ -52,6 +52,7 @@ pub fn in_own_network(test: &str) -> bool {
         ip("link set lo up");
         return true;
     }
+
     let mut command = Command::new("unshare");
     if !rustix::process::geteuid().is_root() {
         command.args(["--user", "--map-root-user"]);
@@ -61,11 +62,13 @@ pub fn in_own_network(test: &str) -> bool {
     command
         .args(["--exact", test, "--nocapture", "--include-ignored"])
         .env(INSIDE, test);
+
     let output = command.output();
     let output = output.unwrap_or_else(|e| panic!("cannot run unshare (Debian: util-linux): {e}"));
     let printed = output.stdout;
     let errors = output.stderr;
     let printed = String::from_utf8_lossy(&printed) + String::from_utf8_lossy(&errors);
+
     assert!(
         output.status.success(),
         "in a network namespace (which needs root, or unprivileged user namespaces):\n{printed}"

@@ -13,11 +13,11 @@ pub use rustix::process::Signal;
 /// One line that a process printed.
 #[derive(Debug, Clone)]
 pub struct Line {
-    /// Time at which it was read.
+    /// Time at which the line was read.
     pub at: Instant,
     /// The line without its line end.
     pub text: String,
-    /// Whether it was printed on stderr.
+    /// Whether the line was printed on stderr.
     pub stderr: bool,
 }
 
@@ -67,7 +67,7 @@ impl Process {
         }
     }
 
-    /// Its process id.
+    /// The process ID.
     pub fn pid(&self) -> u32 {
         self.child().id()
     }
@@ -81,13 +81,13 @@ impl Process {
         }
     }
 
-    /// Kills it with SIGKILL and waits until it has exited.
+    /// Kills the process with SIGKILL and waits until it has exited.
     pub fn kill(mut self) {
         self.kill_and_wait();
     }
 
     fn kill_and_wait(&mut self) {
-        // A program that counts what it runs writes that down only when it ends by itself.
+        // A binary with coverage instrumentation writes its profile only on a clean exit.
         if std::env::var_os("LLVM_PROFILE_FILE").is_some() {
             self.signal(Signal::TERM);
         } else {
@@ -108,7 +108,7 @@ impl Process {
         );
     }
 
-    /// Waits until it exits by itself.
+    /// Waits until the process exits by itself.
     ///
     /// # Panics
     /// If it does not exit in time.
@@ -124,7 +124,7 @@ impl Process {
         status
     }
 
-    /// Whether it is still running.
+    /// Whether the process is still running.
     pub fn is_running(&self) -> bool {
         matches!(self.child().try_wait(), Ok(None))
     }
@@ -230,7 +230,7 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.kill_and_wait();
         if std::thread::panicking() {
-            // The test has printed its own message already; the log explains it.
+            // The test has already printed its failure. Add the end of the log as context.
             eprintln!("--- {}\n{}", self.name, tail(&self.lock_log().lines));
         }
     }

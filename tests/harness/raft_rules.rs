@@ -26,7 +26,7 @@ mod sides;
 /// The observed state of all servers.
 #[derive(Default)]
 pub struct RaftRules {
-    /// By Raft id and number of the disk.
+    /// Keyed by Raft ID and disk number.
     servers: BTreeMap<(RaftId, u64), Server>,
     clusters: BTreeMap<Uuid, Cluster>,
     /// Commits that leaders claim, checked by [`RaftRules::check_quorums`] after all servers were observed.
@@ -37,8 +37,8 @@ pub struct RaftRules {
 /// Where an observation comes from.
 #[derive(Debug, Clone, Copy)]
 pub struct Source {
-    /// Number of the disk. A disk that is copied or rolled back gets another one, because it keeps no promise that was
-    /// made after the copy was taken.
+    /// Disk number. A copied or rolled-back disk gets a new number, because it lacks the votes and entries that were persisted
+    /// after the copy was taken.
     pub disk: u64,
     /// Number of the process on that disk.
     pub process: u64,
@@ -48,13 +48,13 @@ pub struct Source {
 #[derive(Default)]
 struct Server {
     cluster: Option<Uuid>,
-    /// Number of the process that the other fields are about.
+    /// Number of the process that the remaining fields describe.
     process: u64,
     log: Log,
     committed: u64,
     applied: u64,
     last_applied: Option<Position>,
-    /// The last term in which it was the leader.
+    /// The last term in which this server was the leader.
     led: Option<u64>,
     voters: Vec<BTreeSet<RaftId>>,
 }
@@ -81,7 +81,7 @@ struct Cluster {
     tree: sides::Tree,
 }
 
-/// A leader counts this entry as committed, under one of these configurations.
+/// An entry that a leader considers committed under one of the voter configurations in `configs`.
 struct CommitClaim {
     cluster: Uuid,
     leader: RaftId,
@@ -98,7 +98,7 @@ impl RaftRules {
         self.clusters.keys()
     }
 
-    /// Allows several histories from now on. Each is still checked, and they must not mix.
+    /// Allows several histories from now on. Each history is still checked, and histories must not mix.
     pub fn allow_fork(&mut self) {
         self.may_fork = true;
     }
@@ -116,6 +116,7 @@ impl RaftRules {
                 Ok(())
             };
         };
+
         let server = self.servers.entry((observation.id, disk)).or_default();
         let own = *server.cluster.get_or_insert(id);
         if own != id {
@@ -124,6 +125,7 @@ impl RaftRules {
                 observation.id
             ));
         }
+
         let cluster = self.clusters.entry(id).or_default();
         let restarted = server.process != process;
         if restarted {
@@ -131,18 +133,20 @@ impl RaftRules {
             (server.committed, server.applied, server.led) = (0, 0, None);
             server.last_applied = None;
         }
+
         if let Some(changes) = &observation.log {
             server.log.apply(changes, restarted)?;
             let misplaced = cluster.tree.add(&server.log, &changes.entries);
             if !self.may_fork {
                 cluster.match_logs(&server.log, changes)?;
             } else if let Some(entry) = misplaced.filter(|_| !observation.state.leads) {
-                // Leaders of two sides may begin their terms with equal entries.
+                // Leaders are exempt, because the leaders of two sides may begin their terms with identical entries.
                 return Err(format!(
                     "two histories mix: {entry:?} follows another entry than on its leader"
                 ));
             }
         }
+
         server.check_indexes(observation)?;
         let state = &observation.state;
         let on_quorum = if self.may_fork {
@@ -155,6 +159,7 @@ impl RaftRules {
             }
             cluster.on_quorum
         };
+
         if let Some(applied) = server.log.position(state.applied).filter(|at| at.index > 0)
             && let Some(earlier) = server.last_applied.replace(applied)
         {
@@ -276,17 +281,19 @@ impl Server {
                 observation.id
             ));
         }
+
         // A truncated log must still contain all committed entries.
         let truncated = observation
             .log
             .as_ref()
             .is_some_and(|changes| changes.reset);
+
         let from = if truncated { 0 } else { self.committed + 1 };
         let from = from.max(self.log.purged.map_or(0, |purged| purged.index + 1));
         for index in from..=committed {
             let entry = self.log.entry(index);
-            // A snapshot that was accepted counts as committed while it waits for the disk. The log still lacks its
-            // entries, or has those of an earlier term in their place.
+            // An accepted snapshot counts as committed before it is written to disk. Until then, the log lacks the snapshot's
+            // entries, or has entries of an earlier term at their indexes.
             let is_replaced = |entry: EntryDigest| {
                 let first = cluster.committed.get(&index);
                 first.is_some_and(|first| entry.position.term < first.position.term)
@@ -313,6 +320,7 @@ impl Server {
                 ));
             }
         }
+
         (self.committed, self.applied) = (committed, applied);
         Ok(())
     }
@@ -346,13 +354,13 @@ impl Server {
         }
     }
 
-    /// The entry that it counts as committed.
+    /// The last entry that this leader considers committed, with the configurations that may have committed it.
     fn commit_claim(&self, id: Uuid, observation: &Observation) -> Option<CommitClaim> {
-        // It may have changed its configuration after it counted the votes.
+        // The leader may have changed its configuration after it counted the acknowledgements.
         let now = &observation.state.voters;
         let before = &self.voters;
         let mut configs = vec![now.clone(), before.clone()];
-        // Between two joint configurations lies one set of voters, which a lone leader passes at once.
+        // Two consecutive joint configurations have a uniform one between them, which a single-node leader leaves at once.
         if let ([_, finished], [begun, _]) = (&before[..], &now[..])
             && finished == begun
         {
@@ -386,6 +394,7 @@ impl Log {
                 }
             }
         }
+
         self.purged = changes.purged;
         self.written = changes.written;
         let purged =
@@ -408,7 +417,7 @@ impl Log {
         purged.or_else(|| Some(self.entry(index)?.position))
     }
 
-    /// Whether it contains this entry, or contained it before it was purged.
+    /// Whether the log contains this entry, or contained it before it was purged.
     fn has(&self, entry: Position) -> bool {
         match self.purged {
             Some(purged) if entry.index == purged.index => entry == purged,
@@ -417,7 +426,7 @@ impl Log {
         }
     }
 
-    /// Whether this entry is on its disk.
+    /// Whether this entry is on disk.
     fn has_on_disk(&self, entry: Position) -> bool {
         let written = entry.index < self.written;
         let purged = self.purged.is_some_and(|p| entry.index <= p.index);

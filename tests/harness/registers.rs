@@ -25,7 +25,7 @@ const UNKNOWN_MAX: usize = 5;
 /// An operation of a client on a key. Every written value is unique.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Op {
-    /// Reads this value. `None` if the key does not exist, and in every call.
+    /// A read and its result. The value is `None` if the key does not exist, and always `None` in the call event.
     Read(Option<u64>),
     /// Writes this value.
     Put(u64),
@@ -61,7 +61,7 @@ pub enum Op {
 }
 
 impl Op {
-    /// The value that it writes, if any.
+    /// The value that the operation writes, if any.
     fn new_value(self) -> Option<u64> {
         match self {
             Op::Put(new)
@@ -83,7 +83,7 @@ struct Entry {
 
 struct KeyModel;
 
-/// Applies a conditional write: whether its answer fits the condition, and the new state.
+/// Applies a conditional write. Returns whether its response is consistent with the condition, and the new state.
 fn conditional(
     done: Option<bool>,
     holds: bool,
@@ -147,7 +147,7 @@ pub struct PendingOp {
 /// The history of all keys.
 #[derive(Default)]
 pub struct Registers {
-    /// Beginning of every key.
+    /// Prefix of every key.
     pub prefix: String,
     keys: BTreeMap<String, Register>,
     generations: BTreeMap<u64, u64>,
@@ -226,10 +226,10 @@ impl Registers {
             .expect("the operation was recorded")
     }
 
-    /// Checks the result of a stale read: it may be old, but somebody must have tried to write it.
+    /// Checks the result of a stale read: the value may be old, but a client must have tried to write it.
     ///
     /// # Panics
-    /// If nobody did.
+    /// If no client tried to write the value.
     pub fn check_stale_read(&self, key: &str, value: u64) {
         assert!(
             self.tried.contains(&(key.to_owned(), value)),
@@ -237,7 +237,7 @@ impl Registers {
         );
     }
 
-    /// Checks that every server has the same entry at log index `index`, where one has `key` with `value`.
+    /// Records that a server has `key` with `value` at log index `index`, and checks that all servers agree.
     ///
     /// # Panics
     /// If another server has another entry there.

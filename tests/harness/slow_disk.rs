@@ -6,21 +6,21 @@ use crate::process::Process;
 /// The system calls that wait for a slow disk.
 const SYNCS: &str = "fsync,fdatasync";
 
-/// Those that also wait when a disk does not respond at all. A `?` marks one that not every architecture has.
+/// Further system calls that block when a disk does not respond at all. A `?` marks a call that some architectures lack.
 const WRITES: &str = "pwrite64,fallocate,ftruncate,?rename,?renameat,renameat2,?unlink,unlinkat";
 
-/// Longer than any test.
+/// Delay for a stalled disk: longer than any test.
 const STALL_TIME: Duration = Duration::from_secs(1800);
 
 /// Delays the disk calls of one process until it is dropped. Needs `strace`, and [`crate::as_root`].
 ///
-/// Drop it before that process: a traced one cannot be waited for.
+/// Drop it before the process, because a traced process cannot be waited for.
 pub struct SlowDisk {
     _strace: Process,
 }
 
 impl SlowDisk {
-    /// Every sync of the process takes this much longer.
+    /// Adds `delay` to every sync call of the process.
     ///
     /// # Panics
     /// If the process cannot be traced.
@@ -29,7 +29,7 @@ impl SlowDisk {
         Self::inject(pid, SYNCS, delay)
     }
 
-    /// No sync and no change of a file returns.
+    /// Blocks all sync calls and file modifications of the process.
     ///
     /// # Panics
     /// If the process cannot be traced.

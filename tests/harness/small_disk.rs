@@ -3,7 +3,7 @@ use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A tmpfs of a given size, mounted on a folder. Needs root: see [`crate::as_root`]. It is unmounted when dropped.
+/// A tmpfs of a given size, mounted on a directory. Needs root: see [`crate::as_root`]. It is unmounted when dropped.
 pub struct SmallDisk {
     folder: PathBuf,
 }
@@ -53,7 +53,7 @@ impl SmallDisk {
         self.folder.join("ballast")
     }
 
-    /// Changes its size and keeps its files.
+    /// Resizes the file system and keeps its files.
     ///
     /// # Panics
     /// If it cannot be remounted.
@@ -61,7 +61,7 @@ impl SmallDisk {
         self.remount(&size(mebibytes));
     }
 
-    /// Changes the number of files that it can have.
+    /// Sets the inode limit of the file system.
     ///
     /// # Panics
     /// If it cannot be remounted.
@@ -71,7 +71,7 @@ impl SmallDisk {
 
     fn remount(&self, option: &str) {
         let options = format!("remount,{option}");
-        // In a user namespace, the current options name an owner that cannot be passed again.
+        // Ignore the current options: in a user namespace, they include an owner that cannot be passed to `mount` again.
         mount(&["--options-mode=ignore", "-o", &options], &self.folder);
     }
 }

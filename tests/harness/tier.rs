@@ -1,4 +1,4 @@
-/// Fails a test of `make test` that needs more than Rust and a C compiler, also on a machine that has it.
+/// Fails under `make test`, whose tests may only need Rust and a C compiler, even if this machine provides `need`.
 #[track_caller]
 pub(crate) fn require_e2e_tier(need: &str) {
     assert!(

@@ -56,7 +56,7 @@ pub fn holds<E: Display>(what: &str, time: Duration, mut condition: impl FnMut()
     }
 }
 
-/// Announces that a test of a foreign suite has failed and runs again. It is printed even if the run passes.
+/// Reports that a test of a third-party suite failed and is being retried. The message is printed even if the retry passes.
 pub fn report_second_run(tests: &str) {
     // `eprintln!` would be captured.
     let _ = writeln!(std::io::stderr(), "failed, and run a second time: {tests}");

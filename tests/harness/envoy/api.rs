@@ -101,7 +101,7 @@ impl Api {
         self.call("PUT", "acl/token", &json!({"Policies": [{"Name": name}]}))
     }
 
-    /// The roots of the mesh, in PEM.
+    /// The mesh's root CA certificates, in PEM.
     #[track_caller]
     pub fn roots(&self) -> String {
         let roots = self.get("connect/ca/roots");
@@ -110,7 +110,7 @@ impl Api {
         roots.map(|pem| format!("{}\n", pem.trim())).collect()
     }
 
-    /// A certificate of the mesh for a service and its key, in one PEM text.
+    /// A service's leaf certificate and private key, in one PEM string.
     #[track_caller]
     pub fn leaf(&self, service: &str) -> String {
         let leaf = self.get(&format!("agent/connect/ca/leaf/{service}"));

@@ -23,13 +23,13 @@ use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 
 use super::RUNTIME;
 
-/// An application. It stops when it is dropped.
+/// A test application behind a proxy. It stops when it is dropped.
 ///
 /// It answers HTTP/1.1, HTTP/2 and gRPC with its name in the header `x-backend`, and with JSON that has the `method`,
 /// `path`, `version` and `headers` of the request. It never answers a path that ends with `/hang`. On a connection that
 /// starts with `~`, it sends its name and echoes all bytes.
 pub struct Backend {
-    /// Where it listens.
+    /// The listen address.
     pub address: SocketAddr,
     state: Arc<State>,
     task: JoinHandle<()>,
@@ -42,21 +42,23 @@ struct State {
 }
 
 impl Backend {
-    /// Starts one without TLS.
+    /// Starts a backend without TLS.
     pub fn start(name: &str, address: SocketAddr) -> Self {
         Self::listen(name, address, None)
     }
 
-    /// Starts one with TLS. `pem` has its certificates and its key. With `client_ca`, it requires client certificates.
+    /// Starts a backend with TLS. `pem` holds its certificate chain and key. If `client_ca` is set, client certificates are
+    /// required.
     ///
     /// # Panics
-    /// If they are invalid.
+    /// If the certificates or the key are invalid.
     pub fn start_tls(name: &str, address: SocketAddr, pem: &str, client_ca: Option<&str>) -> Self {
         let (chain, key) = key_pair(pem);
         let config = ServerConfig::builder_with_provider(crypto_provider().into());
         let config = config
             .with_safe_default_protocol_versions()
             .expect("ring has them");
+
         let config = match client_ca {
             None => config.with_no_client_auth(),
             Some(ca) => {
@@ -71,6 +73,7 @@ impl Backend {
                 config.with_client_cert_verifier(verifier.build().expect("a CA"))
             }
         };
+
         let config = config.with_single_cert(chain, key).expect("a key pair");
         Self::listen(name, address, Some(Arc::new(config).into()))
     }
@@ -162,6 +165,7 @@ async fn respond(
     if request.uri.path().ends_with("/hang") {
         std::future::pending::<()>().await;
     }
+
     let mut headers = Map::new();
     for name in request.headers.keys() {
         let values = request.headers.get_all(name).iter();
@@ -176,6 +180,7 @@ async fn respond(
         "version": format!("{:?}", request.version),
         "headers": headers,
     });
+
     let take_one = |left: usize| left.checked_sub(1);
     let fails = (state.failures_left).fetch_update(Ordering::SeqCst, Ordering::SeqCst, take_one);
     let mut response = Response::builder()

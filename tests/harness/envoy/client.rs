@@ -24,7 +24,7 @@ use super::backend::key_pair;
 use crate::http::Reply;
 use crate::wait::eventually;
 
-/// Only ends a request that hangs.
+/// Request timeout. It only guards against a request that hangs.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 type Failure = Box<dyn Error + Send + Sync>;
@@ -32,7 +32,7 @@ type Failure = Box<dyn Error + Send + Sync>;
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
-/// An HTTP client of a proxy. It sends paths as they are, and opens a connection for each request.
+/// An HTTP client for requests to a proxy. It does not normalize paths, and opens a connection for each request.
 #[derive(Debug, Clone)]
 pub struct Client {
     target: Target,
@@ -80,7 +80,7 @@ impl Client {
         }
     }
 
-    /// With another `Host`.
+    /// Returns a copy with another `Host` header.
     pub fn host(&self, host: &str) -> Self {
         let host = host.to_owned();
         Self {
@@ -89,14 +89,14 @@ impl Client {
         }
     }
 
-    /// With one more header.
+    /// Returns a copy with an additional header.
     pub fn header(&self, name: &str, value: &str) -> Self {
         let mut client = self.clone();
         client.headers.push((name.to_owned(), value.to_owned()));
         client
     }
 
-    /// With HTTP/2.
+    /// Returns a copy that uses HTTP/2.
     pub fn http2(&self) -> Self {
         Self {
             is_http2: true,
@@ -104,12 +104,13 @@ impl Client {
         }
     }
 
-    /// With TLS: the server must have a certificate for `name` from one of `roots`, which are PEM.
+    /// Returns a copy that uses TLS. The server needs a certificate for `name`, issued by one of the PEM certificates in `roots`.
     pub fn tls(&self, name: &str, roots: &str) -> Self {
         self.with_tls(Some(name), roots, None)
     }
 
-    /// With TLS as in the mesh, where certificates have no host names. `own` has the client's certificates and key in PEM.
+    /// Returns a copy that uses mesh mTLS, where certificates have no host names. `own` holds the client's certificate chain and
+    /// key in PEM.
     pub fn mutual_tls(&self, roots: &str, own: Option<&str>) -> Self {
         self.with_tls(None, roots, own)
     }
@@ -139,7 +140,7 @@ impl Client {
     /// Opens a connection for several requests.
     ///
     /// # Errors
-    /// If that fails.
+    /// If the connection or a handshake fails.
     pub fn connect(&self) -> Result<ClientSession, String> {
         let sender = in_time(async {
             let mut stream: Box<dyn Stream> = match &self.target {
@@ -183,7 +184,7 @@ impl Client {
         self.request("GET", path, "")
     }
 
-    /// What becomes of a GET: the name of the backend for status 200, another status, or `closed`.
+    /// Sends a GET and summarizes the result: the backend's name for status 200, any other status code, or `closed`.
     pub fn outcome(&self, path: &str) -> String {
         outcome(&self.get(path))
     }

@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 /// The secret of the management token, if ACLs are enabled.
 const MANAGEMENT: &str = "5d1f6c1e-7a55-4a0b-9d59-0c6f1a2b3c4d";
 
-/// The agents of a mesh, and addresses for its services. With `CONSUL=PATH`, agents and commands are that binary's.
+/// The agents of a mesh, and addresses for its services. With `CONSUL=PATH`, that binary runs the agents and commands.
 pub struct Mesh {
     /// The agents.
     pub cluster: Cluster,
@@ -19,13 +19,13 @@ pub struct Mesh {
     has_acls: bool,
 }
 
-/// An application on port 8080 of an address of its own, with a sidecar on port 21000.
+/// An application on port 8080 of its own IP address, with a sidecar on port 21000.
 pub struct Instance {
-    /// Its sidecar.
+    /// The sidecar proxy.
     pub envoy: Envoy,
     /// The application, whose name is the service ID.
     pub backend: Backend,
-    /// The address of both.
+    /// The IP address of the application and the sidecar.
     pub ip: Ipv4Addr,
 }
 
@@ -52,7 +52,7 @@ impl Mesh {
         }
     }
 
-    /// The same with ACLs that deny by default.
+    /// Like [`Mesh::new`], with ACLs that deny by default.
     pub fn with_acls() -> Self {
         Self {
             has_acls: true,
@@ -68,8 +68,8 @@ impl Mesh {
         api
     }
 
-    /// Starts an agent with gRPC on port 8502 and these further settings, and waits until it answers. The result has the
-    /// management token.
+    /// Starts an agent with gRPC on port 8502 and the additional `settings`, and waits until it responds. The returned client
+    /// uses the management token.
     ///
     /// # Panics
     /// If it does not start.
@@ -83,6 +83,7 @@ impl Mesh {
             }
             config["acl"] = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
         }
+
         let file = self.cluster.path(&format!("{name}.json"));
         let agent = &mut self.cluster[name];
         if let Some(consul) = consul_binary() {
@@ -91,6 +92,7 @@ impl Mesh {
             config["disable_update_check"] = true.into();
             config["performance"] = json!({"raft_multiplier": 1});
         }
+
         merge(&mut config, settings);
         std::fs::write(&file, config.to_string()).expect("room");
         agent.start(&["-config-file", &file.display().to_string()]);
@@ -101,7 +103,7 @@ impl Mesh {
         }
     }
 
-    /// An address that nothing uses yet.
+    /// Allocates an unused IP address.
     pub fn new_ip(&self) -> Ipv4Addr {
         let host = self.next_host.fetch_add(1, Ordering::Relaxed);
         self.cluster.block.ip(host)
@@ -117,7 +119,7 @@ impl Mesh {
         command
     }
 
-    /// Runs `connect envoy` with these flags, and with the admin interface on port 19000 of `ip`. It does not wait.
+    /// Runs `connect envoy` with these flags and the admin interface on port 19000 of `ip`. Does not wait for readiness.
     pub fn envoy(&self, api: &Api, ip: Ipv4Addr, flags: &[&str]) -> Envoy {
         let admin = SocketAddr::from((ip, 19000));
         let mut command = self.connect_command(api, "envoy");
@@ -149,13 +151,14 @@ impl Mesh {
                 upstream["LocalBindAddress"] = json!(ip);
             }
         }
+
         api.register(json!({
             "Name": name, "ID": id, "Address": ip, "Port": 8080, "Connect": {"SidecarService": all},
         }));
         (ip, backend)
     }
 
-    /// [Registers](Self::register) a service, and starts its application and its sidecar. It does not wait.
+    /// [Registers](Self::register) a service, and starts its application and its sidecar. Does not wait for readiness.
     #[track_caller]
     pub fn instance(&self, api: &Api, name: &str, id: &str, sidecar: Value) -> Instance {
         let (ip, backend) = self.register(api, name, id, sidecar);
@@ -163,7 +166,7 @@ impl Mesh {
         Instance { envoy, backend, ip }
     }
 
-    /// Registers a gateway of a kind such as `ingress` on port 8443 of a new address, and starts it. It does not wait.
+    /// Registers a gateway of a kind such as `ingress` on port 8443 of a new address, and starts it. Does not wait for readiness.
     #[track_caller]
     pub fn gateway(&self, api: &Api, kind: &str, name: &str) -> (Ipv4Addr, Envoy) {
         let ip = self.new_ip();

@@ -65,7 +65,7 @@ fn grpc_message(name: &str, certificate: &str, key: &str) -> Bytes {
     [&[0][..], &length.to_be_bytes(), &response].concat().into()
 }
 
-/// A protobuf message of length-delimited fields, by their numbers.
+/// Encodes a protobuf message from pairs of field number and length-delimited value.
 fn encode(fields: &[(u32, &[u8])]) -> Vec<u8> {
     let mut message = Vec::new();
     for (number, value) in fields {

@@ -11,10 +11,10 @@ use crate::process::Process;
 
 /// Time limit for a call. A call through the pod proxy includes the time that the pod takes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The same for a request that is repeated anyway.
+/// Shorter timeout for a request that is retried anyway.
 const POLL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Client for the API of a Kubernetes cluster. The proxy ends when this is dropped.
+/// Client for the API of a Kubernetes cluster. Dropping it stops `kubectl proxy`.
 pub struct Kube {
     http: Http,
     _proxy: Process,
@@ -192,7 +192,7 @@ impl Kube {
         self.send_with_type("PATCH", path, "application/json-patch+json", patch)
     }
 
-    /// Deletes an object. It is no error if it does not exist.
+    /// Deletes an object. A missing object is not an error.
     ///
     /// # Errors
     /// The error of the API server.
@@ -237,7 +237,8 @@ impl Kube {
         self.get(&Self::agent_path(namespace, pod, path))
     }
 
-    /// As [`Self::agent`], for a pod that may be going away. The API server tries for 30 s to reach such a pod.
+    /// Like [`Self::agent`], with a short timeout for a pod that may be terminating. The API server would try for 30 s to reach
+    /// such a pod.
     pub(super) fn poll_agent(
         &self,
         namespace: &str,

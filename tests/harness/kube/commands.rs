@@ -8,12 +8,12 @@ use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::KUBE_DEADLINE;
 
-/// Root folder of the source tree.
+/// Root directory of the source tree.
 fn root() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
 }
 
-/// Absolute path of a file or folder in the source tree.
+/// Absolute path of a file or directory in the source tree.
 pub fn source_path(path: &str) -> PathBuf {
     root().join(path)
 }
@@ -46,10 +46,10 @@ pub(super) fn run_checked(command: &mut Command) -> String {
     run_command(command).unwrap_or_else(|output| panic!("{command:?} failed: {output}"))
 }
 
-/// Returns the stdout of a command that ends in time: see [`output_of`].
+/// Runs a command with the timeout of [`output_of`], and returns its stdout.
 ///
 /// # Errors
-/// Its stdout and stderr, if it fails.
+/// The command's stdout and stderr, if it fails.
 #[track_caller]
 pub fn run_command(command: &mut Command) -> Result<String, String> {
     let output = output_of(command);
@@ -64,7 +64,7 @@ pub fn run_command(command: &mut Command) -> Result<String, String> {
 /// [`Command::output`] with a time limit. Commands such as `kubectl delete` wait for days otherwise.
 ///
 /// # Panics
-/// If the command does not start, or after [`KUBE_DEADLINE`]. It is killed then, with its children.
+/// If the command does not start, or runs longer than [`KUBE_DEADLINE`]. On timeout, it is killed with its children.
 #[track_caller]
 pub fn output_of(command: &mut Command) -> Output {
     output_within(KUBE_DEADLINE, command)

@@ -11,7 +11,7 @@ use super::{Kube, POLL, Resource, Watch};
 /// Checks during a test that these rules are never broken:
 ///
 /// - at most one server pod with `-bootstrap` exists at a time,
-/// - no pod is created with it after a second voter was seen,
+/// - no pod is created with `-bootstrap` after a second voter was seen,
 /// - all servers report the same cluster id.
 pub struct Invariants {
     observed: Arc<Mutex<Observed>>,
@@ -22,9 +22,9 @@ pub struct Invariants {
 
 #[derive(Debug, Default)]
 struct Observed {
-    /// Existing server pods by uid: their name, and whether they have the flag and are not finished.
+    /// Existing server pods by UID: the name, and whether the pod has `-bootstrap` and has not terminated.
     pods: BTreeMap<String, (String, bool)>,
-    /// Uids of all pods that ever had the flag.
+    /// UIDs of all pods that ever had `-bootstrap`.
     flagged_uids: BTreeSet<String>,
     second_voter: bool,
     clusters: BTreeSet<String>,
@@ -61,12 +61,12 @@ impl Invariants {
         }
     }
 
-    /// Number of pods that ever had the flag.
+    /// Number of pods that ever had `-bootstrap`.
     pub fn flagged_pod_count(&self) -> usize {
         lock(&self.observed).flagged_uids.len()
     }
 
-    /// Names of the pods that have the flag now.
+    /// Names of the pods that currently have `-bootstrap`.
     pub fn flagged_now(&self) -> Vec<String> {
         lock(&self.observed).flagged_now()
     }
@@ -122,6 +122,7 @@ impl Observed {
         if !name.starts_with(prefix) {
             return;
         }
+
         let uid = pod["metadata"]["uid"]
             .as_str()
             .unwrap_or_default()
@@ -130,6 +131,7 @@ impl Observed {
             self.pods.remove(&uid);
             return;
         }
+
         let ended = matches!(
             pod["status"]["phase"].as_str(),
             Some("Succeeded" | "Failed")
@@ -140,6 +142,7 @@ impl Observed {
                 "{name} ({uid}) was created with -bootstrap after a second voter was seen"
             ));
         }
+
         self.pods.insert(uid, (name.to_owned(), flagged && !ended));
         let flagged = self.flagged_now();
         if flagged.len() > 1 {
@@ -178,6 +181,7 @@ fn poll_servers(kube: &Kube, namespace: &str, observed: &Mutex<Observed>) {
             .map(|(name, _)| name.clone())
             .collect()
     };
+
     for name in names {
         let Ok(own) = kube.poll_agent(namespace, &name, "/v1/agent/self") else {
             continue;
@@ -189,6 +193,7 @@ fn poll_servers(kube: &Kube, namespace: &str, observed: &Mutex<Observed>) {
             let voters = servers.into_iter().flatten().filter(|s| s["Voter"] == true);
             voters.count()
         });
+
         let mut observed = lock(observed);
         observed.second_voter |= voters >= 2;
         let cluster = own["Stats"]["consul"]["cluster_id"]

@@ -11,7 +11,7 @@ use crate::http::{Connection, Reply};
 /// Time limit for a write. After it the outcome is unknown.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pause between two writes. The test needs a write in every phase, not a busy API server.
+/// Pause between two writes. The test needs a write in every phase, but should not overload the API server.
 const PAUSE: Duration = Duration::from_millis(30);
 
 /// One writer that runs during the whole test and uses any server that accepts its writes. Each key is written once.
@@ -31,7 +31,7 @@ struct Shared {
 
 /// A write that was not acknowledged.
 pub(super) struct Failure {
-    /// The error, or the answer.
+    /// The transport error or the unexpected response.
     pub(super) why: String,
     /// The connection of a write that has timed out, on which a response may still arrive.
     pub(super) waiting: Option<Connection>,
@@ -62,7 +62,7 @@ pub(super) fn write(
     acknowledgement(reply).map_err(|why| Failure { why, waiting })
 }
 
-/// The error, or the answer, unless that is `true`.
+/// Succeeds if the response is `true`. Otherwise returns the transport error or the response as text.
 pub(super) fn acknowledgement(reply: io::Result<Reply>) -> Result<(), String> {
     match reply {
         Ok(reply) if reply.status == 200 && reply.text().trim() == "true" => Ok(()),
@@ -137,7 +137,7 @@ impl KubeLoad {
     /// Stops the writer, and checks that `pod` returns every acknowledged write.
     ///
     /// # Panics
-    /// If one is lost or changed.
+    /// If a write is lost or changed.
     #[track_caller]
     pub fn check(mut self, kube: &Kube, pod: &str) {
         self.end();
@@ -150,6 +150,7 @@ impl KubeLoad {
             .iter()
             .filter_map(|entry| Some((entry["Key"].as_str()?, entry["Value"].as_str()?)))
             .collect();
+
         let lost: Vec<usize> = acknowledged
             .iter()
             .copied()
@@ -158,6 +159,7 @@ impl KubeLoad {
                 found.get(format!("load/{number}").as_str()) != Some(&wanted.as_str())
             })
             .collect();
+
         assert!(
             lost.is_empty(),
             "{} of {} acknowledged writes are lost or changed at {pod}: {lost:?}",

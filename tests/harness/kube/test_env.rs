@@ -101,9 +101,9 @@ impl TestEnv {
         self
     }
 
-    /// Another namespace with an operator of its own, for the same test.
+    /// Creates a second namespace with its own operator, for the same test.
     pub fn beside(&self, name: &str) -> Self {
-        // A second guard could wait for an exclusive test, which waits for the first.
+        // Taking a second guard could deadlock with an exclusive test that is waiting for the first guard.
         let other = Self::create(name, &Options::default(), None);
         if tokens::is_secured(&self.namespace) {
             other
@@ -120,6 +120,7 @@ impl TestEnv {
                 kube.get(&format!("/apis/consulcluster.dev/v1alpha1/{plural}"))
             });
         }
+
         let namespace = format!("{name}-{:05x}", rand::random::<u32>() & 0xF_FFFF);
         let object = json!({
             "apiVersion": "v1",
@@ -132,6 +133,7 @@ impl TestEnv {
         kube.create("/api/v1/namespaces", &object)
             .unwrap_or_else(|e| panic!("namespace {namespace}: {e}"));
         tokens::add(&namespace, kube.address());
+
         let env = Self {
             kube,
             namespace,
@@ -178,8 +180,8 @@ impl TestEnv {
         )
     }
 
-    /// Starts `operator run` as a process of this machine, for this namespace and with the agent image under test. It
-    /// listens on a free port, unless `flags` has `--listen`.
+    /// Starts `operator run` as a local process, for this namespace and with the agent image under test. It listens on a free
+    /// port, unless `flags` contains `--listen`.
     pub fn start_operator(&self, flags: &[&str]) -> Process {
         let mut command = Command::new(binary("operator"));
         command.args(["run", "--namespace", &self.namespace]);
@@ -229,8 +231,8 @@ impl TestEnv {
             .get(&Resource::CLUSTERS.one(&self.namespace, name))
     }
 
-    /// Waits until the bootstrap of a cluster has reached `phase`, and returns the phase that was observed: it is a
-    /// later one if `phase` was too short to be seen.
+    /// Waits until the bootstrap of a cluster has reached `phase`. Returns the observed phase, which is a later one if `phase`
+    /// was too short to be seen.
     ///
     /// # Panics
     /// If that does not happen in time.
@@ -378,7 +380,7 @@ impl TestEnv {
     /// them.
     ///
     /// # Panics
-    /// If one is missing.
+    /// If a text is missing.
     #[track_caller]
     pub fn assert_events_in_order(&self, name: &str, wanted: &[String]) {
         let events = self.events(name);
@@ -397,6 +399,7 @@ impl TestEnv {
             event["involvedObject"]["kind"] == "ConsulCluster"
                 && event["involvedObject"]["name"] == name
         });
+
         events.sort_by_key(|event| {
             let text = |of: &Value| of.as_str().unwrap_or_default().to_owned();
             let micro = text(&event["eventTime"]);
@@ -410,6 +413,7 @@ impl TestEnv {
                 .unwrap_or(0);
             (time, version)
         });
+
         let text = |event: &Value, of: &str| event[of].as_str().unwrap_or_default().to_owned();
         events
             .iter()

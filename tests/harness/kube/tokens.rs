@@ -1,4 +1,4 @@
-//! The management tokens of clusters with the default security, so that tests reach their agents like any others.
+//! Caches the management tokens of clusters with TLS and ACLs, so that tests can call their agents without handling tokens.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ const AGE_MAX: Duration = Duration::from_secs(1);
 
 struct Namespace {
     proxy: SocketAddr,
-    /// By the name of the cluster.
+    /// Read time and token, by cluster name.
     tokens: BTreeMap<String, (Instant, String)>,
 }
 
@@ -25,7 +25,7 @@ fn secured() -> MutexGuard<'static, BTreeMap<String, Namespace>> {
     SECURED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Notes that the clusters of a namespace have TLS and ACLs. `proxy` leads to the API server.
+/// Records that the clusters of a namespace have TLS and ACLs. `proxy` is the address of `kubectl proxy`.
 pub(super) fn add(namespace: &str, proxy: SocketAddr) {
     let tokens = BTreeMap::new();
     secured().insert(namespace.to_owned(), Namespace { proxy, tokens });

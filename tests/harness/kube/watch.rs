@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::http::Connection;
 
-/// Duration of one watch request. The next one continues where it ended.
+/// Duration of one watch request. The next request resumes from the last resource version.
 const WATCH_SECONDS: u64 = 5;
 
 /// Time limit for each read.
@@ -26,7 +26,7 @@ pub struct Event {
     pub object: Value,
 }
 
-/// Watches a list of objects from its creation and reports every change in order.
+/// Watches a list of objects and reports every change in order, from the time the watch is created.
 pub struct Watch {
     stop: Arc<AtomicBool>,
     events: Arc<Mutex<Vec<Event>>>,

@@ -10,7 +10,7 @@ use super::watch::Event;
 use super::{Kube, wait_for};
 use crate::Connection;
 
-/// How much later than a change of a pod its watch event may arrive.
+/// Maximum delay between a change of a pod and its watch event.
 const WATCH_DELAY: Duration = Duration::from_secs(5);
 
 /// Time after which a writer goes on with its next write. A write to a pod whose address is gone gets no answer. With a
@@ -18,7 +18,7 @@ const WATCH_DELAY: Duration = Duration::from_secs(5);
 /// writes are accepted.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Further time in which the response to such a write still counts. Agents wait 7 s for a leader.
+/// Additional time in which a response to a timed-out write still counts. Agents wait 7 s for a leader.
 const LATE_RESPONSE_MAX: Duration = Duration::from_secs(10);
 
 /// Pause between two writes of one writer.
@@ -27,17 +27,17 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// One write and its outcome.
 #[derive(Debug)]
 pub struct Attempt {
-    /// Ordinal of the server that it was sent to.
+    /// Ordinal of the server that received the write.
     pub server: usize,
-    /// Key.
+    /// The key that was written.
     pub key: String,
-    /// When it was sent.
+    /// When the write was sent.
     pub begun: Instant,
-    /// When its outcome was known.
+    /// When the outcome was known.
     pub ended: Instant,
     /// The error, or the answer if it was not `true`; `None` if the write was acknowledged.
     pub failure: Option<String>,
-    /// The wait for the response to a write that has timed out.
+    /// Thread that waits for a late response if the write timed out.
     waiting: Mutex<Option<JoinHandle<Option<String>>>>,
 }
 
@@ -46,7 +46,7 @@ fn await_late_failure(mut connection: Connection) -> JoinHandle<Option<String>> 
 }
 
 impl Attempt {
-    /// Why the write has failed. Waits for the response to one that has timed out, which may only be slow.
+    /// The reason why the write failed. If it timed out, waits for a late response first, because the write may only be slow.
     fn final_failure(&self) -> Option<String> {
         match self.waiting.lock().expect("no panic").take() {
             Some(wait) => wait.join().expect("no panic"),
@@ -88,6 +88,7 @@ impl Writers {
         let stop = Arc::default();
         let acknowledged = Arc::default();
         let attempts = Arc::default();
+
         let thread = |server: usize| {
             let stop: Arc<AtomicBool> = Arc::clone(&stop);
             let acknowledged: Arc<AtomicUsize> = Arc::clone(&acknowledged);
@@ -100,6 +101,7 @@ impl Writers {
                     if stop.load(Ordering::Relaxed) {
                         break;
                     }
+
                     let key = format!("writers/{server}/{serial}");
                     let begun = Instant::now();
                     let mut failure = None;
@@ -109,6 +111,7 @@ impl Writers {
                             break;
                         }
                     }
+
                     if failure.is_none() {
                         acknowledged.fetch_add(1, Ordering::Relaxed);
                     }
@@ -125,6 +128,7 @@ impl Writers {
                 }
             })
         };
+
         let threads = (0..servers).map(thread).collect();
         Self {
             stop,
@@ -151,16 +155,16 @@ impl Writers {
     /// which they ended.
     ///
     /// # Panics
-    /// If one is lost.
+    /// If a write is lost.
     #[track_caller]
     pub fn check(self, kube: &Kube, namespace: &str, pod: &str) -> Vec<Attempt> {
         self.check_at(kube, |path| Kube::agent_path(namespace, pod, path))
     }
 
-    /// Like [`Writers::check`], but `api_path` returns the API path of the agent that is asked.
+    /// Like [`Writers::check`], but `api_path` returns the API path of the agent to read from.
     ///
     /// # Panics
-    /// If one is lost.
+    /// If a write is lost.
     #[track_caller]
     pub fn check_at(mut self, kube: &Kube, api_path: impl Fn(&str) -> String) -> Vec<Attempt> {
         self.stop.store(true, Ordering::Relaxed);
@@ -168,6 +172,7 @@ impl Writers {
             thread.join().expect("a writer does not panic");
         }
         let attempts = std::mem::take(&mut *self.attempts.lock().expect("no panic"));
+
         let path = api_path("/v1/kv/writers/?keys");
         let keys = wait_for("the writes are read back", || kube.get(&path));
         let found: BTreeSet<&str> = keys
@@ -176,6 +181,7 @@ impl Writers {
             .iter()
             .filter_map(|key| key.as_str())
             .collect();
+
         let acknowledged = attempts.iter().filter(|attempt| attempt.failure.is_none());
         let lost: Vec<&str> = acknowledged
             .map(|attempt| attempt.key.as_str())

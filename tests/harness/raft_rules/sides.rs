@@ -1,4 +1,4 @@
-//! The rules for each side of a fork, when nobody can say beforehand which server ends up on which side.
+//! Checks each side of a fork when it is not known in advance which server ends up on which side.
 //!
 //! The entries of all logs form a tree, and a side is a branch of it. A follower stores an entry only after the one that
 //! precedes it on its leader, and a process applies entries and snapshots of one branch only.
@@ -9,17 +9,18 @@ use agent_raft::{EntryDigest, Position};
 
 use super::{Log, Violation};
 
-/// Several sides may have an entry at one position, because their leaders may have the same term.
+/// The tree formed by the entries of all logs. Several sides may have an entry at the same position, because their leaders may
+/// have the same term.
 #[derive(Default)]
 pub(super) struct Tree {
     /// For each position: the digest of each entry that was seen there, with the entry before it.
     entries: HashMap<Position, Vec<(u64, EntryDigest)>>,
-    /// For each position: those of the entries and snapshots that were seen before it.
+    /// For each position: the positions of the entries and snapshots that were seen directly before it.
     parents: HashMap<Position, BTreeSet<Position>>,
 }
 
 impl Tree {
-    /// Adds new entries of a log. Returns the first that other logs have after another entry.
+    /// Adds new entries of a log. Returns the first entry that has a different predecessor in another log.
     pub(super) fn add(&mut self, log: &Log, entries: &[EntryDigest]) -> Option<Position> {
         let mut misplaced = None;
         for entry in entries {
@@ -47,7 +48,7 @@ impl Tree {
         let mut ancestors = BTreeSet::from([later]);
         for _ in earlier.index..later.index {
             let known: Option<Vec<_>> = ancestors.iter().map(|at| self.parents.get(at)).collect();
-            // An entry that was only ever seen as a part of a snapshot.
+            // The entry was only seen as part of a snapshot, so its ancestors are unknown.
             let Some(known) = known else { return Ok(()) };
             ancestors = known.into_iter().flatten().copied().collect();
         }

@@ -32,7 +32,7 @@ fn entry(term: u64, index: u64) -> EntryDigest {
 }
 
 impl ObservationBuilder {
-    /// Its log consists of these entries, of which those up to index `written` are on disk.
+    /// Sets the server's log to these entries. Entries up to index `written` are on disk.
     fn has(mut self, entries: &[EntryDigest], written: u64) -> Self {
         self.0.log = Some(LogChanges {
             purged: None,
@@ -43,7 +43,7 @@ impl ObservationBuilder {
         self
     }
 
-    /// It has appended these entries, and its whole log is on disk.
+    /// Appends these entries to the server's log, and marks the whole log as on disk.
     fn gets(mut self, entries: &[EntryDigest]) -> Self {
         self.0.log = Some(LogChanges {
             purged: None,
@@ -76,7 +76,7 @@ impl ObservationBuilder {
     }
 }
 
-/// Rules that have seen these observations one after another, all of the first process of a server.
+/// Returns a checker that has seen these observations in order, each from the first process of its server.
 fn rules_after(observations: impl IntoIterator<Item = ObservationBuilder>) -> RaftRules {
     let mut rules = RaftRules::default();
     for ObservationBuilder(observation) in observations {
@@ -143,7 +143,7 @@ fn logs_with_a_common_entry_are_equal_before_it() {
         server(2).has(&[entry(2, 1), entry(3, 2)], 2),
         "follows an entry of term 1 and one of term 2",
     );
-    // The entry before it may be purged.
+    // The rule also applies if the preceding entry is purged.
     let rules = rules_after([server(1).has(&[entry(1, 1), entry(3, 2)], 2)]);
     let observation = server(2).has(&[entry(3, 2)], 2).purged(2, 1);
     assert_violation(rules, 1, observation, "follows an entry");
@@ -154,11 +154,11 @@ fn committed_entries_cannot_change() {
     let rules = rules_after([server(1).has(&[entry(1, 1), entry(1, 2)], 2).commits(2, 2)]);
     let observation = server(2).has(&[entry(1, 1), entry(2, 2)], 2).commits(2, 1);
     assert_violation(rules, 1, observation, "committed entry");
-    // Nor if the same server changes them.
+    // The same server must not change committed entries either.
     let rules = rules_after([server(1).has(&[entry(1, 1), entry(1, 2)], 2).commits(2, 2)]);
     let observation = server(1).has(&[entry(1, 1), entry(2, 2)], 2).commits(2, 2);
     assert_violation(rules, 1, observation, "committed entry");
-    // Nor may it drop them.
+    // A server must not drop committed entries.
     let rules = rules_after([server(1).has(&[entry(1, 1), entry(1, 2)], 2).commits(2, 2)]);
     let observation = server(1).has(&[entry(1, 1)], 1).commits(2, 2);
     assert_violation(rules, 1, observation, "lacks committed entry 2");
@@ -210,7 +210,7 @@ fn commit_and_applied_index_cannot_decrease() {
         server(1).has(&all, 2).commits(1, 2),
         "applied 2",
     );
-    // A new process may start with lower ones.
+    // A restarted process may start with lower indexes.
     before()
         .observe(on_first_disk(2), &server(1).has(&all, 2).commits(1, 1).0)
         .unwrap();
