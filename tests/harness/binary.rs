@@ -12,7 +12,7 @@ fn folder() -> PathBuf {
         .skip(1)
         .find(|folder| !folder.ends_with("deps"));
     folder
-        .expect("the running test lies in a folder")
+        .expect("the running test is in a directory")
         .to_owned()
 }
 

@@ -58,7 +58,7 @@ impl Cluster {
         let folder = tempfile::Builder::new()
             .prefix("agents-")
             .tempdir()
-            .expect("a temporary folder");
+            .expect("a temporary directory");
         let agents = ('A'..='H')
             .zip(1..)
             .map(|(name, host)| {

@@ -233,7 +233,7 @@ impl Registers {
     pub fn check_stale_read(&self, key: &str, value: u64) {
         assert!(
             self.tried.contains(&(key.to_owned(), value)),
-            "a stale read of {key} saw {value}, which nobody wrote"
+            "a stale read of {key} saw {value}, which was never written"
         );
     }
 

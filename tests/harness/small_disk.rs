@@ -14,7 +14,7 @@ impl SmallDisk {
     /// # Panics
     /// If it cannot be mounted.
     pub fn mount(folder: &Path, mebibytes: u32) -> Self {
-        fs::create_dir_all(folder).expect("a writable folder");
+        fs::create_dir_all(folder).expect("a writable directory");
         let disk = Self {
             folder: folder.to_owned(),
         };

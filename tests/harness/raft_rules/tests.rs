@@ -282,7 +282,7 @@ const COPIED_DISK: Source = Source {
 };
 
 #[test]
-fn a_rolled_back_disk_may_lack_entries_but_not_commit_others() {
+fn a_rolled_back_disk_may_lack_entries_but_must_not_commit_conflicting_ones() {
     let all = [entry(1, 1), entry(1, 2)];
     let mut rules = rules_after([server(1).has(&all, 2).commits(2, 2)]);
     let rolled_back = server(1).has(&all[..1], 1).commits(1, 1);
@@ -301,7 +301,7 @@ fn a_snapshot_ends_with_the_committed_entry() {
 }
 
 #[test]
-fn an_entry_must_not_pass_to_another_history() {
+fn an_entry_must_not_cross_between_forked_histories() {
     let original = rules_after([server(1).has(&[entry(1, 1), entry(2, 2)], 2)]);
     let mut fork = RaftRules::default();
     let check = |fork: &RaftRules, ObservationBuilder(observation)| {
