@@ -4,7 +4,7 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 /// `target/PROFILE` of the running test.
-fn folder() -> PathBuf {
+fn profile_dir() -> PathBuf {
     let test = env::current_exe().expect("the running test has a path");
     // The executable is target/PROFILE/deps/TEST for a test, and target/PROFILE/bench for a binary.
     let folder = test
@@ -25,7 +25,7 @@ pub const LAST_RELEASE: &str = "0.6.0";
 /// When it has not been built.
 pub fn released_agent(version: &str) -> PathBuf {
     crate::tier::require_e2e_tier("an earlier release");
-    let program = folder().join(format!("../release-{version}/agent"));
+    let program = profile_dir().join(format!("../release-{version}/agent"));
     assert!(
         program.is_file(),
         "{} is missing: build it first, with `tests/releases/build {version}` (`make test-e2e` does)",
@@ -37,10 +37,13 @@ pub fn released_agent(version: &str) -> PathBuf {
 /// Builds the agent and the operator, because `cargo test` builds a package's binaries only for that package's own tests. Does
 /// nothing outside of `cargo test`, or if make has already built them.
 fn build_binaries() -> Result<(), String> {
-    let folder = folder();
+    let folder = profile_dir();
     let is_test = env::current_exe().is_ok_and(|test| test.starts_with(folder.join("deps")));
     let is_needed = is_test && env::var_os("BINARIES_ARE_BUILT").is_none();
-    let Some(cargo) = env::var_os("CARGO").filter(|_| is_needed) else {
+    if !is_needed {
+        return Ok(());
+    }
+    let Some(cargo) = env::var_os("CARGO") else {
         return Ok(());
     };
     let mut build = Command::new(cargo);
@@ -69,7 +72,7 @@ pub fn binary(name: &str) -> PathBuf {
     if let Err(output) = &*BUILT {
         panic!("cannot build the binaries: {output}");
     }
-    let program = folder().join(name);
+    let program = profile_dir().join(name);
     assert!(
         program.is_file(),
         "{} is missing: build it first, with `cargo build --workspace --bins` in the same profile (`make test` does)",

@@ -38,7 +38,9 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
 /// If the download fails.
 pub fn envoy_binary() -> PathBuf {
     static PATH: LazyLock<PathBuf> = LazyLock::new(|| {
-        let version = std::env::var("ENVOY").ok().filter(|one| !one.is_empty());
+        let version = std::env::var("ENVOY")
+            .ok()
+            .filter(|version| !version.is_empty());
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/mesh/install-envoy");
         let output = Command::new(script)
             .arg(version.as_deref().unwrap_or(agent_xds::ENVOY_VERSIONS[0]))

@@ -139,7 +139,9 @@ impl RaftRules {
             let misplaced = cluster.tree.add(&server.log, &changes.entries);
             if !self.may_fork {
                 cluster.match_logs(&server.log, changes)?;
-            } else if let Some(entry) = misplaced.filter(|_| !observation.state.leads) {
+            } else if let Some(entry) = misplaced
+                && !observation.state.leads
+            {
                 // Leaders are exempt, because the leaders of two sides may begin their terms with identical entries.
                 return Err(format!(
                     "two histories mix: {entry:?} follows another entry than on its leader"
@@ -384,13 +386,15 @@ impl Log {
             let before = std::mem::take(self);
             self.entries.extend(&changes.entries);
             self.purged = changes.purged;
-            let kept = before.entries.iter().filter(|_| restarted);
-            for entry in kept.take_while(|entry| entry.position.index < before.written) {
-                if !self.has(entry.position) {
-                    return Err(format!(
-                        "{:?} was on disk and is gone after a restart",
-                        entry.position
-                    ));
+            let kept = before.entries.iter();
+            if restarted {
+                for entry in kept.take_while(|entry| entry.position.index < before.written) {
+                    if !self.has(entry.position) {
+                        return Err(format!(
+                            "{:?} was on disk and is gone after a restart",
+                            entry.position
+                        ));
+                    }
                 }
             }
         }
@@ -446,9 +450,9 @@ impl Cluster {
                 return Err(format!("there are two entries {at:?}"));
             }
             match (known.1, before) {
-                (Some(one), Some(other)) if one != other => {
+                (Some(first), Some(other)) if first != other => {
                     return Err(format!(
-                        "{at:?} follows an entry of term {one} and one of term {other}"
+                        "{at:?} follows an entry of term {first} and one of term {other}"
                     ));
                 }
                 (None, Some(_)) => known.1 = before,

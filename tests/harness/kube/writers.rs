@@ -115,7 +115,8 @@ impl Writers {
                     if failure.is_none() {
                         acknowledged.fetch_add(1, Ordering::Relaxed);
                     }
-                    let (failure, waiting) = failure.map(|one| (one.why, one.waiting)).unzip();
+                    let (failure, waiting) =
+                        failure.map(|failed| (failed.why, failed.waiting)).unzip();
                     attempts.lock().expect("no panic").push(Attempt {
                         server,
                         key,
