@@ -20,10 +20,10 @@ use operator_runtime::{Key, locked};
 /// Age at which supporting objects are read again without a reported change, in case a watch missed
 /// one.
 const SUPPORT_AGE_MAX: Duration = Duration::from_secs(1800);
-/// The same while something is impossible. Each reconciliation of a cluster at rest tries it again,
-/// and not each one of a cluster that is being changed.
+/// Replaces [`SUPPORT_AGE_MAX`] while an object cannot be applied. An idle cluster then retries on every reconcile, but a
+/// changing cluster, which reconciles much more often, does not.
 const PROBLEM_AGE_MAX: Duration = Duration::from_secs(10);
-/// Age at which a steady cluster is fully reconciled, for the same reason.
+/// Age at which a steady cluster is fully reconciled, in case a watch missed a change.
 const STEADY_AGE_MAX: Duration = Duration::from_secs(600);
 /// Maximum number of remembered Events per cluster. A bootstrap of seven servers has about thirty.
 const EVENTS_MAX: usize = 200;
@@ -33,7 +33,7 @@ const EVENTS_MAX: usize = 200;
 pub(super) enum Repeat {
     /// After the cluster has been steady.
     AfterSteady,
-    /// Not by this operator.
+    /// Never again by this operator process.
     Never,
 }
 
@@ -46,7 +46,7 @@ struct CacheEntry {
     writer: Option<Option<String>>,
     /// The fields of the last written status that the API server dropped, because its CRD is older.
     pruned: Option<(Vec<Alarm>, Vec<Remedy>)>,
-    /// The same for `status.reason`, which is newer than the lists.
+    /// The `status.reason` that an older CRD dropped. Tracked separately, because the field was added after the lists.
     pruned_reason: Option<String>,
     /// Time of the last reconciliation.
     reconciled_at: Option<Instant>,
@@ -66,11 +66,11 @@ struct CacheEntry {
 struct AppliedSupport {
     state: SupportState,
     at: Instant,
-    /// What was impossible.
+    /// Problems with objects that could not be applied.
     problems: Vec<Problem>,
 }
 
-/// A steady cluster, and the version that this was observed for.
+/// The quick check of a steady cluster, and the versions for which it is valid.
 struct Steady {
     check: SteadyCheck,
     versions: Versions,
@@ -79,8 +79,7 @@ struct Steady {
     awaits_renewal: bool,
 }
 
-/// Versions before a reconciliation. While they are unchanged, so are the cluster's Kubernetes
-/// objects.
+/// Versions taken before a reconcile. As long as they are unchanged, the cluster's Kubernetes objects are unchanged too.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Versions {
     /// Resource version.
@@ -97,7 +96,7 @@ impl ClusterCache {
         locked(&self.0).len()
     }
 
-    /// Removes all other clusters.
+    /// Removes the clusters that are not in `found`.
     pub(super) fn retain(&self, found: &BTreeSet<Key>) {
         locked(&self.0).retain(|key, _| found.contains(key));
     }
@@ -142,7 +141,7 @@ impl ClusterCache {
         }
     }
 
-    /// Keeps the quick check valid for the resource version that a renewal of `status.observedTime` has made.
+    /// Keeps the quick check valid for the resource version that results from renewing `status.observedTime`.
     pub(super) fn record_renewal(&self, key: &Key, version: Option<String>) {
         if let Some(steady) = locked(&self.0)
             .get_mut(key)
@@ -153,7 +152,7 @@ impl ClusterCache {
         }
     }
 
-    /// Whether this reconcile was only triggered by that renewal. True at most once.
+    /// Whether this reconcile was triggered only by the renewal of `status.observedTime`. Returns true at most once per renewal.
     pub(super) fn take_renewal(&self, key: &Key) -> bool {
         let mut all = locked(&self.0);
         let steady = all.get_mut(key).and_then(|entry| entry.check.as_mut());
@@ -168,7 +167,7 @@ impl ClusterCache {
         holds.then(|| found.check.clone())
     }
 
-    /// What is impossible about the supporting objects. None if they have to be read again.
+    /// The cached problems with the supporting objects, or `None` if the objects have to be read again.
     pub(super) fn support_problems(
         &self,
         key: &Key,
@@ -207,7 +206,7 @@ impl ClusterCache {
         }
     }
 
-    /// The state in which all objects last had `spec.commonMetadata`.
+    /// The state in which `spec.commonMetadata` was last applied to all objects.
     pub(super) fn relabeled(&self, key: &Key) -> Option<RelabelState> {
         locked(&self.0).get(key)?.relabeled.clone()
     }
@@ -237,7 +236,7 @@ impl ClusterCache {
         before.is_some_and(|before| before.as_deref() != writer)
     }
 
-    /// Records a write of the status, and what the API server stored of it.
+    /// Records which fields of a written status the API server did not store.
     pub(super) fn status_written(
         &self,
         key: &Key,
@@ -254,8 +253,8 @@ impl ClusterCache {
         entry.pruned_reason = if has_reason { None } else { sent.reason };
     }
 
-    /// A stored status with the fields that an older CRD has pruned. Without them, each reconcile
-    /// would write the status again.
+    /// Adds the fields that an older CRD has pruned back to a stored status. Otherwise every reconcile would write the status
+    /// again.
     pub(super) fn with_pruned(
         &self,
         key: &Key,
@@ -279,7 +278,7 @@ impl ClusterCache {
         let mut all = locked(&self.0);
         let entry = all.entry(key.clone()).or_default();
         let repeated = match (&entry.last_step, step) {
-            // The numbers in a wait may change.
+            // Any two waits count as the same step, because the numbers in them may change.
             (Some(Step::Wait(_)), Step::Wait(_)) => true,
             (Some(last_step), step) => last_step == step,
             (None, _) => false,
@@ -321,7 +320,7 @@ impl ClusterCache {
         let entry = all.entry(key.clone()).or_default();
         let before = entry.failures;
         entry.failures = before.saturating_add(1);
-        // An incomplete update cannot be relied on.
+        // The failed reconcile may have applied only some objects, so drop the cached results.
         entry.support = None;
         entry.check = None;
         before

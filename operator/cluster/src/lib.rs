@@ -46,7 +46,7 @@ pub struct Worker {
     metrics: Arc<Metrics>,
 }
 
-/// Runs until `shutdown` completes. `namespace` is the one to watch, None for all.
+/// Runs the controller until `shutdown` completes. Watches `namespace`, or all namespaces if it is `None`.
 pub async fn run(
     worker: &Arc<Worker>,
     namespace: Option<&str>,
@@ -91,7 +91,8 @@ pub async fn run(
     runner.run(shutdown, Arc::clone(worker), reconcile).await;
 }
 
-/// The cluster that an object belongs to, and those whose CA it has or asks for.
+/// The clusters to reconcile when an object changes: the cluster that it belongs to, and the clusters whose CA bundle it holds or
+/// requests.
 fn clusters_of(object: &ObjectMetadata) -> Vec<Key> {
     let cluster = |(key, value): (&String, &String)| {
         if key == names::CLUSTER {
@@ -107,13 +108,15 @@ async fn reconcile(object: Arc<ObjectMetadata>, worker: Arc<Worker>) -> Option<D
     let key = runner::key(&object);
     worker.metrics.reconciles.inc();
     if object.metadata.deletion_timestamp.is_some() {
-        // Kubernetes deletes the objects through their owner references, and volumes as the
-        // StatefulSet's retention policy says.
+        // Kubernetes deletes dependent objects through their owner references, and volumes according to the StatefulSet's
+        // retention policy.
         return None;
     }
+
     let started = Instant::now();
     let result = reconcile_if_changed(&key, object.resource_version(), &worker).await;
     worker.metrics.reconciled(started.elapsed());
+
     match result {
         Ok((step, pause)) => {
             worker.metrics.step(&step);
@@ -134,7 +137,7 @@ async fn reconcile(object: Arc<ObjectMetadata>, worker: Arc<Worker>) -> Option<D
             }
 
             let failures = worker.cache.failed(&key);
-            // What is impossible has an Event of its own.
+            // An object that cannot be applied is reported by a separate Event.
             if !matches!(error, Error::Impossible(_)) && error.is_reported(failures) {
                 let event = events::warning("Failed", error.to_string());
                 let reference = object.object_ref(&ApiResource::erase::<ConsulCluster>(&()));
@@ -159,7 +162,7 @@ impl Worker {
         Worker::with_agents(client, agents, options, metrics)
     }
 
-    /// As [`Worker::new`], with this client of the agents.
+    /// Like [`Worker::new`], but with a custom client for the agents.
     pub fn with_agents(
         client: Client,
         agents: Agents,
@@ -195,7 +198,7 @@ impl Worker {
         self
     }
 
-    /// What this worker shares with the other controllers.
+    /// The context that this worker shares with the other controllers.
     pub fn context(&self) -> Context {
         Context {
             shared: Arc::clone(&self.shared),
@@ -207,7 +210,7 @@ impl Worker {
     /// Reconciles one cluster once. Returns the step and the delay before the next reconciliation.
     ///
     /// # Errors
-    /// Why it failed; retrying is safe.
+    /// The reconcile failed. Retrying is safe.
     pub async fn reconcile(&self, namespace: &str, name: &str) -> Result<(Step, Duration), Error> {
         let key = (namespace.to_owned(), name.to_owned());
         reconcile_cluster(&key, self.cache.versions(&key, None), self).await

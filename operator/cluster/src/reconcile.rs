@@ -19,22 +19,22 @@ use operator_plan::problem::{Problem, ProblemKind};
 use operator_plan::status::{add_deadline, summarize};
 use operator_runtime::{Key, requeue};
 
-/// Age at which a full reconcile writes an unchanged status. A steady cluster has one every ten minutes.
+/// Age at which a full reconcile rewrites an unchanged status. A steady cluster is fully reconciled every ten minutes.
 const STATUS_AGE_MAX: Duration = Duration::from_secs(180);
 
 /// The last step of a reconcile.
 struct Attempt {
-    /// What it was planned from.
+    /// The observation from which the step was planned.
     observed: Observed,
     step: Step,
     applied: Result<SecurityOutcome, Error>,
 }
 
-/// What a reconcile has reported.
+/// The result of [`report`].
 struct Reported {
     /// The step that the status shows.
     shown: Step,
-    /// Whether the status was current except for its time, and neither a restore nor the deletion protection is awaited.
+    /// Whether the status was up to date apart from its timestamp, and neither a restore nor deletion protection is pending.
     is_settled: bool,
 }
 
@@ -56,8 +56,8 @@ pub(super) async fn reconcile_if_changed(
 
 /// Observes a cluster, plans, carries out one step and updates the status.
 ///
-/// On the heap, like the other parts of a reconcile: as a part of its caller, this future would take most of
-/// a thread's stack in a debug build.
+/// The future is boxed, like the other stages of a reconcile. Inlined into its caller, it would use most of a thread's stack in a
+/// debug build.
 pub(super) fn reconcile_cluster<'a>(
     key: &'a Key,
     versions: Versions,
@@ -100,7 +100,7 @@ pub(super) fn reconcile_cluster<'a>(
                 .filter(|_| steps < STEPS_PER_OBSERVATION_MAX);
             if let Err(Error::Impossible(problem)) = &applied {
                 match (&step, &next) {
-                    // The step that takes its place does what the spec asks for, or says why not.
+                    // Only log the problem: the fallback step either fulfils the spec or reports why it cannot.
                     (Step::Resize { .. } | Step::CheckImage { .. } | Step::CheckConfig { .. } | Step::CheckRollback { .. }, Some(_)) => {
                         tracing::info!(namespace = key.0, cluster = key.1, %problem, "cannot {step}");
                     }
@@ -113,7 +113,7 @@ pub(super) fn reconcile_cluster<'a>(
             }
         };
 
-        // Also after a failed step, which admission may have refused for a missing label.
+        // Relabel even after a failed step, because admission may have refused the step for a missing label.
         let relabeled = relabel(&mut driver, worker, key).boxed().await;
 
         let planned_version = driver.cluster().resource_version();
@@ -121,8 +121,10 @@ pub(super) fn reconcile_cluster<'a>(
         let step = attempt.step;
 let security_delay = attempt.applied?.requeue_after;
         relabeled?;
+
         let has_problems = !driver.problems().is_empty();
-        // No watch reports that the node of a node agent has been silent for long enough to be skipped.
+        // An unfinished rollout needs polling: no watch event fires when a node agent's node has been unresponsive long enough to
+        // be skipped.
         let is_finished = driver.unfinished().is_none();
         let rests = is_settled && is_finished && !has_problems && security_delay.is_none();
         let steady_check = (step == Step::Steady && rests).then(|| driver.steady_check().clone());
@@ -134,8 +136,10 @@ let security_delay = attempt.applied?.requeue_after;
         if is_own_write {
             worker.cache.record_renewal(key, version);
         }
+
         let same = worker.cache.planned(key, &step);
-        // A wait that is shown for a steady cluster needs no polling: watches report the node agents' progress.
+        // If the cluster is steady and the status only shows a wait, use the steady interval: watches report the node agents'
+        // progress.
         let paced = if matches!(shown, Step::Stalled(_)) { &shown } else { &step };
         let mut pause = security_delay.unwrap_or_else(|| requeue::after(paced, same));
         if driver.rollouts().is_updating() {
@@ -149,7 +153,7 @@ let security_delay = attempt.applied?.requeue_after;
     .boxed()
 }
 
-/// Gives existing objects a changed `spec.commonMetadata`.
+/// Applies a changed `spec.commonMetadata` to existing objects.
 async fn relabel(driver: &mut Kube, worker: &Worker, key: &Key) -> Result<(), Error> {
     if driver.may_change() {
         let state = driver.relabel(worker.cache.relabeled(key)).await?;
@@ -185,7 +189,7 @@ fn report<'a>(
             }
         }
 
-        // Before the outcome is recorded, so that a refused ConsulRestore gets a deadline like other objects.
+        // Runs before the outcome is recorded, so that a refused ConsulRestore gets a deadline like other objects.
         let restore = driver.apply_initial_restore(observed, step).boxed().await?;
 
         let is_steady = *step == Step::Steady;
@@ -204,14 +208,16 @@ fn report<'a>(
             .with_progress(key, driver.cluster(), |progress| {
                 progress.record(step, outcome, observed, driver.now())
             });
-        // The cluster is not Ready for a spec whose objects may be missing.
+
+        // Do not report the cluster as Ready while objects for this spec may be missing.
         if shown == Step::Steady && applied.is_err() && !driver.has_tried_all_objects() {
             return Ok(Reported {
                 shown,
                 is_settled: false,
             });
         }
-        // A stall that was planned has been announced.
+
+        // The planned step was already announced, so publish an Event only if the status shows a different step.
         if shown != *step
             && let Some(event) = events::step(&shown, observed)
         {
@@ -235,9 +241,11 @@ fn report<'a>(
         {
             driver.add_security_status(&mut status, Some(waiting));
         }
+
         worker
             .metrics
             .cluster(key, driver.cluster().spec.servers, &status);
+
         let with_pruned = |stored| worker.cache.with_pruned(key, stored);
         let before = before.map(with_pruned);
         let stored = driver.stored_status().cloned().map(with_pruned);
@@ -247,7 +255,7 @@ fn report<'a>(
             worker.publish(&reference, &event).await;
         }
 
-        // After the Events, which outlive the conditions and so cannot refer to them.
+        // Summarize only after publishing the Events: Events outlive the conditions, so they must not refer to them.
         summarize(&mut status, &shown);
         let now = driver.now();
         let is_old = match &status.observed_time {
@@ -271,7 +279,7 @@ fn report<'a>(
     .boxed()
 }
 
-/// A refused object fails no step of a steady cluster, but keeps the cluster from becoming ready.
+/// The outcome of a steady step. A refused object does not fail the step, but keeps the cluster from becoming ready.
 fn steady_outcome(problems: &[Problem]) -> Outcome {
     let refused = || {
         problems
@@ -298,7 +306,7 @@ fn announce<'a>(
     async move {
         let reference = driver.cluster().object_ref(&());
         let event = events::step(step, observed);
-        // What may be impossible is tried again and again, and only announced when it is not.
+        // These steps may be refused and retried many times, so their Event is published only after they succeed.
         let is_late = matches!(
             step,
             Step::StartClients(_) | Step::StopClient { .. } | Step::Resize { .. }
@@ -341,12 +349,13 @@ fn carry_out<'a>(
                 .apply_workloads(observed, bootstrapped, &problems)
                 .await?;
             driver.add_problems(problems.into_iter().chain(found));
-            // Also what an earlier step of this reconcile has found.
+            // Includes the problems that earlier steps of this reconcile found.
             let mut known = driver.problems().iter();
             if let Some(problem) = known.find(|problem| problem.blocks.holds(step)) {
                 return Err(Error::Impossible(Box::new(problem.clone())));
             }
         }
+
         driver.apply(step).await?;
         if !matches!(
             step,
@@ -360,8 +369,7 @@ fn carry_out<'a>(
     .boxed()
 }
 
-/// Whether the status should be written. Log indexes alone are no reason, or a busy cluster would
-/// cause constant writes.
+/// Whether the status should be written. Changes of log indexes are ignored, or a busy cluster would cause constant writes.
 fn is_changed(before: Option<&ConsulClusterStatus>, after: &ConsulClusterStatus) -> bool {
     let without_indexes = |status: &ConsulClusterStatus| {
         let mut status = status.clone();
