@@ -94,10 +94,13 @@ pub(super) fn reconcile_cluster<'a>(
                 worker.metrics.waited.inc_by(pause.as_secs_f64());
             }
             let applied = announce(&mut driver, &observed, &step, worker, key).await;
-            let next = (applied.as_ref().err())
-                .and_then(|error| error.for_planner(worker.cache.failures(key)))
-                .and_then(|refusal| after_refusal(&observed, &step, &refusal))
-                .filter(|_| steps < STEPS_PER_OBSERVATION_MAX);
+            let next = if steps < STEPS_PER_OBSERVATION_MAX {
+                (applied.as_ref().err())
+                    .and_then(|error| error.for_planner(worker.cache.failures(key)))
+                    .and_then(|refusal| after_refusal(&observed, &step, &refusal))
+            } else {
+                None
+            };
             if let Err(Error::Impossible(problem)) = &applied {
                 match (&step, &next) {
                     // Only log the problem: the fallback step either fulfils the spec or reports why it cannot.
@@ -119,7 +122,7 @@ pub(super) fn reconcile_cluster<'a>(
         let planned_version = driver.cluster().resource_version();
         let Reported { shown, is_settled } = report(&mut driver, before, &attempt, worker, key).await?;
         let step = attempt.step;
-let security_delay = attempt.applied?.requeue_after;
+        let security_delay = attempt.applied?.requeue_after;
         relabeled?;
 
         let has_problems = !driver.problems().is_empty();
@@ -193,7 +196,7 @@ fn report<'a>(
         let restore = driver.apply_initial_restore(observed, step).boxed().await?;
 
         let is_steady = *step == Step::Steady;
-        let unfinished = driver.unfinished().filter(|_| is_steady);
+        let unfinished = if is_steady { driver.unfinished() } else { None };
         let step = &unfinished.map_or_else(|| step.clone(), Step::Wait);
         let outcome = match applied {
             Ok(_) if is_steady => steady_outcome(driver.problems()),
@@ -311,11 +314,14 @@ fn announce<'a>(
             step,
             Step::StartClients(_) | Step::StopClient { .. } | Step::Resize { .. }
         );
-        if let (Some(event), false) = (&event, is_late) {
+        if !is_late && let Some(event) = &event {
             worker.publish_once(key, &reference, event.clone()).await;
         }
         let applied = carry_out(driver, observed, step, worker, key).await;
-        if let (Some(event), true, Ok(_)) = (event, is_late, &applied) {
+        if is_late
+            && applied.is_ok()
+            && let Some(event) = event
+        {
             worker.publish_once(key, &reference, event).await;
         }
         applied
