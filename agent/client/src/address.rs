@@ -8,14 +8,14 @@ use super::escape_path;
 
 /// Port of the HTTP API, for an address without a scheme.
 const AGENT_PORT: u16 = 8500;
-/// Ports of URLs without one.
+/// Default ports for URLs without a port.
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
 
 /// The address of an agent's HTTP API.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Address {
-    /// A host name or an address, without brackets, and a port.
+    /// Plain HTTP to a host name or IP address (without brackets) and a port.
     Tcp {
         /// Name or address.
         host: String,
@@ -33,14 +33,14 @@ pub enum Address {
     Unix(PathBuf),
 }
 
-/// Where an agent's HTTP API is: its address, and its path behind a reverse proxy.
+/// The location of an agent's HTTP API: its address, and its path prefix behind a reverse proxy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Endpoint {
     /// The address.
     pub(super) address: Address,
-    /// Path in front of `/v1`, escaped, without a slash at its end; usually empty.
+    /// Escaped path prefix before `/v1`, without a trailing slash; usually empty.
     prefix: String,
-    /// Whether the port is a default.
+    /// Whether the address had no explicit port.
     is_default_port: bool,
 }
 
@@ -59,12 +59,12 @@ impl Endpoint {
         self
     }
 
-    /// A path of the API as the request line needs it.
+    /// Prepends the prefix to an API path, for use in the request line.
     pub(super) fn path(&self, path: &str) -> String {
         format!("{}{path}", self.prefix)
     }
 
-    /// The URL of a path of the API.
+    /// The full URL for an API path.
     pub(super) fn url(&self, path: &str) -> String {
         format!("{}{}{path}", self.address.base_url(), self.prefix)
     }
@@ -78,9 +78,9 @@ pub enum AddressError {
         "invalid address {address:?}: {reason}; expected HOST:PORT, http://HOST:PORT, https://HOST:PORT or unix://PATH"
     )]
     Invalid {
-        /// As given, without a password.
+        /// The address as given, without its credentials.
         address: String,
-        /// What is wrong with it.
+        /// Why the address is invalid.
         reason: &'static str,
     },
     /// A token or password with characters that cannot be sent.
@@ -94,7 +94,7 @@ pub enum AddressError {
 impl FromStr for Address {
     type Err = AddressError;
 
-    /// Parses an address without a path. A [`Client`](crate::Client) also takes one with a path.
+    /// Parses an address without a path. Only a [`Client`](crate::Client) accepts an address with a path.
     fn from_str(text: &str) -> Result<Self, AddressError> {
         let endpoint: Endpoint = text.parse()?;
         if endpoint.prefix.is_empty() {
@@ -129,6 +129,7 @@ impl FromStr for Endpoint {
             Some(_) => return Err(invalid("unknown scheme")),
             None => (None, text),
         };
+
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
         let path = path.trim_matches('/');
         if authority.contains('@') {
@@ -140,6 +141,7 @@ impl FromStr for Endpoint {
         if scheme.is_none() && !path.is_empty() {
             return Err(invalid("a path needs http:// or https:// before the host"));
         }
+
         let is_secured = scheme == Some("https");
         let default = match scheme {
             None => AGENT_PORT,
@@ -151,6 +153,7 @@ impl FromStr for Endpoint {
         if host.is_empty() || host.contains(char::is_whitespace) {
             return Err(invalid("it has no usable host"));
         }
+
         let host = host.to_owned();
         let is_default_port = port.is_none();
         let port = port.unwrap_or(default);
@@ -178,7 +181,7 @@ fn without_credentials(text: &str) -> String {
     }
 }
 
-/// Host without brackets, and port if there is one; a lone IPv6 address has none.
+/// Splits an address into the host, without brackets, and the optional port. An IPv6 address without brackets has no port.
 pub(super) fn split_port(text: &str) -> Option<(&str, Option<u16>)> {
     if let Some(rest) = text.strip_prefix('[') {
         let (host, after) = rest.split_once(']')?;
@@ -206,7 +209,7 @@ impl Address {
         }
     }
 
-    /// The value of the `Host` header, in which the port of the scheme is left out.
+    /// The value of the `Host` header, which omits the scheme's default port.
     pub(super) fn host_header(&self) -> String {
         match self {
             Address::Tcp { host, port } => Self::host_for(host, *port, HTTP_PORT),
@@ -232,7 +235,7 @@ impl Address {
         }
     }
 
-    /// The address in Go's error messages.
+    /// The address as Go prints it in dial errors.
     pub(super) fn place(&self) -> String {
         match self {
             Address::Tcp { host, port } | Address::Tls { host, port } => {

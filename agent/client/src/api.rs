@@ -1,4 +1,4 @@
-//! Typed requests and responses of the HTTP API, as far as this project uses them.
+//! Typed requests and responses for the parts of the HTTP API that this project uses.
 
 use std::collections::BTreeMap;
 use std::fmt::{self};
@@ -11,7 +11,7 @@ use super::{Client, Error, Response};
 use agent_types::percent::{ADDRESS, COMPONENT, PATH, encode};
 use hyper::StatusCode;
 
-/// `/v1/agent/self`, as far as it is used.
+/// The fields of `/v1/agent/self` that this project uses.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AgentSelf {
@@ -35,9 +35,9 @@ pub struct SelfConfig {
     /// Consul node id.
     #[serde(rename = "NodeID", default)]
     pub node_id: String,
-    /// Whether it is a server.
+    /// Whether the agent is a server.
     pub server: bool,
-    /// Version of Consul that it says it is compatible with.
+    /// The Consul version that the agent reports.
     #[serde(default)]
     pub version: String,
 }
@@ -70,11 +70,11 @@ pub enum MemberStatus {
     None,
     /// Alive.
     Alive,
-    /// Is about to leave.
+    /// The member is about to leave.
     Leaving,
     /// Left gracefully.
     Left,
-    /// Stopped answering.
+    /// The member has stopped responding.
     Failed,
 }
 
@@ -123,14 +123,14 @@ pub struct RaftPeer {
     pub node: String,
     /// Server RPC address.
     pub address: String,
-    /// Whether it leads.
+    /// Whether this server is the leader.
     pub leader: bool,
-    /// `3`.
+    /// Raft protocol version, `3`.
     #[serde(default)]
     pub protocol_version: String,
-    /// Whether it votes.
+    /// Whether this server is a voter.
     pub voter: bool,
-    /// Last log index that the leader knows to be on it.
+    /// Last log index that the leader knows to be replicated to this server.
     #[serde(default)]
     pub last_index: u64,
 }
@@ -143,7 +143,7 @@ pub struct KvPair {
     pub lock_index: u64,
     /// Key.
     pub key: String,
-    /// Opaque number of the client.
+    /// An opaque number that the client stores with the value.
     pub flags: u64,
     /// Value; empty when none was stored.
     #[serde(default, deserialize_with = "base64_or_null")]
@@ -151,18 +151,18 @@ pub struct KvPair {
     /// Session that holds the lock.
     #[serde(default)]
     pub session: Option<String>,
-    /// Index at which it was created.
+    /// Index at which the entry was created.
     pub create_index: u64,
-    /// Index at which it was changed last.
+    /// Index at which the entry was last modified.
     pub modify_index: u64,
 }
 
 /// Options of a write to the KV store. The default writes unconditionally.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KvPut {
-    /// Stored with the value.
+    /// An opaque number to store with the value.
     pub flags: Option<u64>,
-    /// Write only if the entry's modify index is this; 0: only if there is no entry.
+    /// Write only if the entry has this modify index. With 0, write only if the entry does not exist.
     pub cas: Option<u64>,
     /// Take the lock for this session.
     pub acquire: Option<String>,
@@ -189,12 +189,12 @@ fn base64_or_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D
         .map_err(serde::de::Error::custom)
 }
 
-/// `text` for use inside a URL path: slashes stay, everything that could mean something else is escaped.
+/// Escapes `text` for use in a URL path. Slashes are kept; all other reserved characters are escaped.
 pub fn escape_path(text: &str) -> String {
     encode(text, PATH).into_owned()
 }
 
-/// A query string with its question mark; empty for no pairs. An absent value is a bare name.
+/// Builds a query string with its leading `?`; empty if there are no pairs. A pair without a value becomes a bare name.
 pub fn query<'a>(pairs: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) -> String {
     let mut text = String::new();
     for (name, value) in pairs {
@@ -209,7 +209,7 @@ pub fn query<'a>(pairs: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) ->
 }
 
 impl Client {
-    /// Sends a GET and reads the JSON of a 2xx answer.
+    /// Sends a GET and decodes the JSON body of a 2xx response.
     ///
     /// # Errors
     /// Any [`Error`].
@@ -218,7 +218,7 @@ impl Client {
         self.decode(path, &response)
     }
 
-    /// Sends a body and reads a JSON answer.
+    /// Sends a PUT and decodes the JSON body of a 2xx response.
     ///
     /// # Errors
     /// Any [`Error`].
@@ -310,7 +310,7 @@ impl Client {
         self.put_done(&path).await
     }
 
-    /// Makes the agent leave gracefully and stop; returns when the leave is over.
+    /// Makes the agent leave gracefully and stop. Returns when the leave has completed.
     ///
     /// # Errors
     /// Any [`Error`].
@@ -349,7 +349,7 @@ impl Client {
         Ok(Some(leader).filter(|leader| !leader.is_empty()))
     }
 
-    /// The Raft configuration, from the leader; with `stale` from the agent's own server, even without a leader.
+    /// Reads the Raft configuration from the leader. With `stale`, the agent's own server responds, even without a leader.
     ///
     /// # Errors
     /// Any [`Error`].
@@ -391,7 +391,8 @@ impl Client {
         self.put_done(&path).await
     }
 
-    /// One entry of the KV store; `None` when there is none. `params` as for [`query`]: `stale`, `consistent`, `dc`.
+    /// Reads one KV entry; `None` if it does not exist. `params` are query parameters as for [`query`]: `stale`, `consistent`,
+    /// `dc`.
     ///
     /// # Errors
     /// Any [`Error`].
@@ -409,7 +410,7 @@ impl Client {
         Ok(pairs.and_then(|pairs| pairs.into_iter().next()))
     }
 
-    /// Every entry below `prefix`, by key; none when there is none.
+    /// Lists the entries below `prefix`, sorted by key. The list is empty if there are none.
     ///
     /// # Errors
     /// Any [`Error`].
@@ -425,7 +426,8 @@ impl Client {
         Ok(self.get_unless_absent(&path).await?.unwrap_or_default())
     }
 
-    /// Every key below `prefix`, each up to the first `separator` after it; none when there is none.
+    /// Lists the keys below `prefix`, each cut off at the first `separator` after the prefix. The list is empty if there are
+    /// none.
     ///
     /// # Errors
     /// Any [`Error`].
@@ -442,7 +444,7 @@ impl Client {
         Ok(self.get_unless_absent(&path).await?.unwrap_or_default())
     }
 
-    /// Writes an entry; `false` when its condition did not hold.
+    /// Writes an entry. Returns `false` if the check-and-set or lock condition in `put` failed.
     ///
     /// # Errors
     /// Any [`Error`].
@@ -467,7 +469,7 @@ impl Client {
         self.decode(&path, &response)
     }
 
-    /// Deletes an entry, if its modify index is `cas` where one is given; `false` when it is another.
+    /// Deletes an entry. With `cas`, returns `false` and deletes nothing if the entry has a different modify index.
     ///
     /// # Errors
     /// Any [`Error`].
@@ -487,7 +489,7 @@ impl Client {
             .await
     }
 
-    /// Sends a DELETE and reads the JSON of a 2xx answer.
+    /// Sends a DELETE and decodes the JSON body of a 2xx response.
     ///
     /// # Errors
     /// Any [`Error`].
@@ -496,7 +498,7 @@ impl Client {
         self.decode(path, &response)
     }
 
-    /// The KV endpoint says with 404 that there is nothing.
+    /// Like `get_json`, but returns `None` for a 404 with an empty body, which is how the KV endpoint reports a missing key.
     async fn get_unless_absent<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Error> {
         let response = self.get(path).await?;
         if response.status == StatusCode::NOT_FOUND && response.body.is_empty() {

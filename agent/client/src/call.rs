@@ -1,4 +1,4 @@
-//! Errors about a request, in the wording of Go.
+//! Builds request errors with the same wording as Go's HTTP client.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use hyper::Method;
 
 use super::{Client, Error};
 
-/// A request as errors describe it.
+/// The details of a request that its errors mention.
 pub(super) struct Call {
     pub(super) method: Method,
     pub(super) path: String,
@@ -46,13 +46,13 @@ impl Call {
         Error::Transport {
             method: self.method.clone(),
             url: self.url.clone(),
-            // hyper says "connection error" of everything; what happened is what caused it.
+            // hyper's own message is just "connection error"; the details are in the error's sources.
             reason: with_causes(error),
         }
     }
 }
 
-/// An error with its causes, each one once: many errors contain the text of their cause.
+/// Formats an error with its chain of causes. A cause is skipped if the message already contains its text, as many errors do.
 pub fn with_causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

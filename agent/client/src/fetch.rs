@@ -1,4 +1,4 @@
-//! Requests to URLs that users give: checked services, watch handlers and S3. Behaves like Go's HTTP client.
+//! Requests to user-supplied URLs: health checks, watch handlers and S3. Behaves like Go's HTTP client.
 
 use std::io;
 use std::sync::Arc;
@@ -24,22 +24,22 @@ use crate::outgoing::{self, Target, basic_auth};
 use crate::{Address, Proxy};
 use agent_io::{BoxStream, Net};
 
-/// Most redirects that are followed. Source: Go.
+/// Maximum number of redirects to follow. Source: Go.
 const REDIRECTS_MAX: usize = 10;
 
-/// Most headers of a response. Go limits only their size.
+/// Maximum number of headers in a response. Go limits only their size.
 const HEADERS_MAX: usize = 1000;
 
-/// What people write into paths and queries, and what a request line cannot have.
+/// Characters that users write in paths and queries, but that must be escaped in a request line.
 const ILLEGAL: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
-/// The same for paths alone. Source: Go.
+/// [`ILLEGAL`], plus the characters that are escaped only in paths. Source: Go.
 const ILLEGAL_IN_PATH: &AsciiSet = &ILLEGAL.add(b'{').add(b'}').add(b'|').add(b'^').add(b'\\');
 
 /// Looks up an environment variable.
 pub type Variables<'a> = dyn Fn(&str) -> Option<String> + Sync + 'a;
 
-/// How requests are sent.
+/// Settings for sending requests.
 pub struct Fetch<'a> {
     /// The network.
     pub net: &'a dyn Net,
@@ -47,18 +47,18 @@ pub struct Fetch<'a> {
     pub tls: &'a (dyn Fn() -> Result<Arc<ClientConfig>, crate::tls::Error> + Sync),
     /// Name in the server's certificate; `None` for the host of the URL.
     pub server_name: Option<&'a str>,
-    /// Where `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY` are looked up; `None` for direct connections.
+    /// Lookup function for `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`; `None` for direct connections.
     pub proxies: Option<&'a Variables<'a>>,
     /// Whether [`Fetch::send`] follows redirects.
     pub follows_redirects: bool,
-    /// `User-Agent` of requests that have none.
+    /// Default `User-Agent` for requests that do not set one.
     pub user_agent: &'static str,
 }
 
-/// Parses a URL, and escapes spaces and letters outside of ASCII in its path and query.
+/// Parses a URL, and escapes spaces and non-ASCII characters in its path and query.
 ///
 /// # Errors
-/// When it is invalid. The message does not contain the URL, which may have a password.
+/// When the URL is invalid. The message omits the URL, which may contain a password.
 pub fn parse_url(text: &str) -> io::Result<Uri> {
     let authority = text.find("://").map_or(0, |at| at + 3);
     let path = text[authority..].find(['/', '?']);
@@ -79,13 +79,13 @@ pub fn parse_url(text: &str) -> io::Result<Uri> {
     }
 }
 
-/// User name and password in a URL, as they are written there.
+/// The user name and password of a URL, still percent-encoded.
 pub fn userinfo(uri: &Uri) -> Option<&str> {
     let (userinfo, _) = uri.authority()?.as_str().rsplit_once('@')?;
     Some(userinfo)
 }
 
-/// The host with its port, as the header `Host` has them.
+/// The host and port of a URL, formatted for the `Host` header.
 fn host_header(uri: &Uri) -> &str {
     let authority = uri.authority().map_or("", |authority| authority.as_str());
     authority.rsplit('@').next().unwrap_or_default()
@@ -95,7 +95,7 @@ impl Fetch<'_> {
     /// Sends a request with an absolute URL, and returns the last response. Has no timeout; callers must set one.
     ///
     /// # Errors
-    /// Those of [`Fetch::connect`] and [`Fetch::send_over`], and too many redirects.
+    /// The errors of [`Fetch::connect`] and [`Fetch::send_over`], or too many redirects.
     pub async fn send(&self, mut request: Request<Bytes>) -> io::Result<Response<Incoming>> {
         let first = request.uri().clone();
         for _ in 0..=REDIRECTS_MAX {
@@ -115,7 +115,8 @@ impl Fetch<'_> {
     /// Connects to the server of a URL, or to its proxy.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidInput`] for another scheme or unusable TLS settings; those of DNS, TCP, the proxy and TLS.
+    /// [`io::ErrorKind::InvalidInput`] for an unsupported scheme or invalid TLS settings; otherwise a DNS, TCP, proxy or TLS
+    /// error.
     pub async fn connect(&self, uri: &Uri) -> io::Result<BoxStream> {
         let (host, port, is_tls) = endpoint(uri)?;
         let config = is_tls.then(self.tls).transpose();
@@ -149,6 +150,7 @@ impl Fetch<'_> {
         if let Some(userinfo) = userinfo(&uri) {
             headers.entry(AUTHORIZATION).or_insert(basic_auth(userinfo));
         }
+
         let query = uri.query().map_or(String::new(), |text| format!("?{text}"));
         let mut target = format!("{}{query}", uri.path());
         // With HTTPS the proxy only sees the tunnel.
@@ -156,12 +158,14 @@ impl Fetch<'_> {
             target = format!("http://{host}{target}");
             headers.extend(proxy.authorization.map(|one| (PROXY_AUTHORIZATION, one)));
         }
-        // hyper leaves it out for an empty body, and Amazon and IIS refuse that.
+
+        // hyper omits `Content-Length` for an empty body, and Amazon and IIS reject such requests.
         if request.body().is_empty() && matches!(*request.method(), Method::PUT | Method::POST) {
             request.headers_mut().insert(CONTENT_LENGTH, 0.into());
         }
         *request.uri_mut() = target.parse().map_err(io::Error::other)?;
-        // Appliances need the usual case of header names, and send headers that the standard no longer allows.
+
+        // Some appliances require title-case header names, and send headers in obsolete formats.
         let mut settings = http1::Builder::new();
         settings
             .title_case_headers(true)
@@ -185,8 +189,8 @@ impl Fetch<'_> {
     }
 }
 
-/// A stream that hides two things from hyper, which takes them for errors: a response that comes before the request is
-/// written, as from scripts behind `nc` or xinetd, and several spaces before the status code.
+/// Wraps a stream to tolerate two things that hyper treats as errors: a response that arrives before the request is written, as
+/// from scripts behind `nc` or xinetd, and several spaces before the status code.
 fn lenient(stream: BoxStream) -> BoxStream {
     let (reader, writer) = tokio::io::split(stream);
     let written = CancellationToken::new();
@@ -207,7 +211,7 @@ fn lenient(stream: BoxStream) -> BoxStream {
     Box::new(tokio::io::join(reader, writer))
 }
 
-/// Host, port, and whether the URL asks for TLS. As in Go, an empty host is this machine.
+/// Returns the host, the port, and whether the URL uses TLS. As in Go, an empty host means localhost.
 fn endpoint(uri: &Uri) -> io::Result<(&str, u16, bool)> {
     let (is_tls, default_port) = match uri.scheme_str() {
         Some("http") => (false, 80),
@@ -224,7 +228,7 @@ fn endpoint(uri: &Uri) -> io::Result<(&str, u16, bool)> {
     Ok((host, uri.port_u16().unwrap_or(default_port), is_tls))
 }
 
-/// Turns a request into the one that a redirect asks for. Pure.
+/// Rewrites a request to follow a redirect. Pure.
 fn redirect(
     request: &mut Request<Bytes>,
     first: &Uri,
@@ -240,7 +244,8 @@ fn redirect(
     let from = Url::parse(&from);
     let to = from.and_then(|from| from.join(&location));
     let to = parse_url(to.map_err(io::Error::other)?.as_str())?;
-    // Credentials are for the first host, and those below it.
+
+    // Send credentials only to the original host and its subdomains.
     let host = |uri: &Uri| {
         endpoint(uri)
             .map_or("", |(host, ..)| host)
@@ -255,6 +260,7 @@ fn redirect(
         }
         request.headers_mut().remove("cookie2");
     }
+
     *request.uri_mut() = to;
     if !matches!(status.as_u16(), 307 | 308) {
         request.body_mut().clear();

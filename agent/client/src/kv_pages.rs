@@ -19,11 +19,11 @@ pub struct KvPage {
     pub next: String,
 }
 
-/// What has changed below a prefix. `E` is the type of an entry.
+/// The changes below a prefix. `E` is the type of an entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct KvChanges<E = KvPair> {
-    /// Whether `entries` are all entries, so that any other key is gone.
+    /// Whether `entries` is a complete listing, so that every key missing from it has been deleted.
     pub whole: bool,
     /// The new and changed entries.
     pub entries: Vec<E>,
@@ -31,7 +31,7 @@ pub struct KvChanges<E = KvPair> {
     pub deleted: Vec<String>,
 }
 
-/// How far a reader has followed the changes below a prefix. The default is before the first read.
+/// A reader's position in the changes below a prefix. The default is the position before the first read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KvPosition {
     /// The index for the next blocking query. With 0, that query returns at once.
@@ -50,8 +50,8 @@ struct PageJson<E> {
 }
 
 impl Client {
-    /// Up to `size` entries below `prefix` whose keys follow `after`, which is empty for the first page. `params` as for
-    /// [`Client::kv_get`].
+    /// Reads up to `size` entries below `prefix` whose keys sort after `after`. Pass an empty `after` for the first page.
+    /// `params` are as for [`Client::kv_get`].
     ///
     /// # Errors
     /// Any [`Error`].
@@ -67,8 +67,8 @@ impl Client {
         Ok(self.get_page(&path(prefix, &own, params)).await?.0)
     }
 
-    /// Waits up to five minutes for changes below `prefix`, and moves `position` past them. There may be none. The first call
-    /// returns all entries, and so does any call for which the changes are unknown.
+    /// Waits up to five minutes for changes below `prefix`, and advances `position` past them. The result may be empty. The first
+    /// call returns all entries, as does any call for which the server cannot determine the changes.
     ///
     /// # Errors
     /// Any [`Error`]. The position is then unchanged.
@@ -87,7 +87,7 @@ impl Client {
         let (mut first, index): (PageJson<E>, _) =
             self.get_page(&path(prefix, &own, params)).await?;
 
-        // A page from an older state than the cursor would lack changes for good.
+        // Read the remaining pages without `stale`: a page from a state older than the cursor would permanently miss changes.
         let mut params = params.to_vec();
         params.retain(|(name, _)| *name != "stale");
         while !first.next.is_empty() {
@@ -97,7 +97,7 @@ impl Client {
             first.next = page.next;
         }
 
-        // The next call repeats what has changed while the later pages were read.
+        // Keep the first page's cursor, so that the next call returns the changes made while the later pages were read.
         *position = KvPosition {
             index,
             cursor: first.cursor,
@@ -109,7 +109,7 @@ impl Client {
         })
     }
 
-    /// The page and its index.
+    /// Fetches a page and returns it with its `X-Consul-Index`.
     async fn get_page<T: DeserializeOwned>(&self, path: &str) -> Result<(T, u64), Error> {
         let response = self.get(path).await?;
         // Older agents ignore the parameters.

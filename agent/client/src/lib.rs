@@ -51,11 +51,11 @@ pub use stream::Stream;
 
 /// Connect timeout. A refused connection fails at once.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
-/// Default of [`Client::with_timeout`]. A graceful leave, the slowest request, takes less.
+/// Default of [`Client::with_timeout`]. Long enough for a graceful leave, which is the slowest request.
 const REQUEST_TIME_DEFAULT: Duration = Duration::from_secs(60);
-/// Default limit for the size of an answer. Agents stay far below it.
+/// Default limit for the size of a response body. Responses from agents stay far below it.
 const BODY_SIZE_MAX_BYTES: usize = 256 << 20;
-/// Most idle connections. Only load tests need more than a few.
+/// Maximum number of idle connections. Only load tests need more than a few.
 const IDLE_CONNECTIONS_MAX: usize = 64;
 
 /// A client of one agent. Cloning is cheap; clones share connections.
@@ -99,7 +99,7 @@ impl Inner {
 pub struct Response {
     /// The status code.
     pub status: StatusCode,
-    /// Headers, among them `X-Consul-Index`.
+    /// The response headers, including `X-Consul-Index`.
     pub headers: HeaderMap,
     /// The body.
     pub body: Bytes,
@@ -111,7 +111,7 @@ pub enum Error {
     /// The agent's address cannot be used.
     #[error(transparent)]
     Address(#[from] AddressError),
-    /// A certificate, a key or an authority cannot be used.
+    /// A certificate, a key or a CA certificate cannot be used.
     #[error(transparent)]
     Tls(#[from] crate::tls::Error),
     /// The connection failed. Nothing was sent.
@@ -164,14 +164,14 @@ pub enum Error {
     },
 }
 
-/// A method as Go's client prints it: `Get`.
+/// Formats a method as Go's client prints it: `Get`.
 fn verb(method: &Method) -> String {
     let (first, rest) = method.as_str().split_at(1);
     format!("{first}{}", rest.to_lowercase())
 }
 
 impl Error {
-    /// Whether the request certainly was not carried out, so that sending it again is safe.
+    /// Whether the request failed before it was sent, so that a retry is safe.
     pub fn is_before_sending(&self) -> bool {
         matches!(
             self,
@@ -181,7 +181,7 @@ impl Error {
 }
 
 impl Response {
-    /// The answer itself when its status is 2xx.
+    /// Returns the response if its status is 2xx.
     ///
     /// # Errors
     /// [`Error::Status`] otherwise.
@@ -194,7 +194,7 @@ impl Response {
         Err(Error::Status { status, body })
     }
 
-    /// `X-Consul-Index`, when it is there.
+    /// The `X-Consul-Index` header, if present.
     pub fn index(&self) -> Option<u64> {
         self.headers
             .get("x-consul-index")?
@@ -204,16 +204,16 @@ impl Response {
             .ok()
     }
 
-    /// `X-Consul-ContentHash`, when it is there.
+    /// The `X-Consul-ContentHash` header, if present.
     pub fn content_hash(&self) -> Option<&str> {
         self.headers.get("x-consul-contenthash")?.to_str().ok()
     }
 }
 
 impl Client {
-    /// A client of the agent at `address`: `HOST:PORT`, `http://HOST:PORT`, `https://HOST:PORT` or `unix://PATH`. A URL may
-    /// have a path, under which a reverse proxy offers the API. Its default port is 80 or 443; without a scheme it is 8500.
-    /// Nothing is sent yet.
+    /// Creates a client for the agent at `address`: `HOST:PORT`, `http://HOST:PORT`, `https://HOST:PORT` or `unix://PATH`. A URL
+    /// may include the path under which a reverse proxy serves the API. The default port is 80 or 443 for a URL, and 8500 without
+    /// a scheme. No connection is opened yet.
     ///
     /// # Errors
     /// [`Error::Address`].
@@ -243,7 +243,7 @@ impl Client {
         })
     }
 
-    /// The same client with another timeout for a whole request, from the connection to the last byte of the answer.
+    /// Returns a client with a different timeout. It covers the whole request, from connecting to the last byte of the response.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
@@ -252,7 +252,7 @@ impl Client {
         }
     }
 
-    /// The same client with another limit for the size of an answer. Snapshots may need more than the default.
+    /// Returns a client with a different limit for the size of a response body. Snapshots may need more than the default.
     #[must_use]
     pub fn with_answer_bytes_max(&self, answer_bytes_max: usize) -> Self {
         Self {
@@ -261,7 +261,7 @@ impl Client {
         }
     }
 
-    /// The same client for another datacenter; `None` for the agent's own.
+    /// Returns a client that sends its requests to `datacenter`; `None` for the agent's own.
     #[must_use]
     pub fn in_datacenter(&self, datacenter: Option<&str>) -> Self {
         Self {
@@ -270,7 +270,7 @@ impl Client {
         }
     }
 
-    /// Adds the datacenter to a path.
+    /// Appends the `dc` query parameter to a path, if a datacenter is set.
     fn placed<'a>(&self, path: &'a str) -> Cow<'a, str> {
         let Some(datacenter) = &self.datacenter else {
             return Cow::Borrowed(path);
@@ -283,7 +283,7 @@ impl Client {
     /// A client that sends `token` as `X-Consul-Token` with every request.
     ///
     /// # Errors
-    /// [`Error::Address`] when the token cannot stand in a header.
+    /// [`Error::Address`] when the token is not a valid header value.
     pub fn with_token(&self, token: &str) -> Result<Self, Error> {
         self.with_header("x-consul-token", token)
     }
@@ -291,7 +291,7 @@ impl Client {
     /// A client that sends `USER:PASSWORD` as basic authentication with every request.
     ///
     /// # Errors
-    /// [`Error::Address`] when it cannot stand in a header.
+    /// [`Error::Address`] when the credentials do not form a valid header value.
     pub fn with_basic_auth(&self, user_and_password: &str) -> Result<Self, Error> {
         use base64::Engine as _;
         let text = base64::engine::general_purpose::STANDARD.encode(user_and_password);
@@ -312,11 +312,11 @@ impl Client {
         Ok(self.speaking(endpoint, settings.load()?, settings.server_name.clone()))
     }
 
-    /// The same client over HTTPS. The server's certificate must be issued by one of these CAs (PEM) and name
+    /// Returns a client that uses HTTPS. The server's certificate must be issued by one of the CAs in `pem` and be valid for
     /// `server_name`.
     ///
     /// # Errors
-    /// [`Error::Tls`] when the text holds no authorities.
+    /// [`Error::Tls`] when `pem` contains no CA certificate.
     pub fn with_authorities(&self, pem: &str, server_name: &str) -> Result<Self, Error> {
         let endpoint = self.inner.endpoint.clone().secured();
         let tls = ClientTls::trusting(pem)?;
@@ -332,9 +332,8 @@ impl Client {
         })
     }
 
-    /// The same client over the proxy that `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY` select for its address, by the rules
-    /// of Go's client. Proxies with other schemes than `http` are not used. To be called after [`Client::with_tls`], which
-    /// may change the scheme of the address.
+    /// Returns a client that uses the proxy selected by `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`, following the rules of Go's
+    /// client. Only `http` proxies are used. Call this after [`Client::with_tls`], which may change the scheme of the address.
     #[must_use]
     pub fn with_proxy(&self, env: &dyn Fn(&str) -> Option<String>) -> Self {
         self.with_inner(Inner {
@@ -353,7 +352,7 @@ impl Client {
     /// Sends this header with every request.
     ///
     /// # Errors
-    /// When the value cannot be a header.
+    /// When `value` is not a valid header value.
     pub fn with_header(&self, name: &'static str, value: &str) -> Result<Self, Error> {
         let mut value = HeaderValue::from_str(value).map_err(|_| AddressError::Header { name })?;
         value.set_sensitive(true);
@@ -379,7 +378,7 @@ impl Client {
     /// Sends a GET; `path` may carry a query.
     ///
     /// # Errors
-    /// Anything but [`Error::Status`] and [`Error::Decode`]: any status is an answer.
+    /// Any error except [`Error::Status`] and [`Error::Decode`]. A response is returned whatever its status.
     pub async fn get(&self, path: &str) -> Result<Response, Error> {
         self.request(Method::GET, path, Bytes::new()).await
     }
@@ -400,7 +399,7 @@ impl Client {
         self.request(Method::DELETE, path, Bytes::new()).await
     }
 
-    /// Sends a request and reads the whole answer.
+    /// Sends a request and reads the whole response.
     ///
     /// # Errors
     /// As [`Client::get`].
@@ -433,10 +432,10 @@ impl Client {
         }
     }
 
-    /// Sends a GET whose answer has no end (`/v1/agent/monitor`): the client's time bounds only its first line.
+    /// Sends a GET with a streamed response (`/v1/agent/monitor`). The client's timeout applies only to the response head.
     ///
     /// # Errors
-    /// Also [`Error::Status`]: a stream is worth reading only when its status is 2xx.
+    /// As [`Client::get`], and [`Error::Status`] if the status is not 2xx.
     pub async fn stream(&self, path: &str) -> Result<Stream, Error> {
         let call = Call::new(self, &Method::GET, &self.placed(path));
         let (response, sender) = timeout(self.timeout, self.exchange(&call, Bytes::new()))
@@ -449,6 +448,7 @@ impl Client {
                 _sender: sender,
             });
         }
+
         let (head, body) = response.into_parts();
         let body = timeout(
             self.timeout,
@@ -463,7 +463,7 @@ impl Client {
         Err(Error::Status { status, body })
     }
 
-    /// Sends the request over an idle connection, or a new one where there is none.
+    /// Sends the request over an idle connection, or over a new connection if none is idle.
     async fn exchange(
         &self,
         call: &Call,
@@ -474,8 +474,8 @@ impl Client {
             if sender.ready().await.is_err() {
                 continue;
             }
-            // The other side may close an idle connection at any time. hyper hands the request back when none of it
-            // was sent; only then is it safe to send it again.
+            // The server may close an idle connection at any time. hyper returns the request if no part of it was sent, and only
+            // then is a retry safe.
             match sender.try_send_request(request).await {
                 Ok(response) => return Ok((response, sender)),
                 Err(mut error) => match error.take_message() {
@@ -484,6 +484,7 @@ impl Client {
                 },
             }
         }
+
         let stream = timeout(CONNECT_TIME_MAX, self.connect())
             .await
             .map_err(|_| call.connect("i/o timeout"))?

@@ -20,15 +20,15 @@ use crate::proxy::Proxy;
 use crate::tls;
 use agent_io::{BoxStream, Net, connect_to_host};
 
-/// Where a connection goes, and how.
+/// The destination of a connection, with its TLS and proxy settings.
 pub struct Target<'a> {
     /// Host name or IP address, without brackets.
     pub host: &'a str,
     /// TCP port.
     pub port: u16,
-    /// The settings of TLS, and the name that the server's certificate must have.
+    /// The TLS settings, and the name that the server's certificate must have.
     pub tls: Option<(Arc<ClientConfig>, &'a str)>,
-    /// The proxy on the way. Without TLS, requests to it need an absolute URL.
+    /// The proxy to connect through. Without TLS, requests through the proxy need an absolute URL.
     pub proxy: Option<&'a Proxy>,
 }
 
@@ -36,7 +36,7 @@ impl Target<'_> {
     /// Connects. Has no timeout; callers must set one.
     ///
     /// # Errors
-    /// Those of DNS, TCP, the proxy and TLS.
+    /// A DNS, TCP, proxy or TLS error.
     pub async fn connect(self, net: &dyn Net) -> io::Result<BoxStream> {
         let stream = match self.proxy {
             None => connect_to_host(net, self.host, self.port).await?,
@@ -56,9 +56,9 @@ impl Target<'_> {
     }
 }
 
-/// Sends a request over a new connection. Also returns the means to send further ones.
+/// Sends a request over a new connection. Also returns the sender for further requests on that connection.
 ///
-/// The connection ends when that and the response's body are dropped, or if this future is.
+/// The connection closes when both the sender and the response body are dropped, or when this future is dropped.
 ///
 /// # Errors
 /// The connection broke, or the response is not HTTP.
@@ -69,21 +69,21 @@ pub async fn send(
     send_with(&http1::Builder::new(), stream, request).await
 }
 
-/// As [`send`], with these settings of the connection.
+/// Like [`send`], with the given connection settings.
 pub(crate) async fn send_with(
     settings: &http1::Builder,
     stream: BoxStream,
     request: Request<Full<Bytes>>,
 ) -> hyper::Result<(Response<Incoming>, SendRequest<Full<Bytes>>)> {
     let (mut sender, connection) = settings.handshake(TokioIo::new(stream)).await?;
-    // Its errors are those of the request or the body, too.
+    // The task's result can be ignored: connection errors also surface in the request or the response body.
     let connection = AbortOnDropHandle::new(tokio::spawn(connection));
     let response = sender.send_request(request).await?;
     connection.detach();
     Ok((response, sender))
 }
 
-/// The value of `Authorization` for `USER:PASSWORD` as a URL has them.
+/// Builds the `Authorization` value from the percent-encoded `USER:PASSWORD` of a URL.
 pub fn basic_auth(userinfo: &str) -> HeaderValue {
     let mut plain: Vec<u8> = percent_decode_str(userinfo).collect();
     if !userinfo.contains(':') {

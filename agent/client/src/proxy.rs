@@ -11,7 +11,7 @@ use super::call::reason;
 use super::outgoing::basic_auth;
 use agent_io::BoxStream;
 
-/// Longest head of a proxy's answer.
+/// Maximum size of the head of a proxy's response.
 const HEAD_BYTES_MAX: usize = 8 << 10;
 
 /// An HTTP proxy.
@@ -24,7 +24,7 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// The proxy on the way to an agent; `None` for a direct connection.
+    /// Selects the proxy for an agent's address from the environment; `None` for a direct connection.
     pub fn of(address: &Address, env: &dyn Fn(&str) -> Option<String>) -> Option<Self> {
         let one = |name: &str| env(name).filter(|value| !value.is_empty());
         let given = |name: &str| one(name).or_else(|| one(&name.to_lowercase()));
@@ -41,7 +41,7 @@ impl Proxy {
         }
     }
 
-    /// Parses `http://USER:PASSWORD@HOST:PORT`, of which only the host is needed. Other schemes are not supported.
+    /// Parses `http://USER:PASSWORD@HOST:PORT`. Only the host is required. Other schemes are not supported.
     fn parse(url: &str) -> Option<Self> {
         let rest = match url.split_once("://") {
             Some(("http", rest)) => rest,
@@ -61,7 +61,7 @@ impl Proxy {
         })
     }
 
-    /// The error when there is no connection to the proxy, in the wording of Go.
+    /// The error for a failed connection to the proxy, worded as in Go.
     pub(super) fn unreachable(&self, error: &io::Error) -> io::Error {
         let place = Address::host_and_port(&self.host, self.port);
         io::Error::other(format!(
@@ -70,7 +70,7 @@ impl Proxy {
         ))
     }
 
-    /// Asks the proxy at the other end of the stream for a connection to an agent.
+    /// Opens a `CONNECT` tunnel to `host` and `port` through the proxy at the other end of `stream`.
     pub(super) async fn tunnel(
         &self,
         mut stream: BoxStream,
@@ -87,6 +87,7 @@ impl Proxy {
         });
         let request = format!("CONNECT {to} HTTP/1.1\r\nHost: {to}\r\n{authorization}\r\n");
         stream.write_all(request.as_bytes()).await?;
+
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") && head.len() < HEAD_BYTES_MAX {
             head.push(stream.read_u8().await?);
@@ -103,9 +104,9 @@ impl Proxy {
     }
 }
 
-/// Whether an agent is reached without a proxy: on this machine, or named by an entry of `NO_PROXY`. These are `*`,
-/// networks, addresses and domains. A domain includes those below it, and with a dot in front only these. An address or
-/// a domain may have a port.
+/// Whether to bypass the proxy, because the host is a loopback address or matches an entry of `NO_PROXY`. An entry is `*`, a
+/// network, an address or a domain. A domain also matches its subdomains; with a leading dot, it matches only subdomains. An
+/// address or a domain may have a port.
 fn is_direct(host: &str, port: u16, exceptions: &str) -> bool {
     let host = host.to_ascii_lowercase();
     let ip = host.parse::<IpAddr>().ok();
@@ -147,7 +148,7 @@ fn contains(network: &str, bits: &str, ip: IpAddr) -> bool {
     let Ok(bits) = bits.parse::<u32>() else {
         return false;
     };
-    // A shift by all bits leaves nothing, as it should for a network of 0 bits.
+    // A /0 network shifts by the full width. `checked_shr` then returns `None`, which counts as a match.
     match (network.parse(), ip) {
         (Ok(IpAddr::V4(own)), IpAddr::V4(ip)) if bits <= 32 => {
             let differing = u32::from(own) ^ u32::from(ip);

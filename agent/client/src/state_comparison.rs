@@ -28,35 +28,35 @@ pub struct ComparedServer {
     pub node: String,
     /// Server RPC address.
     pub address: String,
-    /// The hash of its state; empty if it gave none.
+    /// The hash of the server's state; empty if the server returned none.
     pub hash: String,
-    /// How it compares with the others.
+    /// How the server's state compares with the others.
     pub result: StateResult,
     /// The tables that differ.
     pub tables: Vec<String>,
-    /// Why it was not compared; otherwise empty.
+    /// Why the server was not compared; empty if it was.
     pub reason: String,
-    /// What to do about a difference; otherwise empty.
+    /// The remedy if the server's state differs; otherwise empty.
     pub remedy: String,
-    /// Whether its files are intact.
+    /// Whether the server's files are intact.
     #[serde(default)]
     pub files: FileResult,
-    /// The damage, or why the files were not checked; otherwise empty.
+    /// Description of the damage, or the reason why the files were not checked; otherwise empty.
     #[serde(default)]
     pub files_detail: String,
 }
 
-/// What a server has found when it reread its files.
+/// The result of a server's verification of its own files.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FileResult {
     /// No file is damaged.
     Intact,
-    /// It has replaced the damaged files.
+    /// The server has replaced the damaged files.
     Repaired,
     /// A file is still damaged.
     Damaged,
-    /// There is no result, as from releases before 0.7.0.
+    /// The server reported no result. Releases before 0.7.0 never report one.
     #[default]
     NotChecked,
 }
@@ -65,13 +65,13 @@ pub enum FileResult {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StateResult {
-    /// It is that of the majority.
+    /// The state matches the majority.
     Agrees,
-    /// It differs from that of the majority.
+    /// The state differs from the majority.
     Differs,
     /// The servers differ, and no state has a majority.
     NoMajority,
-    /// The server gave no hash, or is the only one of its release that did.
+    /// The server returned no hash, or no other server of the same release returned one.
     NotCompared,
 }
 
@@ -79,7 +79,7 @@ impl Client {
     /// Compares the state of all servers at one log index, and has them verify and repair their files.
     ///
     /// # Errors
-    /// Any [`Error`]. A difference is none.
+    /// Any [`Error`]. A mismatch between servers is not an error.
     pub async fn raft_verify(&self) -> Result<StateComparison, Error> {
         self.put_json("/v1/operator/raft/verify", Bytes::new())
             .await

@@ -11,12 +11,12 @@ use super::{Call, Error};
 pub struct Stream {
     pub(super) body: Incoming,
     pub(super) call: Call,
-    /// hyper closes the connection when this is gone.
+    /// Kept alive because hyper closes the connection when the sender is dropped.
     pub(super) _sender: SendRequest<Full<Bytes>>,
 }
 
 impl Stream {
-    /// The next bytes, as they come; `None` when the agent ended the answer. Cancel safe.
+    /// Returns the next chunk as it arrives; `None` when the agent has ended the response. Cancel safe.
     ///
     /// # Errors
     /// [`Error::Transport`] when the connection broke.

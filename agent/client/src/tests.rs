@@ -1,4 +1,4 @@
-//! The client against a server that answers from a script.
+//! Tests of the client against a scripted server.
 
 use agent_testing::ScriptedServer;
 use tokio::net::TcpListener;
@@ -29,7 +29,7 @@ async fn connections_are_reused_and_replaced_after_a_close() {
         error.to_string(),
         "Unexpected response code: 500 (No cluster leader)"
     );
-    // Cut off after it was sent: nobody knows whether it was carried out, so it is not sent again.
+    // The connection closed after the request was sent. The outcome is unknown, so the client must not retry.
     let error = client.put("/v1/c", "").await.expect_err("no answer");
     assert!(
         matches!(error, Error::Transport { .. }) && !error.is_before_sending(),

@@ -32,19 +32,19 @@ pub use verifier::ChainVerifier;
 pub struct ClientTls {
     /// PEM file with trusted CA certificates.
     pub ca_file: Option<PathBuf>,
-    /// Folder with such files, used without `ca_file`.
+    /// Directory with PEM files of trusted CA certificates. Used only if `ca_file` is unset.
     pub ca_path: Option<PathBuf>,
     /// PEM file with the client certificate.
     pub cert_file: Option<PathBuf>,
-    /// PEM file with its key.
+    /// PEM file with the client certificate's key.
     pub key_file: Option<PathBuf>,
     /// Expected server name, instead of the host of the address.
     pub server_name: Option<String>,
-    /// Whether the server's certificate is not verified.
+    /// Whether to skip verification of the server's certificate.
     pub skip_verify: bool,
 }
 
-/// The algorithms of all TLS connections.
+/// The crypto provider for all TLS connections.
 #[expect(
     deprecated,
     reason = "ring has no post-quantum key exchange, but it is in the binary anyway, and builds much faster than aws-lc"
@@ -79,7 +79,7 @@ impl ClientTls {
         .map(Arc::new)
     }
 
-    /// Trusts the CA certificates in this PEM text. Has no client certificate.
+    /// Builds a configuration that trusts the CA certificates in `pem` and has no client certificate.
     ///
     /// # Errors
     /// When the text has no CA certificate.
@@ -113,10 +113,10 @@ fn system() -> Vec<Trusted> {
     all.into_iter().flat_map(Trusted::parse).collect()
 }
 
-/// Makes the TLS handshake with the server of this name.
+/// Performs the TLS handshake with the server called `name`.
 ///
 /// # Errors
-/// `InvalidInput` if that is no name of a server, else what is wrong with the connection or the certificate.
+/// `InvalidInput` if `name` is not a valid server name; otherwise the connection or certificate error.
 pub async fn handshake(
     stream: BoxStream,
     config: Arc<ClientConfig>,
@@ -140,7 +140,7 @@ pub(crate) fn is_expiry(error: &io::Error) -> bool {
     )
 }
 
-/// The value of `tls.files_sha256` in `info` of an agent with these PEM files.
+/// Computes the `tls.files_sha256` value that an agent with these PEM files reports in `info`.
 pub fn digest_of(authorities: Option<&str>, certificate: Option<&str>) -> String {
     let parts = [authorities, certificate].into_iter().flatten();
     let texts: Vec<&[u8]> = parts.map(str::as_bytes).collect();

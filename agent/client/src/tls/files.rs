@@ -15,7 +15,7 @@ use agent_io::text_file;
 /// Why TLS cannot be set up. The previous settings stay in use.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file or folder cannot be read.
+    /// A file or directory cannot be read.
     #[error("cannot read {what} {}: {source}", path.display())]
     Read {
         /// Expected content.
@@ -40,7 +40,7 @@ pub enum Error {
     Pair {
         /// The certificate's file.
         cert: PathBuf,
-        /// The key's.
+        /// The key's file.
         key: PathBuf,
         /// The problem.
         why: String,
@@ -48,9 +48,9 @@ pub enum Error {
     /// An unsupported cipher suite.
     #[error("tls_cipher_suites: {name:?} is not supported; use {known}")]
     Suite {
-        /// Its name.
+        /// Name of the suite.
         name: String,
-        /// The supported ones.
+        /// The supported suites.
         known: String,
     },
     /// Datacenter and domain do not form a valid server name.
@@ -102,7 +102,7 @@ pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
     })
 }
 
-/// Begins the reason why a file in DER form cannot be used.
+/// Start of the error message for a file in DER format.
 const DER: &str = "it is in DER format; convert it with";
 
 /// Whether the content begins like a certificate or a key in DER form: a sequence of more than 127 bytes.
@@ -110,7 +110,7 @@ fn is_der(bytes: &[u8]) -> bool {
     matches!(bytes, [0x30, 0x81 | 0x82, ..])
 }
 
-/// The authorities in a file, or in the files of a folder; `None` when neither is given.
+/// Loads the CA certificates from a file, or from the files of a directory; `None` if neither is given.
 pub fn authorities(
     file: Option<&Path>,
     folder: Option<&Path>,
@@ -119,10 +119,10 @@ pub fn authorities(
     Ok((!all.is_empty()).then(|| Arc::new(trust::roots(&all))))
 }
 
-/// The certificate files in a folder.
+/// Lists the certificate files in a directory.
 ///
 /// # Errors
-/// When it cannot be read, or has none.
+/// When the directory cannot be read, or has no certificate file.
 pub fn files_of(folder: &Path) -> Result<Vec<PathBuf>, Error> {
     let what = "the CA directory";
     let failed = |source| Error::Read {
@@ -136,7 +136,7 @@ pub fn files_of(folder: &Path) -> Result<Vec<PathBuf>, Error> {
         let name = path.file_name().unwrap_or_default();
         let name = name.to_string_lossy().to_lowercase();
         let ending = name.rsplit_once('.').map(|(_, ending)| ending);
-        // macOS keeps attributes of a file in another one that begins so.
+        // Skip `._*` files, in which macOS stores the attributes of other files.
         if matches!(ending, Some("pem" | "crt" | "cer")) && !name.starts_with("._") {
             files.push(path);
         }
@@ -158,7 +158,7 @@ pub fn read(what: &'static str, path: &Path) -> Result<Vec<u8>, Error> {
     Ok(text_file::decode(bytes.clone()).map_or(bytes, String::into_bytes))
 }
 
-/// Reads a file as it is on disk.
+/// Reads a file without converting its encoding.
 ///
 /// # Errors
 /// When it cannot be read.
@@ -170,7 +170,7 @@ pub fn read_unchanged(what: &'static str, path: &Path) -> Result<Vec<u8>, Error>
     })
 }
 
-/// A certificate and a key that cannot be used together.
+/// The error for a certificate and a key that cannot be used together.
 pub fn unusable_pair(cert: &Path, key: &Path, error: &TlsError) -> Error {
     Error::Pair {
         cert: cert.to_owned(),

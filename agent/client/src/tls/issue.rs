@@ -22,7 +22,7 @@ const BACKDATED: Duration = Duration::from_secs(600);
 pub struct Pair {
     /// The certificate.
     pub cert: String,
-    /// Its key, PKCS#8: a secret.
+    /// The private key in PKCS#8 format. It is a secret.
     pub key: String,
 }
 
@@ -40,9 +40,9 @@ pub struct Authority {
     pub common_name: String,
     /// Validity period.
     pub lifetime: Duration,
-    /// Name constraints: DNS domains that it may issue certificates for; empty for all.
+    /// Name constraints: the DNS domains for which the CA may issue certificates; empty for no restriction.
     pub only_names: Vec<String>,
-    /// URI in its certificate, such as `spiffe://ID.DOMAIN` for Connect.
+    /// URI in the CA's certificate, such as `spiffe://ID.DOMAIN` for Connect.
     pub uri: Option<String>,
 }
 
@@ -55,7 +55,7 @@ pub struct Names {
     pub dns: Vec<String>,
     /// IP addresses.
     pub ips: Vec<IpAddr>,
-    /// Whether it is valid for servers. It is always valid for clients.
+    /// Whether the certificate is valid for server authentication. It is always valid for client authentication.
     pub server: bool,
 }
 
@@ -96,7 +96,7 @@ pub fn authority_at(asked: &Authority, now: SystemTime) -> Result<Pair, rcgen::E
     })
 }
 
-/// Whether the key of an authority belongs to its certificate. If not, nobody accepts what it issues.
+/// Whether a CA's key matches its certificate. If not, the certificates that it issues fail verification.
 ///
 /// # Errors
 /// When the certificate or the key cannot be parsed.
@@ -110,7 +110,7 @@ pub fn has_own_key(authority: &Pair) -> Result<bool, rcgen::Error> {
 /// Issues a certificate signed by `authority`.
 ///
 /// # Errors
-/// When the authority's certificate or key cannot be parsed, or a name is invalid.
+/// When the CA's certificate or key cannot be parsed, or a name is invalid.
 pub fn certificate(
     authority: &Pair,
     names: &Names,
@@ -157,7 +157,7 @@ pub fn certificate_at(
     })
 }
 
-/// The certificate and the key of an authority.
+/// Parses the certificate and the key of a CA.
 fn read(authority: &Pair) -> Result<(CertificateDer<'static>, KeyPair), rcgen::Error> {
     let key = signing_key::read(&authority.key).ok_or(rcgen::Error::CouldNotParseKeyPair)?;
     let chain = pem::certificates(&authority.cert);

@@ -1,7 +1,7 @@
-//! Signs certificates with the exact name of their CA.
+//! Signs certificates so that their issuer name is byte-identical to the CA's subject.
 //!
-//! Verifiers compare names byte for byte, and rcgen cannot write one that repeats an attribute, such as
-//! `DC=example,DC=com`. So rcgen writes an unsigned draft, whose names are replaced here.
+//! Verifiers compare names byte for byte, and rcgen cannot encode a name that repeats an attribute, such as `DC=example,DC=com`.
+//! So rcgen builds an unsigned draft, and this module replaces the names in it.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,13 +19,13 @@ const BIT_STRING: u8 = 0x03;
 /// A CA with its private key.
 pub struct Issuer {
     key: KeyPair,
-    /// Its subject in DER.
+    /// The CA's subject in DER.
     name: Vec<u8>,
     key_id: KeyIdMethod,
 }
 
 impl Issuer {
-    /// The CA with this certificate in DER.
+    /// Creates an issuer from a CA certificate in DER and its key.
     ///
     /// # Errors
     /// If the certificate cannot be parsed.
@@ -45,7 +45,7 @@ impl Issuer {
         })
     }
 
-    /// Its private key.
+    /// The CA's private key.
     pub fn key(&self) -> &KeyPair {
         &self.key
     }
@@ -74,7 +74,7 @@ impl Issuer {
         *issuer = self.name.as_slice();
         *subject = raw_subject.unwrap_or(*subject);
         let body = der_element(SEQUENCE, &fields.concat());
-        // The first byte counts the unused bits.
+        // The first byte of a BIT STRING is the number of unused bits.
         let signature = der_element(BIT_STRING, &[vec![0], self.key.sign(&body)?].concat());
         Ok(to_pem(&der_element(
             SEQUENCE,

@@ -38,7 +38,7 @@ impl Validity {
 /// Validity period of the first certificate in a PEM text.
 ///
 /// # Errors
-/// When there is none, or it cannot be parsed.
+/// When the text has no certificate, or the certificate cannot be parsed.
 pub fn validity(pem: &str) -> Result<Validity, String> {
     validity_of(&certificates(pem)?[0])
 }
@@ -106,7 +106,7 @@ pub fn check(authorities: &str, pair: &Pair, names: &[String], now: i64) -> Resu
     Ok(())
 }
 
-/// Whether the first certificate in a text is for this DNS name.
+/// Whether the first certificate in a PEM text is valid for this DNS name.
 pub fn has_dns_name(pem: &str, name: &str) -> bool {
     use tokio_rustls::rustls::client::verify_server_name;
     let has_name = || {
@@ -159,7 +159,7 @@ fn chain_with_key(pair: &Pair) -> Result<Vec<CertificateDer<'static>>, String> {
 /// Parses the CA certificates in a PEM text; there may be none.
 ///
 /// # Errors
-/// The problem of the first invalid certificate.
+/// A message about the first invalid certificate.
 pub fn roots(pem: &str) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     for root in all(pem)? {

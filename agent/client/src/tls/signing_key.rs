@@ -6,8 +6,7 @@ use tokio_rustls::rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::pem;
 
-/// Reads a private key in PKCS #8, SEC 1 (EC) or PKCS #1 (RSA) format. `None` if there is none, or none of a kind that
-/// can sign.
+/// Reads a private key in PKCS #8, SEC 1 (EC) or PKCS #1 (RSA) format. `None` if the text has no key of a type that can sign.
 pub fn read(text: &str) -> Option<KeyPair> {
     let pkcs8 = match PrivateKeyDer::from_pem_slice(pem::normalize(text).as_bytes()).ok()? {
         PrivateKeyDer::Pkcs8(key) => return KeyPair::try_from(&key).ok(),

@@ -1,5 +1,5 @@
-//! Trusted certificates. rustls keeps only the name and key of a trust anchor, so each handshake selects those that are
-//! valid CAs at its time.
+//! Trusted certificates. rustls keeps only the name and key of a trust anchor, so each handshake first selects the certificates
+//! that are valid CAs at that time.
 
 use std::path::{Path, PathBuf};
 
@@ -11,16 +11,16 @@ use x509_parser::x509::X509Version;
 use super::pem::Validity;
 use super::{Error, files};
 
-/// A certificate that the settings or the system name as trusted.
+/// A trusted certificate from the settings or from the system store.
 #[derive(Debug)]
 pub struct Trusted {
-    /// Its file; empty unless it is from `ca_file` or `ca_path`.
+    /// The certificate's file; empty unless it comes from `ca_file` or `ca_path`.
     pub path: PathBuf,
     /// The certificate.
     pub certificate: CertificateDer<'static>,
-    /// Its validity period.
+    /// The certificate's validity period.
     pub validity: Validity,
-    /// Whether it may issue certificates.
+    /// Whether the certificate may issue other certificates.
     pub is_ca: bool,
 }
 
@@ -35,7 +35,7 @@ impl Trusted {
             path: PathBuf::new(),
             certificate: certificate.clone(),
             validity: Validity::of(&parsed),
-            // Version 1 has no extensions.
+            // X.509 version 1 has no extensions, so such a certificate cannot be marked as a CA.
             is_ca: parsed.is_ca() || parsed.version() == X509Version::V1,
         })
     }
@@ -75,7 +75,8 @@ pub fn load(file: Option<&Path>, directory: Option<&Path>) -> Result<Vec<Trusted
     Ok(all)
 }
 
-/// The trust anchors for the certificate `shown`. A trusted one that is no CA vouches only for itself.
+/// The trust anchors for verifying the presented certificate `shown`. A trusted certificate that is not a CA is an anchor only
+/// for itself.
 pub fn roots_for(all: &[Trusted], shown: &CertificateDer<'_>, now: UnixTime) -> RootCertStore {
     roots(all.iter().filter(|one| {
         (one.is_ca || one.certificate == *shown) && now.as_secs().cast_signed() <= one.validity.ends

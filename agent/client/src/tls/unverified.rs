@@ -1,5 +1,5 @@
-//! TLS for health checks with `tls_skip_verify`. Nobody is authenticated, so it accepts what old appliances offer:
-//! any certificate and key, and CBC cipher suites.
+//! TLS for health checks with `tls_skip_verify`. The server is not authenticated, so the client accepts what old appliances
+//! offer: any certificate and key, and CBC cipher suites.
 
 use std::sync::{Arc, LazyLock};
 
@@ -53,10 +53,10 @@ static CBC_SUITES: LazyLock<Vec<Tls12CipherSuite>> = LazyLock::new(|| {
     suites.into_iter().filter_map(suite).collect()
 });
 
-/// Settings that accept every server.
+/// A TLS configuration that accepts any server.
 ///
 /// # Errors
-/// When the library refuses them.
+/// When rustls rejects the configuration.
 pub fn unverified() -> Result<Arc<ClientConfig>, Error> {
     let mut provider = crypto_provider();
     let cbc = CBC_SUITES.iter().map(SupportedCipherSuite::Tls12);
@@ -69,10 +69,10 @@ pub fn unverified() -> Result<Arc<ClientConfig>, Error> {
     Ok(Arc::new(config))
 }
 
-/// AES-CBC with HMAC-SHA1 (RFC 5246, section 6.2.3.2), with the length of its key in bytes. It does not run in constant
-/// time, and must not protect a connection whose server is verified.
+/// AES-CBC with HMAC-SHA1 (RFC 5246, section 6.2.3.2). The field is the AES key length in bytes. The implementation is not
+/// constant-time, and must not be used for a connection whose server is verified.
 ///
-/// The key block has the MAC keys where AEAD suites have their keys, and the AES keys where these have their IVs.
+/// In the key block, the MAC keys take the place of an AEAD suite's keys, and the AES keys take the place of its IVs.
 struct Cbc(usize);
 
 impl Tls12AeadAlgorithm for Cbc {
@@ -102,7 +102,7 @@ impl Tls12AeadAlgorithm for Cbc {
     }
 }
 
-/// The keys of one direction.
+/// The MAC and AES keys for one direction of a connection.
 struct Keys {
     mac: hmac::Key,
     aes: Vec<u8>,
@@ -126,11 +126,13 @@ impl MessageEncrypter for Keys {
         let mut iv = [0; BLOCK_LEN];
         let filled = SystemRandom::new().fill(&mut iv);
         filled.map_err(|_| TlsError::FailedToGetRandomBytes)?;
+
         let mut data = message.payload.to_vec();
         let head = make_tls12_aad(sequence, message.typ, message.version, data.len());
         data.extend_from_slice(hmac::sign(&self.mac, &[&head[..], &data].concat()).as_ref());
         let padding = BLOCK_LEN - data.len() % BLOCK_LEN;
         data.resize(data.len() + padding, padding as u8 - 1);
+
         let (blocks, _) = aes::Block::slice_as_chunks_mut(&mut data);
         let encrypted = match self.aes.len() {
             16 => cbc::Encryptor::<Aes128>::new_from_slices(&self.aes, &iv)
@@ -139,6 +141,7 @@ impl MessageEncrypter for Keys {
                 .map(|mut cipher| cipher.encrypt_blocks(blocks)),
         };
         encrypted.map_err(|_| TlsError::EncryptError)?;
+
         let mut payload = PrefixedPayload::with_capacity(BLOCK_LEN + data.len());
         payload.extend_from_slice(&iv);
         payload.extend_from_slice(&data);
@@ -165,6 +168,7 @@ impl MessageDecrypter for Keys {
         let (blocks, []) = aes::Block::slice_as_chunks_mut(data) else {
             return Err(TlsError::DecryptError);
         };
+
         let decrypted = match self.aes.len() {
             16 => cbc::Decryptor::<Aes128>::new_from_slices(&self.aes, iv)
                 .map(|mut cipher| cipher.decrypt_blocks(blocks)),
@@ -172,6 +176,7 @@ impl MessageDecrypter for Keys {
                 .map(|mut cipher| cipher.decrypt_blocks(blocks)),
         };
         decrypted.map_err(|_| TlsError::DecryptError)?;
+
         let padding = data.last().map_or(0, |last| usize::from(*last) + 1);
         let len = data.len().checked_sub(padding + MAC_LEN);
         let len = len.ok_or(TlsError::DecryptError)?;

@@ -27,16 +27,16 @@ pub struct ChainVerifier {
 /// Which servers are accepted.
 #[derive(Debug)]
 enum Trust {
-    /// Those with a certificate of these CAs.
+    /// Servers with a certificate issued by one of these CAs.
     Roots {
         roots: Arc<RootCertStore>,
         by_name: bool,
     },
-    /// Those that have their name in one of these certificates, or in one that a valid CA among these has issued.
+    /// Servers whose certificate is valid for their name, and is either in this list or issued by a valid CA in this list.
     Certificates(Vec<Trusted>),
-    /// Those that have the key of their certificate.
+    /// Any server that holds the private key of its certificate.
     AnyCertificate,
-    /// All, so also those with certificates or keys that the provider cannot read.
+    /// Any server, even one whose certificate or key the provider cannot parse.
     Unchecked,
 }
 
@@ -47,8 +47,8 @@ impl ChainVerifier {
         Self { trust, provider }
     }
 
-    /// Verifies as Go does, which also accepts a self-signed certificate that is trusted. `openssl req -x509` marks
-    /// these as CAs.
+    /// Verifies like Go, which also accepts a trusted self-signed certificate as the server's certificate. `openssl req -x509`
+    /// marks such certificates as CAs.
     pub(super) fn of_services(trusted: Vec<Trusted>, provider: Arc<CryptoProvider>) -> Self {
         let trust = Trust::Certificates(trusted);
         Self { trust, provider }
@@ -60,16 +60,16 @@ impl ChainVerifier {
         Self { trust, provider }
     }
 
-    /// Does not check the handshake's signature either: it would only show that the server has the key of a certificate
-    /// that anybody could have made.
+    /// Accepts any certificate and also skips the handshake signature, which would only prove that the server holds the key of an
+    /// unverified certificate.
     pub(super) fn unchecked(provider: Arc<CryptoProvider>) -> Self {
         let trust = Trust::Unchecked;
         Self { trust, provider }
     }
 }
 
-/// Whether a certificate has the name and key of a trusted CA without name constraints, and is valid now. Who has that
-/// key could issue any certificate.
+/// Whether a certificate has the name and key of a trusted CA without name constraints, and is currently valid. Accepting it is
+/// safe, because the holder of that key could issue any certificate.
 fn is_valid_root(own: &CertificateDer<'_>, roots: &RootCertStore, now: UnixTime) -> bool {
     let mut shown = RootCertStore::empty();
     let is_root = shown.add(own.clone()).is_ok()
