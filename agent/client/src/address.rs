@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn url_has_the_path_of_the_proxy_and_no_default_port() {
+    fn url_includes_the_path_prefix_and_omits_a_default_port() {
         for (text, wanted) in [
             ("https://a/consul", "https://a/consul/v1/kv/k"),
             ("https://a:443/b/c//", "https://a/b/c/v1/kv/k"),
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_default_port_changes_with_tls() {
+    fn enabling_tls_keeps_an_explicit_port() {
         for (text, wanted) in [
             ("consul.local", "https://consul.local"),
             ("http://consul.local", "https://consul.local"),

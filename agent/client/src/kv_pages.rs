@@ -117,7 +117,7 @@ impl Client {
             return Err(Error::Decode {
                 url: self.inner.endpoint.url(path),
                 source: serde_json::Error::custom(
-                    "pages and changes of keys need an agent of consulcluster 0.7.0 or later",
+                    "paging and following KV changes need an agent of consulcluster 0.7.0 or later",
                 ),
             });
         }

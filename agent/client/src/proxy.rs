@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn variables_choose_the_proxy_as_in_go() {
+    fn proxy_is_selected_from_the_environment_as_in_go() {
         let proxy = |address: &str, variables: &[(&str, &str)]| {
             let env = |name: &str| {
                 let found = variables.iter().find(|(known, _)| *known == name);
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn exceptions_are_domains_addresses_and_networks() {
+    fn no_proxy_matches_domains_addresses_and_networks() {
         for (host, exceptions, wanted) in [
             ("consul.test", "", false),
             ("consul.test", "*", true),

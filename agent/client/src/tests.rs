@@ -23,7 +23,7 @@ async fn connections_are_reused_and_replaced_after_a_close() {
     let second = client
         .put("/v1/b", "body")
         .await
-        .expect("any status is an answer");
+        .expect("an error status is still a response");
     let error = second.success().expect_err("a 500");
     assert_eq!(
         error.to_string(),
@@ -47,7 +47,7 @@ async fn connections_are_reused_and_replaced_after_a_close() {
 }
 
 #[tokio::test]
-async fn refused_connection_has_the_error_text_of_go() {
+async fn refused_connection_is_worded_as_in_go() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     drop(listener);
@@ -72,7 +72,7 @@ async fn refused_connection_has_the_error_text_of_go() {
 }
 
 #[tokio::test]
-async fn path_of_the_address_is_in_every_request() {
+async fn path_prefix_of_the_address_is_added_to_every_request() {
     let server = ScriptedServer::start(&[(200, "\"\""), (200, "no json")]).await;
     let url = format!("http://{}/consul/", server.address);
     let client = Client::new(&url).expect("an address");
@@ -118,7 +118,7 @@ async fn token_is_sent_with_every_request() {
 }
 
 #[tokio::test]
-async fn typed_requests_use_the_paths_of_consul() {
+async fn typed_requests_use_consul_api_paths() {
     let pair = r#"[{"LockIndex":0,"Key":"a b/ü","Flags":3,"Value":"aGk=","CreateIndex":5,"ModifyIndex":6}]"#;
     let server = ScriptedServer::start(&[
         (200, pair),
@@ -178,7 +178,7 @@ async fn typed_requests_use_the_paths_of_consul() {
 }
 
 #[test]
-fn certificates_and_keys_in_another_form_have_a_remedy() {
+fn errors_for_unsupported_certificate_and_key_formats_suggest_a_fix() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("a");
     let der = [0x30, 0x82, 1, 2, 0xff];
@@ -229,7 +229,7 @@ async fn streamed_responses_are_read_in_chunks() {
 }
 
 #[tokio::test]
-async fn proxy_gets_the_whole_url_and_opens_tunnels_for_https() {
+async fn proxy_gets_absolute_urls_and_opens_tunnels_for_https() {
     let proxy = ScriptedServer::start(&[(200, "a"), (403, "")]).await;
     let env = |name: &str| match name {
         "HTTP_PROXY" | "HTTPS_PROXY" => Some(format!("http://u:p@{}", proxy.address)),
@@ -255,7 +255,7 @@ async fn proxy_gets_the_whole_url_and_opens_tunnels_for_https() {
 }
 
 #[tokio::test]
-async fn an_expired_certificate_is_told_from_one_that_is_not_valid_yet() {
+async fn expired_certificate_is_distinguished_from_one_that_is_not_yet_valid() {
     use tokio_rustls::rustls::ServerConfig;
     use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 

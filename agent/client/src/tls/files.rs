@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pem_file_may_be_saved_in_utf16_or_stand_among_other_text() {
+    fn pem_file_may_be_utf16_or_contain_other_text() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.pem");
         let pem = "-----BEGIN CERTIFICATE-----\n";
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn folder_of_authorities_may_contain_other_files() {
+    fn ca_directory_may_contain_other_files() {
         let folder = tempfile::tempdir().unwrap();
         let names = ["A.PEM", "b.crt", "b.crt~", "._b.crt", "readme"];
         for name in names {

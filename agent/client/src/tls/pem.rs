@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn no_certificate_is_lost_in_a_file_that_was_joined_or_copied() {
+    fn no_certificate_is_lost_when_pem_files_are_concatenated_or_reformatted() {
         let one = ca().cert;
         let other = ca().cert;
         let joined = |before: &str, between: &str| format!("{before}{one}{between}{other}");
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn an_issuer_that_has_expired_or_is_no_ca_is_refused() {
+    fn an_issuer_that_has_expired_or_is_not_a_ca_is_refused() {
         for (issuer, after_end) in [(ca(), 1), (server(&ca()), -1)] {
             let names = Names {
                 common_name: "client".into(),
