@@ -103,9 +103,11 @@ impl Fetch<'_> {
             let response = self.send_over(stream, request.clone()).await?;
             let location = response.headers().get(LOCATION);
             let is_redirect = matches!(response.status().as_u16(), 301..=303 | 307 | 308);
-            match location.filter(|_| is_redirect && self.follows_redirects) {
-                Some(location) => redirect(&mut request, &first, response.status(), location)?,
-                None => return Ok(response),
+            match location {
+                Some(location) if is_redirect && self.follows_redirects => {
+                    redirect(&mut request, &first, response.status(), location)?;
+                }
+                _ => return Ok(response),
             }
         }
         let text = format!("stopped after {REDIRECTS_MAX} redirects");
@@ -156,7 +158,11 @@ impl Fetch<'_> {
         // With HTTPS the proxy only sees the tunnel.
         if let (Some(proxy), Some("http")) = (self.proxy(&uri)?, uri.scheme_str()) {
             target = format!("http://{host}{target}");
-            headers.extend(proxy.authorization.map(|one| (PROXY_AUTHORIZATION, one)));
+            headers.extend(
+                proxy
+                    .authorization
+                    .map(|value| (PROXY_AUTHORIZATION, value)),
+            );
         }
 
         // hyper omits `Content-Length` for an empty body, and Amazon and IIS reject such requests.

@@ -271,7 +271,7 @@ impl Client {
     }
 
     /// Appends the `dc` query parameter to a path, if a datacenter is set.
-    fn placed<'a>(&self, path: &'a str) -> Cow<'a, str> {
+    fn path_with_datacenter<'a>(&self, path: &'a str) -> Cow<'a, str> {
         let Some(datacenter) = &self.datacenter else {
             return Cow::Borrowed(path);
         };
@@ -309,7 +309,7 @@ impl Client {
         } else {
             self.inner.endpoint.clone()
         };
-        Ok(self.speaking(endpoint, settings.load()?, settings.server_name.clone()))
+        Ok(self.with_tls_config(endpoint, settings.load()?, settings.server_name.clone()))
     }
 
     /// Returns a client that uses HTTPS. The server's certificate must be issued by one of the CAs in `pem` and be valid for
@@ -320,10 +320,15 @@ impl Client {
     pub fn with_authorities(&self, pem: &str, server_name: &str) -> Result<Self, Error> {
         let endpoint = self.inner.endpoint.clone().secured();
         let tls = ClientTls::trusting(pem)?;
-        Ok(self.speaking(endpoint, tls, Some(server_name.to_owned())))
+        Ok(self.with_tls_config(endpoint, tls, Some(server_name.to_owned())))
     }
 
-    fn speaking(&self, endpoint: Endpoint, tls: Arc<ClientConfig>, name: Option<String>) -> Self {
+    fn with_tls_config(
+        &self,
+        endpoint: Endpoint,
+        tls: Arc<ClientConfig>,
+        name: Option<String>,
+    ) -> Self {
         self.with_inner(Inner {
             endpoint,
             tls: OnceLock::from(tls),
@@ -410,7 +415,7 @@ impl Client {
         body: Bytes,
     ) -> Result<Response, Error> {
         let deadline = Instant::now() + self.timeout;
-        let call = Call::new(self, &method, &self.placed(path));
+        let call = Call::new(self, &method, &self.path_with_datacenter(path));
         let whole = async {
             let (response, sender) = self.exchange(&call, body).await?;
             let (head, body) = response.into_parts();
@@ -437,7 +442,7 @@ impl Client {
     /// # Errors
     /// As [`Client::get`], and [`Error::Status`] if the status is not 2xx.
     pub async fn stream(&self, path: &str) -> Result<Stream, Error> {
-        let call = Call::new(self, &Method::GET, &self.placed(path));
+        let call = Call::new(self, &Method::GET, &self.path_with_datacenter(path));
         let (response, sender) = timeout(self.timeout, self.exchange(&call, Bytes::new()))
             .await
             .map_err(|_| call.timeout(self.timeout))??;

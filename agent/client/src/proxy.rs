@@ -26,8 +26,8 @@ pub struct Proxy {
 impl Proxy {
     /// Selects the proxy for an agent's address from the environment; `None` for a direct connection.
     pub fn of(address: &Address, env: &dyn Fn(&str) -> Option<String>) -> Option<Self> {
-        let one = |name: &str| env(name).filter(|value| !value.is_empty());
-        let given = |name: &str| one(name).or_else(|| one(&name.to_lowercase()));
+        let non_empty = |name: &str| env(name).filter(|value| !value.is_empty());
+        let given = |name: &str| non_empty(name).or_else(|| non_empty(&name.to_lowercase()));
         let (host, port, variable) = match address {
             Address::Tcp { host, port } => (host, *port, "HTTP_PROXY"),
             Address::Tls { host, port } => (host, *port, "HTTPS_PROXY"),

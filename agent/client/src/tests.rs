@@ -55,7 +55,7 @@ async fn refused_connection_is_worded_as_in_go() {
         .expect("an address")
         .get("/v1/x")
         .await
-        .expect_err("nobody");
+        .expect_err("nothing listens");
     let wanted =
         format!("Get \"http://{address}/v1/x\": dial tcp {address}: connect: connection refused");
     assert_eq!(error.to_string(), wanted);
@@ -64,7 +64,7 @@ async fn refused_connection_is_worded_as_in_go() {
         .expect("an address")
         .get("/v1/x")
         .await;
-    let text = error.expect_err("nobody").to_string();
+    let text = error.expect_err("nothing listens").to_string();
     assert!(
         text.ends_with("dial unix /no/such/socket: connect: no such file or directory"),
         "{text}"
@@ -179,7 +179,7 @@ async fn typed_requests_use_consul_api_paths() {
 
 #[test]
 fn errors_for_unsupported_certificate_and_key_formats_suggest_a_fix() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let path = folder.path().join("a");
     let der = [0x30, 0x82, 1, 2, 0xff];
     std::fs::write(&path, der).expect("written");

@@ -62,10 +62,12 @@ impl ClientTls {
         let provider = Arc::new(crypto_provider());
         let builder = builder(Arc::clone(&provider))?;
         let roots = trust::load(self.ca_file.as_deref(), self.ca_path.as_deref())?;
-        let verifier = match self.skip_verify {
-            true => ChainVerifier::anybody(provider),
-            false if roots.is_empty() => ChainVerifier::of_services(system(), provider),
-            false => ChainVerifier::of_services(roots, provider),
+        let verifier = if self.skip_verify {
+            ChainVerifier::anybody(provider)
+        } else if roots.is_empty() {
+            ChainVerifier::of_services(system(), provider)
+        } else {
+            ChainVerifier::of_services(roots, provider)
         };
         let builder = builder
             .dangerous()

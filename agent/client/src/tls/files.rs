@@ -77,10 +77,12 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> 
     let found: Vec<_> = CertificateDer::pem_slice_iter(text.as_bytes())
         .collect::<Result<_, _>>()
         .map_err(|error| wrong(pem::reason(&error, &text)))?;
-    match found.is_empty() {
-        true if is_der(&bytes) => Err(wrong(format!("{DER} 'openssl x509 -inform der'"))),
-        true => Err(wrong(pem::reason(&PemError::NoItemsFound, &text))),
-        false => Ok(found),
+    if !found.is_empty() {
+        Ok(found)
+    } else if is_der(&bytes) {
+        Err(wrong(format!("{DER} 'openssl x509 -inform der'")))
+    } else {
+        Err(wrong(pem::reason(&PemError::NoItemsFound, &text)))
     }
 }
 

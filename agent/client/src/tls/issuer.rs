@@ -32,12 +32,12 @@ impl Issuer {
     pub fn new(der: &[u8], key: KeyPair) -> Result<Self, Error> {
         let (_, cert) = x509_parser::parse_x509_certificate(der)
             .map_err(|_| Error::CouldNotParseCertificate)?;
-        let key_id = cert
-            .iter_extensions()
-            .find_map(|one| match one.parsed_extension() {
-                ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0.to_vec()),
-                _ => None,
-            });
+        let key_id =
+            cert.iter_extensions()
+                .find_map(|extension| match extension.parsed_extension() {
+                    ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0.to_vec()),
+                    _ => None,
+                });
         Ok(Self {
             key,
             name: cert.subject().as_raw().to_vec(),

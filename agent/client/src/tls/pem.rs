@@ -61,12 +61,12 @@ pub fn trusted_until(authorities: &str, chain: &str) -> Result<i64, String> {
     let trusted = trust::parse(authorities)?;
     let chain = certificates(chain)?;
     let own = validity_of(&chain[0])?.ends;
-    if trusted.iter().all(|one| one.validity.ends >= own) {
+    if trusted.iter().all(|ca| ca.validity.ends >= own) {
         return Ok(own);
     }
-    let ends = trusted.iter().filter_map(|one| {
-        let end = one.validity.ends.min(own);
-        verify(std::slice::from_ref(one), &chain, end)
+    let ends = trusted.iter().filter_map(|ca| {
+        let end = ca.validity.ends.min(own);
+        verify(std::slice::from_ref(ca), &chain, end)
             .is_ok()
             .then_some(end)
     });
@@ -196,9 +196,9 @@ mod tests {
 
     #[test]
     fn no_certificate_is_lost_when_pem_files_are_concatenated_or_reformatted() {
-        let one = ca().cert;
+        let first = ca().cert;
         let other = ca().cert;
-        let joined = |before: &str, between: &str| format!("{before}{one}{between}{other}");
+        let joined = |before: &str, between: &str| format!("{before}{first}{between}{other}");
         let good = joined("", "");
         assert_eq!(normalize(&good), good);
         let commented = joined("# Müller -----BEGIN\n", "\nSubject: CN = CA\n");
@@ -219,16 +219,16 @@ mod tests {
 
     #[test]
     fn invalid_pairs_are_refused_without_showing_the_key() {
-        let one = ca();
+        let issuer = ca();
         let other = ca();
-        let good = server(&one);
+        let good = server(&issuer);
         let now = validity(&good.cert).unwrap().begins + 60;
         let name = vec!["server.dc1.consul".to_owned()];
-        assert_eq!(check(&one.cert, &good, &name, now), Ok(()));
-        let both = format!("{}{}", other.cert, one.cert);
+        assert_eq!(check(&issuer.cert, &good, &name, now), Ok(()));
+        let both = format!("{}{}", other.cert, issuer.cert);
         assert_eq!(check(&both, &good, &name, now), Ok(()));
         let mixed = Pair {
-            key: server(&one).key,
+            key: server(&issuer).key,
             ..good.clone()
         };
         let torn = Pair {
@@ -239,20 +239,29 @@ mod tests {
             cert: String::new(),
             ..good.clone()
         };
-        let elsewhere = vec!["server.dc2.consul".to_owned()];
+        let other_name = vec!["server.dc2.consul".to_owned()];
         let cases = [
             (check(&other.cert, &good, &name, now), "cannot be verified"),
             (check("", &good, &name, now), "ca.crt: there is no"),
-            (check(&one.cert, &mixed, &name, now), "do not match"),
-            (check(&one.cert, &torn, &name, now), "tls.key: there is no"),
-            (check(&one.cert, &empty, &name, now), "tls.crt: there is no"),
-            (check(&one.cert, &good, &name, now + 90_000), "it expired"),
+            (check(&issuer.cert, &mixed, &name, now), "do not match"),
             (
-                check(&one.cert, &good, &name, now - 4000),
+                check(&issuer.cert, &torn, &name, now),
+                "tls.key: there is no",
+            ),
+            (
+                check(&issuer.cert, &empty, &name, now),
+                "tls.crt: there is no",
+            ),
+            (
+                check(&issuer.cert, &good, &name, now + 90_000),
+                "it expired",
+            ),
+            (
+                check(&issuer.cert, &good, &name, now - 4000),
                 "not valid until",
             ),
             (
-                check(&one.cert, &good, &elsewhere, now),
+                check(&issuer.cert, &good, &other_name, now),
                 "is not valid for server.dc2",
             ),
         ];

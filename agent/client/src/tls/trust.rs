@@ -64,7 +64,7 @@ pub fn load(file: Option<&Path>, directory: Option<&Path>) -> Result<Vec<Trusted
         for certificate in files::certificates(&path)? {
             let path = path.clone();
             match Trusted::parse(certificate) {
-                Ok(one) => all.push(Trusted { path, ..one }),
+                Ok(trusted) => all.push(Trusted { path, ..trusted }),
                 Err(why) => {
                     let what = "CA certificates";
                     return Err(Error::Content { what, path, why });
@@ -78,8 +78,9 @@ pub fn load(file: Option<&Path>, directory: Option<&Path>) -> Result<Vec<Trusted
 /// The trust anchors for verifying the presented certificate `shown`. A trusted certificate that is not a CA is an anchor only
 /// for itself.
 pub fn roots_for(all: &[Trusted], shown: &CertificateDer<'_>, now: UnixTime) -> RootCertStore {
-    roots(all.iter().filter(|one| {
-        (one.is_ca || one.certificate == *shown) && now.as_secs().cast_signed() <= one.validity.ends
+    roots(all.iter().filter(|trusted| {
+        (trusted.is_ca || trusted.certificate == *shown)
+            && now.as_secs().cast_signed() <= trusted.validity.ends
     }))
 }
 
@@ -88,7 +89,7 @@ pub fn roots<'a>(all: impl IntoIterator<Item = &'a Trusted>) -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(
         all.into_iter()
-            .map(|one| CertificateDer::from(&*one.certificate)),
+            .map(|trusted| CertificateDer::from(&*trusted.certificate)),
     );
     roots
 }

@@ -36,7 +36,8 @@ static CBC_SUITES: LazyLock<Vec<Tls12CipherSuite>> = LazyLock::new(|| {
     ];
     let known = crypto_provider().cipher_suites;
     let suite = |(suite, like, aead_alg): (S, S, &'static Cbc)| {
-        let SupportedCipherSuite::Tls12(like) = known.iter().find(|one| one.suite() == like)?
+        let SupportedCipherSuite::Tls12(like) =
+            known.iter().find(|candidate| candidate.suite() == like)?
         else {
             return None;
         };
