@@ -6,7 +6,7 @@ use std::ops::Bound::{Included, Unbounded};
 use super::{Access, Resource, Rules};
 use agent_state::name::fold;
 
-/// The default policy, for resources that no rule matches. The stricter one is the greater.
+/// The default policy, for resources that no rule matches. The stricter policy compares as greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DefaultPolicy {
     /// Allows everything except access to ACLs, as in Consul.
@@ -16,7 +16,7 @@ pub enum DefaultPolicy {
 }
 
 impl DefaultPolicy {
-    /// Its name in a configuration.
+    /// The policy's name in the agent configuration.
     pub fn name(self) -> &'static str {
         match self {
             Self::Allow => "allow",
@@ -44,12 +44,12 @@ struct Names {
 pub struct Authorizer {
     default: DefaultPolicy,
     resources: BTreeMap<Resource, Names>,
-    /// The same rules with names in lower case, for resources that ignore case and have a rule with a capital.
+    /// The same rules with lower-case names. Contains only case-insensitive resources that have a rule with an upper-case letter.
     folded: BTreeMap<Resource, Names>,
 }
 
 impl Authorizer {
-    /// A SHA-256 of the combined rules. Equal authorizers have the same on every server.
+    /// The SHA-256 digest of the combined rules. Equal authorizers have the same digest on every server.
     pub(crate) fn digest(&self) -> [u8; 32] {
         let mut bytes = vec![self.default as u8];
         for (resource, names) in &self.resources {
@@ -76,6 +76,7 @@ impl Authorizer {
                 .or_default()
                 .add(&rule.name, rule.is_prefix, rule.grant);
         }
+
         let caseless = resources
             .iter()
             .filter(|(resource, _)| resource.ignores_case());
@@ -89,7 +90,7 @@ impl Authorizer {
         }
     }
 
-    /// The same rules with the default policy `deny`; `None` if they have it already.
+    /// Returns the same rules with the default policy `deny`, or `None` if that is already the default policy.
     pub(super) fn denying_by_default(&self) -> Option<Self> {
         (self.default == DefaultPolicy::Allow).then(|| Self {
             default: DefaultPolicy::Deny,
@@ -100,8 +101,8 @@ impl Authorizer {
     /// Whether access to the resource with this name is allowed. An exact rule wins over a prefix rule, and a longer prefix
     /// over a shorter one. `name` is ignored for resources without names.
     ///
-    /// A restriction covers every spelling of a name that has no exact rule, because the catalog ignores case. A grant
-    /// covers only its own spelling, because certificates of the mesh do not.
+    /// A restriction applies case-insensitively to names without an exact rule, because the catalog ignores case. A grant is
+    /// case-sensitive, because names in mesh certificates are case-sensitive.
     ///
     /// For an intention with destination `*`, reading needs access to any destination, writing to all of them.
     pub fn allows(&self, resource: Resource, name: &str, access: Access) -> bool {
@@ -111,18 +112,20 @@ impl Authorizer {
                 Access::Read | Access::List => self.allows_any(resource, access),
             };
         }
+
         let name = if resource.is_named() { name } else { "" };
         let names = self.resources.get(&resource);
         if !self.allows_by(names, resource, name, access) {
             return false;
         }
+
         let has_capitals = || self.folded.contains_key(&resource) || fold(name) != name;
         !(resource.ignores_case() && has_capitals())
             || names.is_some_and(|names| names.exact.contains_key(name))
             || self.allows_ignoring_case(resource, name, access)
     }
 
-    /// Whether the rules allow access if case is ignored, for a name whose spelling is unknown.
+    /// Whether the rules allow access when case is ignored. Used for names whose original case is unknown.
     pub(super) fn allows_ignoring_case(
         &self,
         resource: Resource,
@@ -204,7 +207,7 @@ impl Names {
         *merged = merged.zip(grant).map(|(one, other)| one.max(other));
     }
 
-    /// The rules with their names in lower case; `None` if that changes nothing.
+    /// Returns the rules with lower-case names, or `None` if all names are already in lower case.
     fn folded(&self) -> Option<Self> {
         let exact = self.exact.iter().map(|rule| (rule, false));
         let all = exact.chain(self.prefixes.iter().map(|rule| (rule, true)));
@@ -226,7 +229,7 @@ impl Names {
             .or_else(|| self.longest_prefix(name))
     }
 
-    /// The rule with the longest matching prefix. Each step is one search in the tree.
+    /// Finds the rule with the longest matching prefix. Each iteration is one B-tree lookup.
     fn longest_prefix(&self, name: &str) -> Option<Option<Access>> {
         let mut up_to = name;
         loop {

@@ -1,4 +1,4 @@
-//! The permissions that writes to the catalog need. Each stored row that is read here must be among the `RowUses`.
+//! The permissions that catalog writes need. Every stored row that these checks read must be listed in `RowUses`.
 
 use super::command_permissions::Rejection;
 use super::{Access, Denied, ResolvedToken, Resource};
@@ -11,7 +11,8 @@ pub const NODE_MAINTENANCE: &str = "_node_maintenance";
 /// Prefix of the ids of checks that represent a service's maintenance mode; the service's id follows.
 pub const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 
-/// The ID of the service that a check ID is reserved for, which is empty for the node. `None` for an ordinary check ID.
+/// Returns the ID of the service that a check ID is reserved for, or an empty string if it is reserved for the node. Returns
+/// `None` for an ordinary check ID.
 pub fn reserved_for(check_id: &str) -> Option<&str> {
     match check_id {
         SERF_HEALTH | NODE_MAINTENANCE => Some(""),
@@ -20,7 +21,7 @@ pub fn reserved_for(check_id: &str) -> Option<&str> {
 }
 
 impl ResolvedToken {
-    /// Requires access by the name of a node, also in the spelling that the catalog has.
+    /// Requires access to a node name, both as given and in the case that the catalog stores.
     ///
     /// # Errors
     /// [`Denied`] with the missing permission.
@@ -37,8 +38,8 @@ impl ResolvedToken {
             .map_or(Ok(()), |stored| self.need(resource, &stored.node, access))
     }
 
-    /// Checks whether the token may register a service with this name. A proxy is found as an instance of its destination,
-    /// so it needs `service:write` on both.
+    /// Checks whether the token may register a service with this name. Discovery returns a proxy as an instance of its
+    /// destination service, so a proxy needs `service:write` on both names.
     ///
     /// # Errors
     /// [`Denied`] with the missing permission.
@@ -59,7 +60,7 @@ impl ResolvedToken {
         register: &Register,
     ) -> Result<(), Rejection> {
         let node = &register.node.node;
-        // Whoever may remove the instances of a node may also report them as failed, and take that back.
+        // `node:write` allows removing a node's instances, so it also allows reporting them as failed or recovered.
         if self.may_write_node(store, node) && has_only_failures_and_recoveries(store, register) {
             return Ok(());
         }
@@ -79,7 +80,7 @@ impl ResolvedToken {
         Ok(())
     }
 
-    /// Keeps a registration without `node:write` from writing its node. Returns whether that changes the registration.
+    /// Sets `skip_node_update` if the token lacks `node:write`. Returns whether the registration was changed.
     pub(super) fn protect_node(&self, store: &Store, register: &mut Register) -> bool {
         let must_skip =
             !register.skip_node_update && !self.may_write_node(store, &register.node.node);
@@ -87,7 +88,7 @@ impl ResolvedToken {
         must_skip
     }
 
-    /// Needs `node:write`, also for a node with another name that has the same id: it would be renamed.
+    /// Needs `node:write` on the node, and on any existing node with the same ID, which the write would rename.
     pub(super) fn check_node(&self, store: &Store, node: &Node) -> Result<(), Denied> {
         self.need_on_node(store, Resource::Node, &node.node, Write)?;
         let renamed = node.id.and_then(|id| store.node_with_id(&id));
@@ -96,7 +97,7 @@ impl ResolvedToken {
         })
     }
 
-    /// Needs `service:write`, also for an existing service with another name that has the same id.
+    /// Needs `service:write` on the service, and on any existing service with the same ID, which the write would replace.
     pub(super) fn check_service(
         &self,
         store: &Store,
@@ -109,7 +110,8 @@ impl ResolvedToken {
             .map_or(Ok(()), |old| self.check_stored_service(&old))
     }
 
-    /// Needs write access to the owner of a check. `new_services` are authorized, and are written before the check.
+    /// Needs write access to the check's node or service. `new_services` are already authorized, and are written before the
+    /// check.
     pub(super) fn check_check(
         &self,
         store: &Store,
@@ -126,7 +128,7 @@ impl ResolvedToken {
             self.check_stored_service(&service)?;
         }
 
-        // The check takes its ID away from these owners.
+        // Taking over a check ID that another owner uses or has reserved counts as removing that owner's check.
         let old = store.check_row(node, &check.check_id);
         let owners = [
             old.as_ref().map(|old| old.service_id.as_str()),
@@ -140,7 +142,7 @@ impl ResolvedToken {
             self.check_removal(store, node, owner, &check.check_id)?;
         }
 
-        // The servers write the ID of the session into the output of such a check.
+        // The servers write the session ID into the output of a session check, so defining one needs `session:read`.
         let is_unchanged =
             old.is_some_and(|old| old.kind == check.kind && old.definition == check.definition);
         if check.kind == "session" && !is_unchanged {
@@ -165,7 +167,7 @@ impl ResolvedToken {
         }
     }
 
-    /// The removal of the row `id` needs write access to its node, or to its service if that exists.
+    /// Removing the row `id` needs write access to its node or, if it has one, to its service.
     fn check_removal(
         &self,
         store: &Store,
@@ -198,9 +200,9 @@ impl ResolvedToken {
     }
 }
 
-/// Whether a registration has only checks of an existing node, each of which fails or ends its own failure.
+/// Whether a registration contains only checks of an existing node, each of which reports a failure or a recovery.
 ///
-/// Who wrote that failure does not matter: `node:write` may overwrite it with its own, or remove the check.
+/// It does not matter which token reported the earlier failure: `node:write` could also overwrite or remove the check.
 fn has_only_failures_and_recoveries(store: &Store, register: &Register) -> bool {
     let node = &register.node.node;
     let is_allowed = |check: &Check| {
@@ -210,7 +212,7 @@ fn has_only_failures_and_recoveries(store: &Store, register: &Register) -> bool 
             }
             _ => check.status != CheckStatus::Passing,
         };
-        // An external monitor would run a definition, with its own permissions.
+        // Definitions are not allowed: an external monitor would run them with its own permissions.
         is_failure_or_recovery && check.definition.is_empty()
     };
     register.skip_node_update

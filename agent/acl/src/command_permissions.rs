@@ -21,9 +21,9 @@ use Access::{Read, Write};
 
 /// What the leader does with a command that is not denied as a whole.
 pub enum Decision {
-    /// Propose it as it has arrived.
+    /// Propose the command unchanged.
     Propose,
-    /// Propose it as [`Permissions::authorize`] has changed it.
+    /// Propose the command with the changes that [`Permissions::authorize`] made.
     ProposeChanged,
     /// Return this outcome, and propose nothing.
     Respond(UnfilteredOutcome),
@@ -129,7 +129,8 @@ impl ResolvedToken {
         Ok(checked?)
     }
 
-    /// Old values are secrets, so they need write permission. Several config entries are checked one by one.
+    /// Old values may contain secrets, so the history needs write permission. A prefix of config entries is checked per entry
+    /// instead.
     pub(super) fn check_history(&self, scope: &Scope) -> Result<(), Denied> {
         match (scope.table, scope.is_prefix) {
             (RevisedTable::Keys, true) => self.need_below(Resource::Key, &scope.name, Write),
@@ -145,7 +146,7 @@ impl ResolvedToken {
         config_entry_permissions::need_write_ignoring_case(self, kind, name)
     }
 
-    /// Needs write access to a config entry in each spelling that its history shows.
+    /// Needs write access to a config entry under every case variant of its name that occurs in its history.
     fn check_entry_versions(&self, store: &Store, scope: &Scope) -> Result<(), Denied> {
         self.check_history(scope)?;
         for version in store.versions(scope) {
@@ -156,7 +157,7 @@ impl ResolvedToken {
         Ok(())
     }
 
-    /// Needs write access to a config entry, also in the spelling of the stored one.
+    /// Needs write access to a config entry's name, both as given and in the case that is stored.
     fn check_entry_name(&self, store: &Store, kind: &str, name: &str) -> Result<(), Denied> {
         config_entry_permissions::need(self, kind, name, Write)?;
         let stored = store.entry(kind, name);
@@ -212,7 +213,7 @@ impl ResolvedToken {
         match step {
             ConfigEntryCommand::Set { entry, .. } => {
                 self.check_entry_name(store, &entry.kind, &entry.name)?;
-                // Whoever sends requests to a service must be able to read it.
+                // Routing requests to a service needs read access to that service.
                 entries::destinations(entry)
                     .iter()
                     .try_for_each(|service| self.need(Resource::Service, service, Read))?;
@@ -224,12 +225,14 @@ impl ResolvedToken {
         }
     }
 
-    /// The id of another destination's intention needs write access to that one: it could no longer be found by its id.
+    /// Reusing the ID of another destination's intention needs write access to that destination, because its intention could no
+    /// longer be looked up by ID.
     fn check_intention_ids(&self, store: &Store, entry: &ConfigEntry) -> Result<(), Denied> {
         let new = intentions::all(&[Arc::new(entry.clone())]);
         if new.iter().all(|one| one.id().is_empty()) {
             return Ok(());
         }
+
         let kind = intentions::KIND.to_owned();
         let Answer::Entries(known) = store.query(&Query::Entries { kind }) else {
             return Ok(());
@@ -260,8 +263,8 @@ impl ResolvedToken {
         }
     }
 
-    /// Checks each operation against the rows that the earlier ones leave. Returns the denied operations, and whether
-    /// one needs a row that is missing.
+    /// Checks each operation against the state that results from the earlier operations. Returns the denied operations, and
+    /// whether any operation needs a missing row.
     fn review_txn(&self, before: &Store, ops: &[TxnOp]) -> (Vec<TxnError>, bool) {
         let mut store = Cow::Borrowed(before);
         let mut denied = Vec::new();
@@ -286,11 +289,12 @@ impl ResolvedToken {
     /// Reads are always allowed: results without read permission are filtered out.
     fn check_op(&self, before: &Store, store: &Store, op: &TxnOp) -> Result<(), Rejection> {
         use CatalogVerb::{Cas, Delete, DeleteCas, Get, Set};
-        // An earlier operation may have removed the row already, as that of a service removes its checks.
+        // An earlier operation may already have removed the row. For example, deleting a service also deletes its checks.
         let delete = |row| {
             self.check_deregister(store, &row)
                 .or_else(|_| self.check_deregister(before, &row))
         };
+
         let checked = match op {
             TxnOp::Kv(command) => self.check_kv(command),
             TxnOp::KvRead { key, read } => match read {
@@ -326,7 +330,7 @@ impl ResolvedToken {
                     id: check.check_id.clone(),
                 }),
             },
-            // The other operations must apply without the session. Its locked ID keeps it from appearing meanwhile.
+            // A missing session must not block the other operations. Its ID is locked, so it cannot be created in the meantime.
             TxnOp::SessionDelete { id } => store
                 .session(id)
                 .map_or(Ok(()), |session| self.check_session(&session)),
@@ -335,7 +339,7 @@ impl ResolvedToken {
     }
 }
 
-/// The outcome that a command would have now. The state stays as it is.
+/// Returns the outcome that a command would have now, without changing the state.
 fn dry_run(store: &Store, command: Command) -> Outcome {
     apply(&mut store.clone(), command)
 }
@@ -350,7 +354,7 @@ fn apply(copy: &mut Store, command: Command) -> Outcome {
     )
 }
 
-/// The operation without its expected index, which other writes may still make right.
+/// Removes an operation's check-and-set condition, because concurrent writes could still make the index match.
 fn unconditional(mut op: TxnOp) -> TxnOp {
     if let TxnOp::Node { verb, .. } | TxnOp::Service { verb, .. } | TxnOp::Check { verb, .. } =
         &mut op

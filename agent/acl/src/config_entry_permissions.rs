@@ -10,7 +10,7 @@ enum EntryScope {
     Service,
     /// `service` intention rules for the entry's name.
     Intention,
-    /// `mesh:write`; everybody can read it.
+    /// Writing needs `mesh:write`; reading needs no permission.
     Shared,
     /// `mesh` rules.
     Mesh,

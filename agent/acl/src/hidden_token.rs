@@ -1,13 +1,13 @@
-//! Prepared queries that are written back as they were read: with a placeholder for their token.
+//! Handles updates of prepared queries that contain the placeholder for a hidden token.
 
 use super::{Access, Denied, HIDDEN_SECRET, ResolvedToken, Resource};
 use agent_state::{PreparedQuery, PreparedQueryCommand, QueryService, Store};
 
 impl ResolvedToken {
-    /// Replaces [`HIDDEN_SECRET`] in an update by the token that the query has. Returns whether the command has changed.
+    /// Replaces [`HIDDEN_SECRET`] in an update with the stored query's token. Returns whether the command was changed.
     ///
     /// # Errors
-    /// [`Denied`] if the query would then find something else with a token that its writer may not know.
+    /// [`Denied`] if the update changes which instances the query selects, and the caller may not read the stored token.
     pub(super) fn restore_hidden_token(
         &self,
         store: &Store,
@@ -19,10 +19,12 @@ impl ResolvedToken {
         if query.token != HIDDEN_SECRET {
             return Ok(false);
         }
+
         // The state machine refuses to update a query that does not exist.
         let Some(known) = store.prepared_query(query.id) else {
             return Ok(false);
         };
+
         let may_know = known.token.is_empty() || self.may(Resource::Acl, "", Access::Write);
         if !may_know && !finds_the_same(&known, query) {
             return Err(Denied(
@@ -30,12 +32,13 @@ impl ResolvedToken {
                     .to_owned(),
             ));
         }
+
         query.token.clone_from(&known.token);
         Ok(true)
     }
 }
 
-/// Whether two queries choose from the same instances. Their health and order do not matter.
+/// Whether two queries select the same instances, ignoring health filters and sort order.
 fn finds_the_same(one: &PreparedQuery, other: &PreparedQuery) -> bool {
     let choice = |query: &PreparedQuery| QueryService {
         only_passing: false,
@@ -43,7 +46,7 @@ fn finds_the_same(one: &PreparedQuery, other: &PreparedQuery) -> bool {
         near: String::new(),
         ..query.service.clone()
     };
-    // The name of a template is a part of the names that it looks up.
+    // A template's name determines the service names that it looks up, so it must match too.
     let same_template =
         one.template == other.template && (one.template.kind.is_empty() || one.name == other.name);
     same_template && choice(one) == choice(other)

@@ -115,7 +115,7 @@ impl Resource {
         }
     }
 
-    /// Whether names that differ in case are one object in the state.
+    /// Whether the state store ignores case in the names of this resource.
     fn ignores_case(self) -> bool {
         matches!(
             self,
@@ -127,7 +127,7 @@ impl Resource {
         )
     }
 
-    /// Whether rules for it have a name or a prefix, as in `key "a" { ... }`.
+    /// Whether rules for this resource have a name or a prefix, as in `key "a" { ... }`.
     pub fn is_named(self) -> bool {
         !matches!(
             self,

@@ -45,13 +45,13 @@ pub use oidc::{
 };
 pub use token_name::token_name;
 
-/// Longest bearer token in bytes. Tokens with many groups take some kilobytes.
+/// Maximum size of a bearer token in bytes. Tokens with many groups take several kilobytes.
 pub const BEARER_BYTES_MAX: usize = 64 * 1024;
 
-/// Largest login metadata in bytes.
+/// Maximum size of login metadata in bytes.
 const META_BYTES_MAX: usize = 16 * 1024;
 
-/// Why a login cannot continue, by who has to correct it.
+/// A login error, classified by the party that caused it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The auth method, or one of its binding rules, is invalid.
@@ -65,7 +65,7 @@ pub enum Error {
     Provider(String),
 }
 
-/// For callers that make it part of a longer message.
+/// For callers that embed the error in a longer message.
 impl From<Error> for String {
     fn from(error: Error) -> Self {
         error.to_string()
@@ -88,12 +88,12 @@ pub struct Login {
 pub struct LoginResponse {
     /// The new ACL token.
     pub token: AclToken,
-    /// Names of the token's policies and roles, and its own.
+    /// The names of the token, its policies and its roles.
     pub names: BTreeMap<Uuid, String>,
 }
 
 impl LoginResponse {
-    /// The response after it was sent, which leaves out the token's own field for its name.
+    /// Restores the token's name from `names` after decoding, because the encoded token omits the name.
     #[must_use]
     pub fn decoded(mut self) -> Self {
         self.token.restore_name(&self.names);

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{Access, DefaultPolicy, Denied, ResolvedToken, Resource, SharedResolvedToken};
 use agent_state::{Answer, Outcome, Query, Store};
 
-/// The permissions of a caller. There is no default: whoever creates a value must know which case applies.
+/// The permissions of a caller. There is deliberately no default, so that code must choose a variant explicitly.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Permissions {
     /// Everything is allowed: ACLs are disabled, or a server acts for itself.
@@ -19,7 +19,7 @@ pub enum Permissions {
     Unrestricted,
     /// The rules of this token apply.
     Token(SharedResolvedToken),
-    /// Nobody has resolved the caller's token, so everything is denied.
+    /// The caller's token has not been resolved, so everything is denied.
     Unresolved,
 }
 
@@ -38,12 +38,13 @@ pub struct UnfilteredOutcome(Outcome);
 impl Permissions {
     /// Permissions that allow everything, for the code that authenticates callers.
     ///
-    /// That code is in another crate, which visibility cannot single out, so `clippy.toml` forbids all other calls.
+    /// That code is in another crate, and Rust visibility cannot be limited to one crate, so `clippy.toml` forbids all other
+    /// calls.
     pub fn unrestricted() -> Self {
         Self::Unrestricted
     }
 
-    /// The token that identifies the caller. Its absence grants nothing.
+    /// The token that identifies the caller. `None` does not imply any permission.
     pub fn token(&self) -> Option<&SharedResolvedToken> {
         match self {
             Self::Token(token) => Some(token),
@@ -56,7 +57,7 @@ impl Permissions {
         self.token().map(|token| token.accessor())
     }
 
-    /// These permissions, without those that only a more lenient default policy than `policy` grants.
+    /// Removes the permissions that come only from a default policy that is more permissive than `policy`.
     #[must_use]
     pub fn limited_to(self, policy: DefaultPolicy) -> Self {
         let token = self.token().filter(|_| policy == DefaultPolicy::Deny);
@@ -64,7 +65,7 @@ impl Permissions {
         stricter.map_or(self, |token| Self::Token(Arc::new(token)))
     }
 
-    /// Whether the caller's rules pass a test.
+    /// Whether the caller's rules satisfy a predicate. Always true for an unrestricted caller.
     pub fn satisfy(&self, test: impl FnOnce(&ResolvedToken) -> bool) -> bool {
         self.rules().is_none_or(test)
     }
@@ -72,7 +73,7 @@ impl Permissions {
     /// Applies a check to the caller's rules.
     ///
     /// # Errors
-    /// The denial of `check`.
+    /// The error that `check` returns.
     pub fn check(
         &self,
         check: impl FnOnce(&ResolvedToken) -> Result<(), Denied>,
@@ -111,7 +112,7 @@ impl Permissions {
         if sees_all { &[] } else { token.digest() }
     }
 
-    /// Whether another caller may read and write the same.
+    /// Whether another caller has the same permissions.
     pub fn are_same_as(&self, other: &Self) -> bool {
         match (self.rules(), other.rules()) {
             (Some(own), Some(other)) => own.has_permissions_of(other),
@@ -134,13 +135,13 @@ impl Permissions {
         Filtered { rows, is_partial }
     }
 
-    /// Answers a query that has passed [`ResolvedToken::check_query`]. Also returns whether ACLs hide a part.
+    /// Answers a query that has passed [`ResolvedToken::check_query`]. Also returns whether ACLs filtered the answer.
     #[inline]
     pub fn answer(&self, store: &Store, query: &Query) -> (Answer, bool) {
         let Some(token) = self.rules() else {
             return (store.query(query), false);
         };
-        // A page is filtered before it is cut, or its end would name a hidden key.
+        // Filter before paginating; otherwise the page boundary could reveal a hidden key.
         if let Query::KvPage(page_query) = query {
             let may_read = |key: &str| token.may(Resource::Key, key, Access::Read);
             let (page, is_partial) = store.kv_page(page_query, self.digest_for(query), &may_read);
@@ -158,7 +159,8 @@ impl Permissions {
         (answer, is_partial)
     }
 
-    /// The rules that limit the caller. Not public, so that no other crate can take a missing token for a permission.
+    /// The rules that restrict the caller; `None` if unrestricted. Not public, so that other crates cannot mistake a missing
+    /// token for unrestricted access.
     pub(super) fn rules(&self) -> Option<&ResolvedToken> {
         static NO_RULES: LazyLock<ResolvedToken> =
             LazyLock::new(ResolvedToken::without_permissions);

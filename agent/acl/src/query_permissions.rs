@@ -28,7 +28,7 @@ impl ResolvedToken {
         self.admit_query(query).map(|_| ())
     }
 
-    /// As [`ResolvedToken::check_query`]. Returns false if the token may run the query, but see none of its rows.
+    /// Like [`ResolvedToken::check_query`], but returns `Ok(false)` if the token may run the query and read none of its rows.
     fn admit_query(&self, query: &Query) -> Result<bool, Denied> {
         let checked = match query {
             // The rows of these answers do not name the service that they belong to.
@@ -127,7 +127,7 @@ impl ResolvedToken {
 
     /// The query to run instead, where the answer to `query` would lack the data needed to filter it.
     pub(super) fn broader_query(&self, query: &Query) -> Option<Query> {
-        // A key cut at the separator does not show which keys it stands for.
+        // Keys truncated at the separator cannot be checked against the rules, so list the full keys.
         let Query::KvKeys { prefix, .. } = query else {
             return None;
         };
@@ -226,7 +226,7 @@ impl ResolvedToken {
             Answer::Coordinates(rows) => {
                 keep(rows, |row| self.may(Resource::Node, &row.node, Read))
             }
-            // As in Consul, who may read the intentions of a service sees all that apply to it.
+            // As in Consul, read access to a service's intentions reveals all intentions that apply to the service.
             Answer::Entries(_) if matches!(query, Query::Graph(GraphQuery::Matching { .. })) => {
                 false
             }
@@ -273,8 +273,9 @@ impl ResolvedToken {
         left
     }
 
-    /// A token that may remove the rows of a node learns which ones there are. For any other token, only hidden rows of
-    /// the node's agent count as filtered, and not those that the leader writes.
+    /// Filters a node's inventory. A token with `node:write` may remove any row, so it gets unreadable rows in redacted form. For
+    /// other tokens, the answer counts as filtered only if rows of the node's agent are hidden; rows that the leader writes do
+    /// not count.
     fn filter_inventory(&self, found: &mut Vec<NodeInfo>) -> bool {
         let Some(info) = found.first_mut() else {
             return false;
@@ -298,7 +299,7 @@ impl ResolvedToken {
 
     fn filter_entry_history(&self, answer: &mut RevisionAnswer) -> bool {
         let may = |name: &String| self.check_entry_history(name).is_ok();
-        // Entries have their names in the case in which rules name them.
+        // Also check the name in each stored version, which keeps the original case that rules match.
         let sees = |one: &Difference| {
             may(&one.name)
                 && one
@@ -312,6 +313,7 @@ impl ResolvedToken {
                         RowVersion::Key(_) => true,
                     })
         };
+
         match answer {
             RevisionAnswer::Off => false,
             RevisionAnswer::Deleted(names) => keep(names, may),
@@ -329,7 +331,7 @@ impl ResolvedToken {
             GraphAnswer::Topology(found) => {
                 let mut left = false;
                 for side in [&mut found.upstreams, &mut found.downstreams] {
-                    // A service that only routes has no instances, so the links are filtered too.
+                    // A service that exists only for routing has no instances, so filter the links too.
                     left |= keep(&mut side.links, |link| {
                         self.may(Resource::Service, &link.name, Read)
                     });
@@ -348,7 +350,7 @@ impl ResolvedToken {
                 });
                 left
             }
-            // Who may find a service may know who can connect to it.
+            // Read access to the destination service is enough to see whether a source may connect to it.
             GraphAnswer::Connection(_) => false,
         }
     }
@@ -365,7 +367,7 @@ impl ResolvedToken {
             TxnResult::Kv(entry) => self.may(Resource::Key, entry.key(), Read),
             TxnResult::Node(node) => self.may(Resource::Node, &node.node, Read),
             TxnResult::Service(row) => self.may(Resource::Service, &row.service, Read),
-            // The writer of a service's check gets its result, also without `node:read`.
+            // A token with `service:write` sees the result for that service's check, even without `node:read`.
             TxnResult::Check(check) => {
                 let service = check.service_name.as_str();
                 self.sees_check(check)
@@ -374,7 +376,7 @@ impl ResolvedToken {
         }
     }
 
-    /// A prepared query without a name is listed for `acl:write` only; others need its id.
+    /// A prepared query without a name is listed only with `acl:write`; other tokens must know its ID.
     fn sees_prepared(&self, query: &PreparedQuery) -> bool {
         match query.ruled_name() {
             Some(name) => self.may(Resource::Query, name, Read),

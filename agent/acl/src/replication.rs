@@ -13,7 +13,7 @@ use agent_state::{
     GLOBAL_READ_ONLY,
 };
 
-/// Most tokens that one command deletes.
+/// Maximum number of tokens that one command deletes.
 const TOKENS_PER_DELETE: usize = 256;
 
 /// The replication status, as `/v1/acl/replication` reports it.
@@ -38,8 +38,8 @@ pub struct ReplicationStatus {
 }
 
 impl ReplicationStatus {
-    /// The value of `tokens` in a datacenter that resolves tokens in the primary one. The wire form, which agents of
-    /// release 0.1.0 decode, has no other place for that.
+    /// Sentinel value of `tokens` for a datacenter that resolves tokens in the primary instead of replicating them. The wire
+    /// format, which agents of release 0.1.0 decode, has no separate field for this.
     pub const NO_TOKENS: u64 = u64::MAX;
 
     /// Whether policies and roles are replicated, and tokens are not.
@@ -108,7 +108,7 @@ replicated!(AclRole, id, |row| Some(&row.name), |_| "");
 replicated!(AclToken, accessor, |_| None, |row| &row.secret);
 
 impl Rows {
-    /// Why these rows must not be replicated, if so. Applying them would delete every token here.
+    /// The reason why these rows must not be replicated, if any. Applying such rows would delete every token in this datacenter.
     pub fn unusable(&self) -> Option<&'static str> {
         if self.tokens.iter().any(|row| row.secret == HIDDEN_SECRET) {
             return Some(
@@ -135,6 +135,7 @@ impl Rows {
         });
         let roles: Vec<_> = roles.collect();
         let known_roles: BTreeSet<_> = roles.iter().map(Replicated::id).collect();
+
         let counts = |row: &&Arc<AclToken>| !row.local && !row.is_expired(unix_ms);
         let tokens = self.tokens.iter().filter(counts).map(|row| {
             let mut row = row.content();
@@ -150,7 +151,7 @@ impl Rows {
 /// Rows to delete, and rows to write with the index for check-and-set.
 struct Changes<R> {
     gone: Vec<Uuid>,
-    /// Those of `gone` whose name another row takes.
+    /// The rows in `gone` whose name is reused by another row.
     displaced: BTreeSet<Uuid>,
     set: Vec<(R, u64)>,
 }
@@ -172,6 +173,7 @@ fn compare<R: Replicated>(wanted: Vec<R>, own: &[Arc<R>], left_alone: &[Uuid]) -
         .iter()
         .filter_map(|row| Some((lower(row.name()?), row.id())));
     let owners: BTreeMap<_, _> = named.collect();
+
     let is_displaced = |row: &&Arc<R>| {
         let owner = row.name().and_then(|name| owners.get(&lower(name)));
         owner.is_some_and(|owner| *owner != row.id())
@@ -180,9 +182,11 @@ fn compare<R: Replicated>(wanted: Vec<R>, own: &[Arc<R>], left_alone: &[Uuid]) -
         let same = by_id.get(&row.id());
         same.is_none_or(|same| same.fixed() != row.fixed()) || is_displaced(row)
     };
+
     let changeable = |id: &Uuid| !left_alone.contains(id);
     let gone = own.iter().filter(in_the_way).map(|row| row.id());
     let gone: Vec<_> = gone.filter(changeable).collect();
+
     let known = own.iter().filter(|row| !gone.contains(&row.id()));
     let known: BTreeMap<_, _> = known.map(|row| (row.id(), row)).collect();
     let set = wanted.iter().filter(|row| changeable(&row.id()));
@@ -201,8 +205,8 @@ fn compare<R: Replicated>(wanted: Vec<R>, own: &[Arc<R>], left_alone: &[Uuid]) -
     }
 }
 
-/// The commands that make `own` match `primary`. Tokens are deleted first. Policies and roles are deleted last, when
-/// their tokens have the replacements.
+/// The commands that make `own` match `primary`. Tokens are deleted first. Policies and roles are deleted last, after tokens have
+/// been updated to refer to their replacements.
 pub fn steps(primary: &Rows, own: &Rows, unix_ms: u64) -> Vec<AclCommand> {
     let (policies, roles, tokens) = primary.kept(unix_ms);
     let own_tokens: Vec<_> = own
@@ -218,6 +222,7 @@ pub fn steps(primary: &Rows, own: &Rows, unix_ms: u64) -> Vec<AclCommand> {
     );
     let roles = compare(roles, &own.roles, &[]);
     let tokens = compare(tokens, &own_tokens, &[]);
+
     // The anonymous token always exists; it can be changed but not deleted.
     let gone = tokens.gone.iter().filter(|id| **id != ANONYMOUS_ACCESSOR);
     let gone: Vec<_> = gone.copied().collect();
@@ -225,10 +230,12 @@ pub fn steps(primary: &Rows, own: &Rows, unix_ms: u64) -> Vec<AclCommand> {
         .chunks(TOKENS_PER_DELETE)
         .map(|some| AclCommand::DeleteTokens(some.to_vec()))
         .collect();
+
     let (displaced_roles, old_roles) = roles.deletions();
     let (displaced_policies, old_policies) = policies.deletions();
     steps.extend(displaced_roles.into_iter().map(AclCommand::DeleteRole));
     steps.extend(displaced_policies.into_iter().map(AclCommand::DeletePolicy));
+
     steps.extend(
         policies
             .set
@@ -248,6 +255,7 @@ pub fn steps(primary: &Rows, own: &Rows, unix_ms: u64) -> Vec<AclCommand> {
             .into_iter()
             .map(|(row, cas)| AclCommand::set_token(Box::new(row), cas)),
     );
+
     steps.extend(old_roles.into_iter().map(AclCommand::DeleteRole));
     steps.extend(old_policies.into_iter().map(AclCommand::DeletePolicy));
     steps
@@ -406,12 +414,14 @@ mod tests {
         ]);
         // The token still refers to the deleted policy.
         apply(&mut primary, AclCommand::DeletePolicy(id(11)));
+
         let mut own = store([
             policy(12, "stray"),
             role(21, "stray", &[12]),
             token(34, "stray", |token| token.roles = vec![id(21)]),
             token(35, "own", |token| token.local = true),
         ]);
+
         assert!(copy(&primary, &mut own) > 0);
         let acl = own.acl();
         let copied = acl.token_of("a").unwrap();
@@ -430,6 +440,7 @@ mod tests {
             assert_eq!(acl.token_of(secret).is_some(), there, "{secret}");
         }
         assert!(acl.policy_named("stray").is_none() && acl.role_named("stray").is_none());
+
         assert_eq!(copy(&primary, &mut own), 0);
         apply(&mut primary, AclCommand::DeleteTokens(vec![id(30)]));
         assert_eq!(copy(&primary, &mut own), 1);

@@ -78,7 +78,7 @@ pub struct Denied(pub String);
 pub struct ResolvedToken {
     accessor: Uuid,
     authorizer: Authorizer,
-    /// [`Authorizer::digest`].
+    /// The cached result of [`Authorizer::digest`].
     digest: [u8; 32],
     expires_ms: Option<u64>,
     /// Whether listing keys needs the `list` access level (`enable_key_list_policy`).
@@ -86,7 +86,7 @@ pub struct ResolvedToken {
 }
 
 impl ResolvedToken {
-    /// Whether another token may read and write the same.
+    /// Whether another token has the same permissions.
     pub fn has_permissions_of(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
             || (self.authorizer == other.authorizer
@@ -205,10 +205,11 @@ impl ResolvedToken {
         }
     }
 
-    /// Requires an access level on the owner of a stored row, which the request has referred to as `id`.
+    /// Requires an access level on the node or service that owns a stored row. `id` is how the request refers to the row.
     ///
     /// # Errors
-    /// [`Denied`] with the missing permission. It names the owner only if the caller knows that name or may read it.
+    /// [`Denied`] with the missing permission. The message names the owner only if `id` contains that name or the caller may read
+    /// it.
     pub fn need_owner(
         &self,
         (resource, name): (Resource, &str),
@@ -263,6 +264,7 @@ impl ResolvedToken {
         } else {
             ""
         };
+
         Denied(format!(
             "Permission denied: {who} lacks permission '{what}:{access}'{on}{hint}"
         ))

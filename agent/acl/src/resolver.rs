@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use super::{DefaultPolicy, Denied, ResolvedToken, SharedResolvedToken, TokenRules};
 use agent_state::{ANONYMOUS_SECRET, Acl};
 
-/// Most cached tokens. A service token takes a few hundred bytes.
+/// Maximum number of cached tokens. A service token takes a few hundred bytes.
 const CACHED_TOKENS_MAX: usize = 16 * 1024;
 
 /// Resolves tokens from the ACL tables, with a cache that is valid until the tables change.
@@ -61,6 +61,7 @@ impl Resolver {
                 };
             }
         }
+
         let token_rules = self.token_rules(acl, secret, unix_ms)?;
         let token = Arc::new(self.compile(&token_rules)?);
         let mut cache = self.cache.write().unwrap_or_else(PoisonError::into_inner);

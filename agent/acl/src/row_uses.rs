@@ -40,12 +40,12 @@ pub enum RowKey {
     State,
 }
 
-/// What a command does to a row.
+/// How a command uses a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RowUse {
-    /// It relies on the row's owner. Any number of such commands can be in flight together.
+    /// The command depends on the row's owner, but does not change it. Any number of such commands can run concurrently.
     KeepsOwner,
-    /// It creates or removes the row, or gives it another owner.
+    /// The command creates or removes the row, or changes its owner.
     ChangesOwner,
 }
 
@@ -54,7 +54,7 @@ pub enum RowUse {
 pub struct RowUses(BTreeMap<RowKey, RowUse>);
 
 impl RowUses {
-    /// The uses of a command in this state.
+    /// Computes the rows that a command uses in the given state.
     pub fn of(store: &Store, command: &Command) -> Self {
         let mut uses = Self::default();
         match command {
@@ -104,7 +104,7 @@ impl RowUses {
                 uses.add(RowKey::State, ChangesOwner)
             }
             Command::Attributed { command, .. } => return Self::of(store, command),
-            // These name their owners themselves.
+            // The permissions for these commands do not depend on stored rows.
             Command::Noop
             | Command::Kv(_)
             | Command::Reserved(_)
@@ -132,7 +132,7 @@ impl RowUses {
         self.0.is_empty()
     }
 
-    /// The uses, in the order of their keys.
+    /// Iterates over the used rows in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&RowKey, RowUse)> {
         self.0.iter().map(|(key, row_use)| (key, *row_use))
     }

@@ -5,10 +5,10 @@ use std::fmt;
 use super::{Access, Resource};
 use agent_types::document::{self, Entry, Node, Position, Value};
 
-/// Largest policy in bytes.
+/// Maximum size of a policy in bytes.
 pub const RULES_BYTES_MAX: usize = 512 * 1024;
 
-/// Most warnings about one policy.
+/// Maximum number of warnings for one policy.
 const WARNINGS_MAX: usize = 8;
 
 /// One rule of a policy, for a name or a prefix.
@@ -18,7 +18,7 @@ pub(super) struct Rule {
     pub(super) name: Box<str>,
     /// Whether `name` is a prefix.
     pub(super) is_prefix: bool,
-    /// `None` denies.
+    /// The granted access level; `None` means `deny`.
     pub(super) grant: Option<Access>,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Rule {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Rules {
     pub(super) rules: Vec<Rule>,
-    /// The first parts that have no effect.
+    /// Warnings about ignored parts of the policy, up to `WARNINGS_MAX`.
     ignored: Vec<Invalid>,
 }
 
@@ -142,12 +142,14 @@ fn read(entry: &Entry, rules: &mut Rules) -> Result<(), Invalid> {
         rules.ignore(entry.at, text);
         return Ok(());
     };
+
     if resource.is_named() {
         return named(resource, is_prefix, &entry.node, rules);
     }
     if is_unset(&entry.node) {
         return Ok(());
     }
+
     let grant = grant(resource, &entry.node)?;
     if let Some(earlier) = rules
         .rules
@@ -155,7 +157,7 @@ fn read(entry: &Entry, rules: &mut Rules) -> Result<(), Invalid> {
         .rfind(|rule| rule.resource == resource)
     {
         if earlier.grant != grant {
-            // The last one counts, as in Consul, but it lifts no denial.
+            // As in Consul, the last value wins, but it never overrides a `deny`.
             earlier.grant = earlier.grant.and(grant);
             let counts = earlier.grant.map_or("\"deny\"", |_| "the last value");
             rules.ignore(
@@ -165,6 +167,7 @@ fn read(entry: &Entry, rules: &mut Rules) -> Result<(), Invalid> {
         }
         return Ok(());
     }
+
     rules.rules.push(Rule {
         resource,
         name: "".into(),
@@ -174,7 +177,7 @@ fn read(entry: &Entry, rules: &mut Rules) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// `{NAME: {policy: ...}}`, or a list of those.
+/// Parses the rules of a named resource: `{NAME: {policy: ...}}`, or a list of such objects.
 fn named(
     resource: Resource,
     is_prefix: bool,
@@ -199,7 +202,7 @@ fn named(
     }
 }
 
-/// Parses the block of one name.
+/// Parses the rule block for one name or prefix.
 fn one(
     resource: Resource,
     is_prefix: bool,
@@ -209,7 +212,7 @@ fn one(
 ) -> Result<(), Invalid> {
     let entries = match &node.value {
         Value::Object(entries) => entries,
-        // HCL's blocks come as lists of one where JSON was made of them.
+        // In JSON that was converted from HCL, a block is a list with one element.
         Value::List(nodes) => {
             return nodes
                 .iter()
@@ -222,6 +225,7 @@ fn one(
             ));
         }
     };
+
     let mut policy = None;
     let mut intentions = None;
     for entry in entries {
@@ -247,6 +251,7 @@ fn one(
             format!("Invalid {} policy: {name:?} has no policy", resource.name()),
         ));
     };
+
     let mut add = |resource, grant| {
         rules.rules.push(Rule {
             resource,
@@ -258,7 +263,7 @@ fn one(
     add(resource, policy);
     match (resource, intentions) {
         (Resource::Service, Some(grant)) => add(Resource::Intention, grant),
-        // Who may see a service may see who may talk to it.
+        // Access to a service implies read access to its intentions.
         (Resource::Service, None) => add(Resource::Intention, policy.map(|_| Access::Read)),
         _ => {}
     }
@@ -273,7 +278,7 @@ fn is_unset(node: &Node) -> bool {
     }
 }
 
-/// The word behind `policy`, in any case; `None` denies.
+/// Parses an access level, ignoring case. Returns `None` for `deny`.
 fn grant(resource: Resource, node: &Node) -> Result<Option<Access>, Invalid> {
     let words: &[&str] = match resource {
         Resource::Key => &["deny", "read", "list", "write"],

@@ -3,9 +3,9 @@
 /// A built-in templated policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Template {
-    /// Its name, such as `builtin/service`.
+    /// Name of the template, such as `builtin/service`.
     pub name: &'static str,
-    /// Consul's id for it.
+    /// The ID that Consul uses for the template.
     pub id: &'static str,
     /// A description for users.
     pub description: &'static str,
@@ -16,7 +16,7 @@ pub struct Template {
 /// Why a template cannot be rendered.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The template with this name has a variable, and got no value for it.
+    /// The named template needs a value for its variable, but none was given.
     #[error("templated policy {0:?} needs the variable Name")]
     MissingName(&'static str),
     /// The value has characters that could inject rules.
@@ -26,13 +26,13 @@ pub enum Error {
     InvalidName {
         /// Name of the template.
         template: &'static str,
-        /// The value.
+        /// The rejected value.
         name: String,
     },
 }
 
 impl Template {
-    /// Whether it uses the variable `Name`.
+    /// Whether the template uses the variable `Name`.
     pub fn is_named(&self) -> bool {
         self.rules.contains(VARIABLE)
     }

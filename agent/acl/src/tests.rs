@@ -20,7 +20,7 @@ mod permissions;
 
 const MANAGER: &str = "11111111-2222-3333-4444-555555555555";
 
-/// A store with a little of everything.
+/// A store with a few nodes, services, checks and keys, and one session.
 fn store() -> Store {
     let mut store = Store::default();
     let service = |name: &str| Service {
@@ -42,6 +42,7 @@ fn store() -> Store {
             ))),
         );
     }
+
     for key in ["a/1", "a/b/1", "c"] {
         apply(&mut store, Command::Kv(set(key)));
     }
@@ -135,10 +136,12 @@ fn commands_need_write_access_to_what_they_change() {
             op: KvOp::DeleteTree,
         })
     };
+
     let web = "service \"web\" { policy = \"write\" }";
     let n1 = "node \"n1\" { policy = \"write\" }";
     let keys = "key_prefix \"a/\" { policy = \"write\" }";
     let inside = "key_prefix \"a/\" { policy = \"write\" } key \"a/b/1\" { policy = \"read\" }";
+
     for (rules, command, wanted) in [
         (keys, Command::Kv(set("a/1")), true),
         (keys, Command::Kv(set("c")), false),
@@ -147,7 +150,7 @@ fn commands_need_write_access_to_what_they_change() {
         (inside, tree("a/"), false),
         (web, on_node(vec![service("web", "new")]), true),
         (web, on_node(vec![service("db", "new")]), false),
-        // The id of another service.
+        // Reuses the ID of another service.
         (web, on_node(vec![service("web", "db1")]), false),
         (n1, on_node(vec![service("web", "new")]), false),
         (web, of_check("web1"), true),
@@ -241,7 +244,7 @@ fn denials_name_the_token_and_the_missing_permission() {
     );
 }
 
-/// What is left of an answer, and whether something was left out.
+/// Returns the filtered answer to a query, and whether the filter removed anything.
 fn seen(rules: &str, query: &Query) -> (Answer, bool) {
     let store = store();
     let holder = holder(rules);
@@ -260,11 +263,13 @@ fn lists_are_filtered() {
         panic!()
     };
     assert!(left_out && services.into_keys().eq(["web"]));
+
     let (answer, left_out) = seen(web, &Query::Nodes { meta: meta.clone() });
     let Answer::Nodes(nodes) = answer else {
         panic!()
     };
     assert!(left_out && nodes.len() == 1 && nodes[0].node == "n1");
+
     let query = Query::ServiceHealth {
         service: "web".into(),
         tags: Vec::new(),
@@ -274,16 +279,19 @@ fn lists_are_filtered() {
         panic!()
     };
     assert!(found.len() == 1 && found[0].node.node == "n1");
+
     let state = "any".to_owned();
     let (Answer::Checks(checks), true) = seen(web, &Query::StateChecks { state }) else {
         panic!()
     };
     assert_eq!(checks.len(), 1);
+
     let node = "n1".to_owned();
     let (Answer::NodeServices(Some(row)), true) = seen(web, &Query::NodeServices { node }) else {
         panic!()
     };
     assert_eq!(row.services.len(), 1);
+
     let (answer, left_out) = seen("", &Query::Sessions);
     assert_eq!((answer, left_out), (Answer::Sessions(Vec::new()), true));
     let all = "node_prefix \"\" { policy = \"read\" }";
@@ -310,7 +318,7 @@ fn keys_are_filtered_before_they_are_cut() {
     };
     let b = "key_prefix \"a/b/\" { policy = \"read\" }";
     assert_eq!(list(b, ""), ("a/b/1".to_owned(), true));
-    // A folder of which a key may be read, although nothing is said of the folder.
+    // A folder is listed if it contains a readable key, even without a rule for the folder itself.
     assert_eq!(list(b, "/"), ("a/".to_owned(), true));
     let all = "key_prefix \"\" { policy = \"read\" }";
     assert_eq!(list(all, "/"), ("a/ c".to_owned(), false));
@@ -394,6 +402,7 @@ fn template_without_a_prefix_needs_access_to_all_queries() {
         let mut answer = Answer::PreparedQueries(vec![Arc::new(query(kind))]);
         !holder(rules).filter(&Query::PreparedQueries, &mut answer)
     };
+
     let none = "";
     let some = "query \"a\" { policy = \"write\" }";
     let all = "query_prefix \"\" { policy = \"write\" }";
@@ -402,7 +411,7 @@ fn template_without_a_prefix_needs_access_to_all_queries() {
         assert!(!sees(rules, "") && !sees(rules, "name_prefix_match"));
     }
     assert!(creates(all, "name_prefix_match") && sees(all, "name_prefix_match"));
-    // One without a name is in nobody's list but a manager's.
+    // A query without a name is listed only with `acl:write`.
     assert!(!sees(all, "") && sees("acl = \"write\"", ""));
 }
 
@@ -491,6 +500,7 @@ fn token_has_the_rules_of_its_policies_roles_and_identities() {
             Command::Acl(AclCommand::SetPolicy { policy, cas: 0 }),
         );
     }
+
     let role = Box::new(AclRole {
         id: Uuid::from_u128(0x31),
         name: "r".into(),
@@ -508,6 +518,7 @@ fn token_has_the_rules_of_its_policies_roles_and_identities() {
         &mut store,
         Command::Acl(AclCommand::SetRole { role, cas: 0 }),
     );
+
     let token = Box::new(AclToken {
         accessor: Uuid::from_u128(0x41),
         secret: "s".into(),
@@ -525,6 +536,7 @@ fn token_has_the_rules_of_its_policies_roles_and_identities() {
         &mut store,
         Command::Acl(AclCommand::SetToken { token, cas: 0 }),
     );
+
     let holder = resolver().resolve(store.acl(), "s", 1).unwrap();
     let may = |command: &Command| holder.check_command(&store, command).is_ok();
     assert!(may(&Command::Kv(set("a/1"))) && !may(&Command::Kv(set("q"))));
@@ -539,7 +551,8 @@ fn token_has_the_rules_of_its_policies_roles_and_identities() {
             ..register(node, vec![service(name)], Vec::new())
         }))
     };
-    // The node is not there yet, and its identity counts elsewhere.
+
+    // The node does not exist yet, and the token's node identity applies only to another datacenter.
     assert!(!may(&on("n2", "web")));
     apply(
         &mut store,
@@ -561,12 +574,13 @@ fn token_cache_is_cleared_when_the_tables_change() {
     let again = resolver.resolve(store.acl(), MANAGER, 1).unwrap();
     assert!(Arc::ptr_eq(&first, &again));
     assert!(first.check_query(&Query::Autopilot).is_ok());
+
     let old = store.clone();
     let gone = AclCommand::DeleteTokens(vec![Uuid::from_u128(0x11)]);
     apply(&mut store, Command::Acl(gone));
     let unknown = resolver.resolve(store.acl(), MANAGER, 1).unwrap_err();
     assert_eq!(unknown.0, "ACL not found");
-    // Whoever still reads an older version of the tables leaves nothing behind.
+    // Resolving against an older version of the tables must not add to the cache.
     assert!(resolver.resolve(old.acl(), MANAGER, 1).is_ok());
     assert!(resolver.resolve(store.acl(), MANAGER, 1).is_err());
 }

@@ -5,19 +5,19 @@ use super::{Rules, is_name, template};
 use agent_state::filter::schema::Schema;
 use agent_state::{AclBindingRule, AclCommand, AclGrants, AclMethod, AclPolicy, AclRole, AclToken};
 
-/// Longest policy name. Source: Consul.
+/// Maximum length of a policy name. Source: Consul.
 const POLICY_NAME_MAX: usize = 128;
 
-/// Longest name of a role or an auth method.
+/// Maximum length of the name of a role or an auth method.
 const NAME_MAX: usize = 256;
 
-/// Longest name of a token in bytes.
+/// Maximum length of a token name in bytes.
 pub(crate) const TOKEN_NAME_MAX: usize = 256;
 
-/// Shortest lifetime of a token in milliseconds. Source: Consul.
+/// Minimum lifetime of a token in milliseconds. Source: Consul.
 const LIFE_MIN_MS: u64 = 60_000;
 
-/// The fields of identities, which depend on the auth method.
+/// Accepts any field in a selector, because the fields of an identity depend on the auth method.
 static CLAIMS: Schema = Schema::Any;
 
 /// The validation error of a command, if any. Texts are Consul's where it has them.
@@ -100,6 +100,7 @@ fn check_grants(grants: &AclGrants) -> Result<(), String> {
             ));
         }
     }
+
     for identity in &grants.node_identities {
         let name = &identity.node_name;
         if name.is_empty() {
@@ -114,6 +115,7 @@ fn check_grants(grants: &AclGrants) -> Result<(), String> {
             ));
         }
     }
+
     for policy in &grants.templated_policies {
         let name = &policy.template_name;
         if name.is_empty() {
@@ -150,13 +152,15 @@ fn check_method(method: &AclMethod) -> Result<(), String> {
                 .to_owned(),
         );
     }
-    // People log in again and again, and rarely out.
+
+    // Users log in often and rarely log out, so tokens without a TTL would accumulate.
     if method.kind == "oidc" && method.max_ttl_ms == 0 {
         return Err(
             "Invalid Auth Method: type \"oidc\" requires MaxTokenTTL, the lifetime of its tokens"
                 .to_owned(),
         );
     }
+
     match AuthMethodConfig::of(method) {
         Ok(_) => Ok(()),
         Err(why) => Err(format!("Invalid Auth Method: {why}")),
@@ -171,6 +175,7 @@ fn check_rule(rule: &AclBindingRule) -> Result<(), String> {
         return wrong("no AuthMethod is set".to_owned());
     }
     check_selector(rule, &CLAIMS)?;
+
     match rule.bind_type.as_str() {
         "service" | "node" | "role" | "policy" => {}
         "templated-policy" => {
@@ -186,12 +191,14 @@ fn check_rule(rule: &AclBindingRule) -> Result<(), String> {
             ));
         }
     }
+
     if rule.bind_name.is_empty() {
         return wrong("no BindName is set".to_owned());
     }
     for text in rule.bind_vars.values() {
         Interpolation::parse(text).or_else(|why| wrong(format!("BindVars: {why}")))?;
     }
+
     // Only the fixed parts are checked here. Variable values are checked at login.
     let name = Interpolation::parse(&rule.bind_name);
     let name = name.or_else(|why| wrong(format!("BindName: {why}")))?;
@@ -262,6 +269,7 @@ mod tests {
         assert!(service("").is_some() && service("a b").is_some());
         let node = token(|token| token.grants.node_identities = vec![NodeIdentity::default()]);
         assert!(node.is_some());
+
         let templated = |template: &str, name: &str| {
             let template_name = template.to_owned();
             let name = name.to_owned();
@@ -299,6 +307,7 @@ mod tests {
                 .contains("CACert")
         );
         assert!(method("aws-iam", "{}").unwrap().contains("aws-iam"));
+
         let rule = |bind_type: &str, bind_name: &str, selector: &str| {
             let rule = Box::new(AclBindingRule {
                 auth_method: "m".into(),

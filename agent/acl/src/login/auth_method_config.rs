@@ -22,10 +22,10 @@ const LEEWAY: Duration = Duration::from_secs(150);
 /// Default clock skew. Source: Consul.
 const SKEW: Duration = Duration::from_secs(60);
 
-/// Most static keys of an auth method.
+/// Maximum number of static keys in an auth method.
 const KEYS_MAX: usize = 32;
 
-/// The fields of an identity from claims.
+/// The schema of an identity that is built from JWT claims.
 static CLAIMS: Schema = Schema::Object(&[
     ("value", Schema::Map(&Schema::Text)),
     ("list", Schema::Map(&Schema::List(&Schema::Text))),
@@ -41,7 +41,7 @@ pub enum AuthMethodConfig {
     Jwt(Box<Jwt>),
     /// Type `kubernetes`: calls the TokenReview API.
     Kubernetes(Box<Kubernetes>),
-    /// Type `oidc`: sends people to the login page of a provider.
+    /// Type `oidc`: redirects users to the login page of a provider.
     Oidc(Box<oidc::Oidc>),
 }
 
@@ -93,7 +93,7 @@ pub enum Remote {
     Discovery(HttpsEndpoint),
 }
 
-/// An HTTPS endpoint. That of the keys of a `jwt` auth method may use plain HTTP.
+/// An HTTPS endpoint. The key endpoint of a `jwt` auth method may also use plain HTTP.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct HttpsEndpoint {
     /// The configured URL.
@@ -129,7 +129,7 @@ impl HttpsEndpoint {
     /// Refuses plain HTTP to another machine, unless `acl.enable_insecure_jwks` allows it.
     ///
     /// # Errors
-    /// The reason, with the remedy.
+    /// When the endpoint is insecure. The message names the setting that allows it.
     pub fn check_secure(&self, allows_insecure: bool) -> Result<(), Error> {
         let ip = self.host.parse::<std::net::IpAddr>();
         let is_loopback = self.host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback());
@@ -143,7 +143,7 @@ impl HttpsEndpoint {
         }
     }
 
-    /// Whether it does not use TLS.
+    /// Whether the endpoint uses plain HTTP.
     pub fn is_plain(&self) -> bool {
         self.address.starts_with("http://")
     }
@@ -161,6 +161,7 @@ impl HttpsEndpoint {
                 "{url:?} must not contain credentials: they are not sent"
             ));
         }
+
         let host = parsed.host_str().unwrap_or_default();
         let port = parsed.port_or_known_default().unwrap_or(443);
         if !authorities.is_empty() {
@@ -247,7 +248,7 @@ impl AuthMethodConfig {
         }
     }
 
-    /// The fields that selectors of binding rules of this auth method can match. As in Consul, any name of a claim is one.
+    /// The fields that selectors in this auth method's binding rules can match. As in Consul, any claim name is accepted.
     pub(super) fn fields(&self) -> &'static Schema {
         match self {
             AuthMethodConfig::Jwt(_) | AuthMethodConfig::Oidc(_) => &CLAIMS,
@@ -302,6 +303,7 @@ fn source(given: &mut ConfigReader) -> Result<Source, String> {
         given.text("OIDCDiscoveryURL")?,
         given.text("OIDCDiscoveryCACert")?,
     );
+
     let needless =
         |name: &str, of: &str| Err(format!("Config.{name} requires {of}, which is not set"));
     if set.0.is_empty() && !set.1.is_empty() {
@@ -310,6 +312,7 @@ fn source(given: &mut ConfigReader) -> Result<Source, String> {
     if issuer.0.is_empty() && !issuer.1.is_empty() {
         return needless("OIDCDiscoveryCACert", "OIDCDiscoveryURL");
     }
+
     let place = |name: &str, (url, authorities): &(String, String)| {
         let endpoint = HttpsEndpoint::with_schemes(url, authorities, &["https", "http"]);
         endpoint.map_err(|why| format!("Config.{name}: {why}"))
@@ -347,7 +350,7 @@ fn algorithms(names: Vec<String>, source: &Source) -> Result<Vec<Algorithm>, Str
     let names = match source {
         _ if !names.is_empty() => names,
         Source::Remote(Remote::Discovery(_)) => vec![ALGORITHM.to_owned()],
-        // As in Consul, whatever fits the key.
+        // As in Consul, accept any algorithm that matches the key.
         _ => Algorithm::NAMES.map(str::to_owned).to_vec(),
     };
     let read = |name: String| {
@@ -370,6 +373,7 @@ fn kubernetes(given: &mut ConfigReader) -> Result<Kubernetes, String> {
             ));
         }
     }
+
     let host = given.needed("Host")?;
     let authorities = given.needed("CACert")?;
     let token = given.needed("ServiceAccountJWT")?;
@@ -379,6 +383,7 @@ fn kubernetes(given: &mut ConfigReader) -> Result<Kubernetes, String> {
                 .to_owned(),
         );
     }
+
     let url = if host.contains("://") {
         host
     } else {
@@ -432,7 +437,7 @@ impl ConfigReader {
         }
     }
 
-    /// Puts the fields of an object beside it, as `NAME.FIELD`. Returns whether it is there.
+    /// Flattens the nested object `name` into top-level keys of the form `NAME.FIELD`. Returns whether the object exists.
     pub(super) fn open(&mut self, name: &str) -> Result<bool, String> {
         match self.take(name) {
             None => Ok(false),
@@ -455,7 +460,7 @@ impl ConfigReader {
         }
     }
 
-    /// Names of fields by claims. Two claims cannot become one field.
+    /// Reads a map from claims to field names. Two claims must not map to the same field.
     fn names(&mut self, name: &str) -> Result<BTreeMap<String, String>, String> {
         let Some(value) = self.take(name) else {
             return Ok(BTreeMap::new());
@@ -476,7 +481,7 @@ impl ConfigReader {
         Ok(names)
     }
 
-    /// Zero stands for the default, and anything below for none at all.
+    /// Reads a leeway. Zero selects the default, and a negative value disables the leeway.
     fn leeway(&mut self, name: &str, default: Duration) -> Result<Duration, String> {
         let leeway = match self.take(name) {
             None => Duration::ZERO,
@@ -486,7 +491,7 @@ impl ConfigReader {
                 Err(duration::ParseError::Negative(_)) => return Ok(Duration::ZERO),
                 Err(error) => return Err(format!("Config.{name}: {error}")),
             },
-            // Go counts in nanoseconds.
+            // Go encodes durations as nanoseconds.
             Some(Value::Number(number)) => match number.as_i64() {
                 Some(below) if below < 0 => return Ok(Duration::ZERO),
                 Some(nanoseconds @ (0 | 1_000_000..)) => {
@@ -500,13 +505,14 @@ impl ConfigReader {
             },
             Some(_) => return Err(format!("Config.{name} must be a duration, like \"30s\"")),
         };
+
         Ok(match leeway {
             Duration::ZERO => default,
             leeway => leeway,
         })
     }
 
-    /// Go's client sends the settings of all types, empty ones for the others.
+    /// Rejects unread keys, unless they are empty: the Go client also sends empty settings for the other auth method types.
     fn end(self, kind: &str) -> Result<(), String> {
         match self.0.iter().find(|(_, value)| !is_empty(value)) {
             Some((unknown, _)) => Err(format!(

@@ -65,10 +65,11 @@ fn add(
     datacenter: &str,
 ) -> Result<(), String> {
     let name = Interpolation::parse(&rule.bind_name)?.render(&identity.variables)?;
-    // The identity lacks the claim that the rule is about.
+    // An empty name means that the identity lacks the claim that the rule uses.
     if name.is_empty() {
         return Ok(());
     }
+
     let named = |name: String| {
         if is_name(&name) {
             Ok(name)
@@ -108,7 +109,7 @@ fn add(
     Ok(())
 }
 
-/// `None` if the identity lacks the claim for the variable.
+/// Builds the templated policy of a binding rule. Returns `None` if the identity lacks the claim for its variable.
 fn templated(
     rule: &AclBindingRule,
     identity: &Identity,
@@ -139,7 +140,7 @@ fn once<T: PartialEq>(list: &mut Vec<T>, new: T) {
 /// Checks that a binding rule uses only fields and variables that identities of the auth method have.
 ///
 /// # Errors
-/// The unknown field, or the unknown variable with the known ones.
+/// When the rule uses an unknown field or variable. For a variable, the message lists the available ones.
 pub fn check_binding_rule(method: &AclMethod, rule: &AclBindingRule) -> Result<(), Error> {
     // The auth method was validated when it was written.
     let Ok(settings) = AuthMethodConfig::of(method) else {

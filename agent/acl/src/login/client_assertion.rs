@@ -1,4 +1,4 @@
-//! Client assertions: JWTs with which a client proves itself to a provider (`private_key_jwt`, RFC 7523).
+//! Client assertions: JWTs that authenticate a client to a provider (`private_key_jwt`, RFC 7523).
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use agent_types::pem;
 
-/// Lifetime of an assertion in seconds. It is used at once.
+/// Lifetime of an assertion in seconds. Assertions are used immediately.
 const LIFETIME_S: u64 = 300;
 
 /// An RSA key that signs assertions.
@@ -34,7 +34,7 @@ impl SigningKey {
         Ok(Self(Arc::new(key)))
     }
 
-    /// An assertion that the bearer is this client. `id` must be unique.
+    /// Creates a signed assertion that authenticates the client `client_id`. `id` must be unique.
     pub(super) fn assertion(
         &self,
         client_id: &str,
@@ -42,7 +42,7 @@ impl SigningKey {
         id: &str,
         unix_s: u64,
     ) -> String {
-        // Some providers accept no list.
+        // Some providers reject a list, so send a single audience as a string.
         let audience = match audience {
             [only] => json!(only),
             several => json!(several),
@@ -51,11 +51,12 @@ impl SigningKey {
             "iss": client_id, "sub": client_id, "aud": audience, "jti": id,
             "iat": unix_s, "exp": unix_s.saturating_add(LIFETIME_S),
         });
+
         let encode = |part: &Value| URL_SAFE_NO_PAD.encode(part.to_string());
         let head = json!({ "alg": "RS256", "typ": "JWT" });
         let message = format!("{}.{}", encode(&head), encode(&claims));
         let mut signature = vec![0; self.0.public().modulus_len()];
-        // The random numbers hide the key from whoever measures times, and do not change the signature.
+        // The RNG only protects the key against timing attacks; it does not affect the signature.
         let random = SystemRandom::new();
         self.0
             .sign(

@@ -1,4 +1,4 @@
-//! Keys and signatures of ES512 (RFC 7518, section 3.4), which neither ring nor the JWT library has.
+//! ES512 keys and signatures (RFC 7518, section 3.4), which neither ring nor the JWT library supports.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -20,7 +20,7 @@ impl Key {
         Some(Self(point.into()))
     }
 
-    /// The key in a JSON Web Key. Some issuers leave out the leading zeros of coordinates.
+    /// Parses a JSON Web Key. Some issuers omit the leading zeros of coordinates.
     pub(super) fn of_jwk(jwk: &Value) -> Option<Self> {
         let mut point = vec![4];
         for name in ["x", "y"] {

@@ -36,7 +36,7 @@ impl Interpolation {
         Ok(Self(parts))
     }
 
-    /// The fixed parts.
+    /// The literal text between the variables.
     pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter_map(|part| match part {
             Part::Text(text) => Some(text.as_str()),
@@ -52,7 +52,7 @@ impl Interpolation {
         })
     }
 
-    /// Replaces the variables with their values as they are, and those without a value with nothing.
+    /// Substitutes the variables, preserving case. A variable without a value becomes an empty string.
     pub(super) fn fill(&self, values: &BTreeMap<String, String>) -> String {
         let parts = self.0.iter().map(|part| match part {
             Part::Text(text) => text.as_str(),

@@ -12,7 +12,7 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 use super::{Algorithm, Error, es512};
 use agent_types::pem;
 
-/// Most keys that are read from a set. Issuers publish two or three, and each may have to be tried.
+/// Maximum number of keys read from a key set. Issuers publish two or three, and a login may have to try each key.
 const KEYS_MAX: usize = 64;
 
 /// Object identifier of Ed25519: RFC 8410.
@@ -88,7 +88,7 @@ fn of_info(info: &SubjectPublicKeyInfo<'_>) -> Option<Material> {
             key.modulus,
             key.exponent,
         )),
-        // Uncompressed, of 32 or 48 bytes twice.
+        // An uncompressed P-256 or P-384 point: a tag byte and two coordinates of 32 or 48 bytes.
         PublicKey::EC(_) if matches!(raw.len(), 65 | 97) => Some(DecodingKey::from_ec_der(raw)),
         PublicKey::EC(_) => return es512::Key::of_point(raw).map(Material::P521),
         PublicKey::Unknown(_) if info.algorithm.algorithm.to_id_string() == ED25519 => {
@@ -124,13 +124,14 @@ pub fn parse_jwks(bytes: &[u8]) -> Result<Vec<Key>, Error> {
 
 fn of_jwk(value: &Value) -> Option<Key> {
     let mut fields = value.as_object()?.clone();
-    // As in Consul, an empty field is absent.
+    // As in Consul, treat empty fields as absent.
     fields.retain(|_, field| field.as_str() != Some(""));
-    // The library refuses a key that names an algorithm which it does not know.
+    // Parse `alg` separately, because the library rejects keys with an algorithm that it does not know.
     let algorithm = match fields.remove("alg") {
         None | Some(Value::Null) => None,
         Some(name) => Some(Algorithm::named(name.as_str()?)?),
     };
+
     let jwk: Jwk = serde_json::from_value(Value::Object(fields)).ok()?;
     let common = &jwk.common;
     let to_sign = common.public_key_use.as_ref();
@@ -140,6 +141,7 @@ fn of_jwk(value: &Value) -> Option<Key> {
     {
         return None;
     }
+
     let library = || DecodingKey::from_jwk(&jwk).ok().map(Material::Library);
     let key = match &jwk.algorithm {
         AlgorithmParameters::RSA(_) => library(),
@@ -149,7 +151,7 @@ fn of_jwk(value: &Value) -> Option<Key> {
             _ => None,
         },
         AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => library(),
-        // Symmetric keys: everybody who can read the set could sign.
+        // Skip symmetric keys: anyone who can read the key set could sign tokens with them.
         _ => None,
     };
     Some(Key {

@@ -19,9 +19,9 @@ pub type Claims = Map<String, Value>;
 /// Why a JWT was refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JwtError {
-    /// No key verifies it. The issuer may have published a new key.
+    /// No known key verifies the JWT. The issuer may have published a new key.
     UnknownKey(String),
-    /// It is invalid with any key.
+    /// The JWT is invalid regardless of the key.
     Bearer(String),
 }
 
@@ -45,7 +45,7 @@ impl JwtHeader {
     /// Parses the header, before any key is fetched.
     ///
     /// # Errors
-    /// When it is not a JWT, or uses an algorithm that the auth method does not accept.
+    /// When `bearer` is not a JWT, or uses an algorithm that the auth method does not accept.
     pub fn read(bearer: &str, settings: &Jwt) -> Result<Self, Error> {
         #[derive(Deserialize)]
         struct RawHeader {
@@ -53,6 +53,7 @@ impl JwtHeader {
             kid: Option<String>,
             crit: Option<Value>,
         }
+
         if bearer.len() > BEARER_BYTES_MAX {
             return Err(Error::Bearer(format!(
                 "it is longer than {BEARER_BYTES_MAX} bytes"
@@ -64,6 +65,7 @@ impl JwtHeader {
                 "it is not a JWT: expected three parts separated by dots".to_owned(),
             ));
         };
+
         let decoded = URL_SAFE_NO_PAD.decode(head).ok();
         let sent = decoded.and_then(|json| serde_json::from_slice::<RawHeader>(&json).ok());
         let sent = sent.ok_or_else(|| {
@@ -74,6 +76,7 @@ impl JwtHeader {
                 "it requires an unsupported extension (crit)".to_owned(),
             ));
         }
+
         let named = sent.alg.as_deref().unwrap_or("none");
         let taken = |one: &&Algorithm| Algorithm::named(named) == Some(**one);
         let Some(algorithm) = settings.algorithms.iter().find(taken) else {
@@ -92,7 +95,7 @@ impl JwtHeader {
     /// Verifies the JWT at time `unix_s` and returns its claims. With `issuer`, only JWTs of this issuer are accepted.
     ///
     /// # Errors
-    /// Why it was refused.
+    /// When the signature, issuer, audience or validity period is not accepted.
     pub fn claims(
         &self,
         bearer: &str,
@@ -123,11 +126,11 @@ impl JwtHeader {
             }
         }
         let why = "it is not signed by a key of the auth method".to_owned();
-        // Also if a key has the right ID: an issuer may replace a key and keep its ID.
+        // Report an unknown key even if a key ID matched: an issuer may replace a key and keep its ID.
         Err(JwtError::UnknownKey(why))
     }
 
-    /// The claims; `None` if the signature is not this key's.
+    /// Returns the claims, or `None` if the JWT was not signed with this key.
     fn signed_claims(&self, bearer: &str, key: &Key) -> Result<Option<Claims>, String> {
         match (key.material(), self.algorithm) {
             (Material::Library(key), Algorithm::Library(algorithm)) => {
@@ -165,7 +168,7 @@ fn check_issuer(claims: &Claims, settings: &Jwt, issuer: Option<&str>) -> Result
     }
 }
 
-/// Whom a JWT is for.
+/// The audiences of a JWT (`aud`).
 pub(super) fn audiences(claims: &Claims) -> Vec<&str> {
     match claims.get("aud") {
         Some(Value::String(one)) => vec![one.as_str()],
@@ -177,7 +180,8 @@ pub(super) fn audiences(claims: &Claims) -> Vec<&str> {
 fn check_audience(claims: &Claims, settings: &Jwt) -> Result<(), String> {
     let said = audiences(claims);
     if settings.audiences.is_empty() {
-        // As in Consul, but for keys from discovery. The issuer may sign the tokens of other applications, too.
+        // As in Consul, reject a JWT with an audience unless the keys come from discovery: the issuer may also sign tokens for
+        // other applications.
         return if said.is_empty() || settings.uses_discovery() {
             Ok(())
         } else {
@@ -200,12 +204,12 @@ fn check_audience(claims: &Claims, settings: &Jwt) -> Result<(), String> {
     }
 }
 
-/// A time in seconds since 1970, whole ones; it may have been written with a fraction.
+/// Reads a time claim as whole seconds since the Unix epoch. Any fraction is discarded.
 fn time(claims: &Claims, name: &str) -> Result<Option<i64>, String> {
     match claims.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::Number(number)) => Ok(number.as_f64().map(|seconds| seconds as i64)),
-        // Passed over, it would count for ever.
+        // Ignoring a malformed time claim could make the JWT valid forever.
         Some(_) => Err(format!("its claim {name:?} is not a timestamp")),
     }
 }
@@ -218,6 +222,7 @@ fn check_times(claims: &Claims, settings: &Jwt, unix_s: u64) -> Result<(), Strin
     if issued.or(begins).or(ends).is_none() {
         return Err("it has no time claim (iat, nbf, exp)".to_owned());
     }
+
     let ends = ends.unwrap_or_else(|| {
         let from = issued.max(begins).unwrap_or(0);
         from.saturating_add(seconds(settings.expiration_leeway))
@@ -225,6 +230,7 @@ fn check_times(claims: &Claims, settings: &Jwt, unix_s: u64) -> Result<(), Strin
     let begins = begins
         .or(issued)
         .unwrap_or_else(|| ends.saturating_sub(seconds(settings.not_before_leeway)));
+
     let now = i64::try_from(unix_s).unwrap_or(i64::MAX);
     let skew = seconds(settings.clock_skew);
     if now.saturating_sub(skew) > ends {
@@ -243,7 +249,7 @@ fn check_times(claims: &Claims, settings: &Jwt, unix_s: u64) -> Result<(), Strin
     Ok(())
 }
 
-/// The claim of that name; one that begins with a slash is looked for inside of others (RFC 6901).
+/// Looks up a claim by name. A name that starts with a slash is a JSON Pointer (RFC 6901).
 fn claim<'a>(claims: &'a Claims, name: &str) -> Option<&'a Value> {
     let mut path = name.strip_prefix('/').map(|rest| rest.splitn(2, '/'));
     let found = match &mut path {
@@ -260,7 +266,7 @@ fn claim<'a>(claims: &'a Claims, name: &str) -> Option<&'a Value> {
     found.filter(|value| !value.is_null())
 }
 
-/// A value as text.
+/// Converts a scalar JSON value to a string.
 fn text(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
@@ -273,11 +279,12 @@ fn text(value: &Value) -> Option<String> {
 /// The identity that verified claims describe.
 ///
 /// # Errors
-/// When a claim has no single value, or no list of them, as the auth method expects.
+/// When a mapped claim is not a scalar, or a mapped list claim is not a list of scalars.
 pub fn identity_of(claims: &Claims, settings: &Jwt) -> Result<Identity, Error> {
     let wrong = |name: &str, what: &str| {
         format!("its claim {name:?} is not {what}: values must be strings, numbers or booleans")
     };
+
     let mut values = Map::new();
     let mut lists = Map::new();
     let mut variables = BTreeMap::new();
@@ -289,6 +296,7 @@ pub fn identity_of(claims: &Claims, settings: &Jwt) -> Result<Identity, Error> {
             values.insert(field.clone(), json!(variable));
         }
     }
+
     for (name, field) in &settings.lists {
         let list = match claim(claims, name) {
             None => continue,
@@ -299,6 +307,7 @@ pub fn identity_of(claims: &Claims, settings: &Jwt) -> Result<Identity, Error> {
             list.ok_or_else(|| Error::Bearer(wrong(name, "a list of single values")))?;
         lists.insert(field.clone(), json!(list));
     }
+
     Ok(Identity {
         fields: json!({ "value": values, "list": lists }),
         variables,

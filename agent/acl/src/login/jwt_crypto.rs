@@ -9,7 +9,7 @@ use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, VerificationA
 /// An asymmetric signature algorithm of JWTs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Algorithm {
-    /// One that the JWT library knows.
+    /// An algorithm that the JWT library supports.
     Library(LibraryAlgorithm),
     /// ECDSA with P-521.
     Es512,
@@ -57,7 +57,7 @@ enum Verify {
     Point(&'static dyn VerificationAlgorithm),
 }
 
-/// The verification of an algorithm; `None` for symmetric ones.
+/// Returns ring's verifier for an algorithm, or `None` for symmetric algorithms.
 fn verify(algorithm: LibraryAlgorithm) -> Option<Verify> {
     Some(match algorithm {
         LibraryAlgorithm::RS256 => Verify::Rsa(&signature::RSA_PKCS1_2048_8192_SHA256),

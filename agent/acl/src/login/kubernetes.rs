@@ -1,4 +1,4 @@
-//! The `kubernetes` auth method: TokenReview requests and their answers.
+//! The `kubernetes` auth method: TokenReview requests and responses.
 
 use std::collections::BTreeMap;
 
@@ -31,11 +31,11 @@ const SERVICE_NAME: &str = "consul.hashicorp.com/service-name";
 /// A service account that Kubernetes authenticated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceAccount {
-    /// Its namespace.
+    /// The namespace of the service account.
     pub namespace: String,
-    /// Its name, or the service name from its annotation.
+    /// The name of the service account, or the service name from its annotation.
     pub name: String,
-    /// Its UID.
+    /// The UID of the service account.
     pub uid: String,
 }
 
@@ -73,6 +73,7 @@ pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, Error> {
         username: String,
         uid: String,
     }
+
     let answer: Answer = serde_json::from_slice(answer).map_err(|error| {
         Error::Provider(format!("cannot parse the TokenReview response: {error}"))
     })?;
@@ -90,6 +91,7 @@ pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, Error> {
         }
         (_, error) => return Err(Error::Bearer(format!("Kubernetes rejected it: {error}"))),
     }
+
     let parts: Vec<_> = user.username.split(':').collect();
     match parts.as_slice() {
         ["system", "serviceaccount", namespace, name] if is_plain(namespace) && is_plain(name) => {

@@ -18,13 +18,13 @@ use super::{BEARER_BYTES_MAX, Error, meta_bytes};
 use crate::HIDDEN_SECRET;
 use agent_types::Secret;
 
-/// Largest request for a login page in bytes. Servers keep it until the person is back.
+/// Maximum size of an [`OidcStart`] request in bytes. Servers keep the request in memory until the user completes the login.
 const START_BYTES_MAX: usize = 4096;
 
-/// Most keys in its metadata. Each takes more memory than its bytes.
+/// Maximum number of metadata keys in an [`OidcStart`] request. Each key has a memory overhead beyond its length.
 const START_META_MAX: usize = 64;
 
-/// The scope that makes a request one of OpenID Connect.
+/// The scope that marks an OAuth request as an OpenID Connect request.
 const OPENID: &str = "openid";
 
 /// Configuration of type `oidc`.
@@ -34,88 +34,88 @@ pub struct Oidc {
     pub id_token: Jwt,
     /// The provider. Keys `OIDCDiscoveryURL` and `OIDCDiscoveryCACert`.
     pub provider: HttpsEndpoint,
-    /// The id by which the provider knows this cluster. Key `OIDCClientID`.
+    /// The client ID of this cluster at the provider. Key `OIDCClientID`.
     pub client_id: String,
-    /// What proves that id.
+    /// The credential that authenticates the client to the provider.
     pub client_proof: ClientProof,
     /// Whether to use PKCE (RFC 7636). Key `OIDCClientUsePKCE`.
     pub uses_pkce: bool,
     /// Scopes besides `openid`. Key `OIDCScopes`.
     pub scopes: Vec<String>,
-    /// Wanted ways of authentication. Key `OIDCACRValues`.
+    /// Requested authentication context classes. Key `OIDCACRValues`.
     pub acr_values: Vec<String>,
-    /// Addresses to which the provider may send people back. Key `AllowedRedirectURIs`.
+    /// URIs to which the provider may redirect users. Key `AllowedRedirectURIs`.
     pub redirect_uris: Vec<String>,
     /// Whether to log ID tokens and claims at level debug. Key `VerboseOIDCLogging`.
     pub is_verbose: bool,
 }
 
-/// What proves to a provider that a request is from its client.
+/// The credential that authenticates a client to a provider.
 #[derive(Debug, Clone)]
 pub enum ClientProof {
-    /// A password. Key `OIDCClientSecret`.
+    /// A client secret. Key `OIDCClientSecret`.
     Secret(Secret),
     /// A signature: `private_key_jwt`. Key `OIDCClientAssertion`.
     Assertion {
-        /// The key. Key `PrivateKey.PemKey`.
+        /// The signing key. Key `PrivateKey.PemKey`.
         key: SigningKey,
-        /// Who checks the signature. Key `Audience`.
+        /// The audience of the assertion. Key `Audience`.
         audience: Vec<String>,
     },
 }
 
-/// A step of a login in a browser. Append only: the variant's number is its wire form.
+/// A step of a browser login. Only append variants: they are encoded by index on the wire.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OidcRequest {
     /// Lists the auth methods of type `oidc`.
     Methods,
     /// Begins a login.
     Start(OidcStart),
-    /// Completes it.
+    /// Completes a login.
     Callback(OidcCallback),
 }
 
-/// An auth method of type `oidc`, as everybody may see it.
+/// The public information about an auth method of type `oidc`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OidcMethod {
-    /// Its name.
+    /// Name of the auth method.
     pub name: String,
-    /// Its display name; may be empty.
+    /// Display name of the auth method; may be empty.
     pub display_name: String,
 }
 
-/// Asks for the address of a provider's login page.
+/// A request for the URL of a provider's login page.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OidcStart {
     /// Name of the auth method.
     pub method: String,
-    /// Where the provider sends the person back to.
+    /// The URI to which the provider redirects the user after login.
     pub redirect_uri: String,
-    /// Any text. Only who repeats it can complete the login.
+    /// An arbitrary string that the client must repeat to complete the login.
     pub client_nonce: String,
     /// Metadata for the token's description.
     pub meta: BTreeMap<String, String>,
 }
 
-/// What a provider sends back with the person.
+/// The parameters of the provider's redirect, which complete a login.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OidcCallback {
     /// Name of the auth method.
     pub method: String,
-    /// The state from the address of the login page.
+    /// The `state` parameter from the URL of the login page.
     pub state: Secret,
-    /// The provider's code.
+    /// The authorization code from the provider.
     pub code: Secret,
-    /// As in [`OidcStart`].
+    /// Must equal the client nonce of the [`OidcStart`] request.
     pub client_nonce: String,
 }
 
-/// The random texts of one login.
+/// The random values that are generated for one login.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OidcSecrets {
-    /// Comes back with the person.
+    /// The `state` parameter, which the provider returns in the redirect.
     pub state: Secret,
-    /// Comes back in the ID token.
+    /// The nonce, which the provider returns in the ID token.
     pub nonce: Secret,
     /// Proves to the provider that both requests are from the same server (PKCE).
     pub verifier: Secret,
@@ -124,9 +124,9 @@ pub struct OidcSecrets {
 /// A provider's metadata: OpenID Connect Discovery 1.0, section 3.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct ProviderMetadata {
-    /// The issuer of its tokens.
+    /// The issuer of the provider's tokens.
     pub issuer: String,
-    /// Address of its keys.
+    /// URL of the provider's key set.
     pub jwks_uri: String,
     authorization_endpoint: Option<String>,
     token_endpoint: Option<String>,
@@ -146,9 +146,9 @@ pub struct TokenRequest {
 /// The answer to a [`TokenRequest`].
 #[derive(Debug)]
 pub struct TokenResponse {
-    /// Says who logged in.
+    /// The ID token, which identifies the user.
     pub id_token: Secret,
-    /// Gives access to the provider's further claims about the person; may be empty.
+    /// The access token for the provider's userinfo endpoint; may be empty.
     pub access_token: Secret,
 }
 
@@ -192,6 +192,7 @@ pub(super) fn read(given: &mut ConfigReader) -> Result<Oidc, String> {
             "Config.AllowedRedirectURIs: {bad:?} is not a valid URL"
         ));
     }
+
     let source = Source::Remote(Remote::Discovery(provider.clone()));
     Ok(Oidc {
         id_token: verification(given, source, String::new())?,
@@ -206,7 +207,7 @@ pub(super) fn read(given: &mut ConfigReader) -> Result<Oidc, String> {
     })
 }
 
-/// The configuration of an auth method of type `oidc` for those who may not change it.
+/// Redacts the secrets in the configuration of an `oidc` auth method, for callers without write access.
 pub(crate) fn without_secrets(config: &str) -> String {
     fn hide(fields: &mut Map<String, Value>) {
         for (name, value) in fields {
@@ -256,7 +257,8 @@ fn client_proof(given: &mut ConfigReader, provider: &str) -> Result<ClientProof,
     }
 }
 
-/// A URL without its port, if its host is this machine: programs listen on any free port there (RFC 8252, section 7.3).
+/// Returns a loopback URL without its port, or `None` for other hosts. Native apps listen on any free loopback port (RFC 8252,
+/// section 7.3).
 fn without_local_port(uri: &str) -> Option<Url> {
     let mut url = Url::parse(uri).ok()?;
     let host = url.host_str()?.trim_matches(['[', ']']);
@@ -266,7 +268,7 @@ fn without_local_port(uri: &str) -> Option<Url> {
 }
 
 impl Oidc {
-    /// Whether the provider may send people back to this address.
+    /// Whether the provider may redirect users to this URI.
     pub fn allows_redirect(&self, uri: &str) -> bool {
         let local = without_local_port(uri);
         let matches = |allowed: &String| {
@@ -275,10 +277,10 @@ impl Oidc {
         self.redirect_uris.iter().any(matches)
     }
 
-    /// The address of the provider's login page for one person.
+    /// Builds the URL of the provider's login page for one login.
     ///
     /// # Errors
-    /// When the provider has no usable one.
+    /// When the provider has no usable authorization endpoint.
     pub fn login_page(
         &self,
         provider: &ProviderMetadata,
@@ -292,6 +294,7 @@ impl Oidc {
         let scopes: Vec<_> = std::iter::once(OPENID)
             .chain(scopes.filter(|scope| *scope != OPENID))
             .collect();
+
         let mut query = url.query_pairs_mut();
         query
             .append_pair("response_type", "code")
@@ -313,18 +316,18 @@ impl Oidc {
         Ok(url.into())
     }
 
-    /// Where a [`TokenRequest`] goes.
+    /// The endpoint for a [`TokenRequest`].
     ///
     /// # Errors
-    /// When the provider does not say so.
+    /// When the provider has no usable token endpoint.
     pub fn token_endpoint(&self, provider: &ProviderMetadata) -> Result<HttpsEndpoint, Error> {
         self.endpoint("token_endpoint", provider.token_endpoint.as_deref())
     }
 
-    /// Where the provider has further claims about a person, if it has any.
+    /// The provider's userinfo endpoint, if any, which returns additional claims about a user.
     ///
     /// # Errors
-    /// When its address cannot be used.
+    /// When the endpoint's URL is invalid.
     pub fn userinfo_endpoint(
         &self,
         provider: &ProviderMetadata,
@@ -356,6 +359,7 @@ impl Oidc {
         if self.uses_pkce {
             form.append_pair("code_verifier", &verifier.0);
         }
+
         let mut basic_auth = None;
         match &self.client_proof {
             ClientProof::Secret(secret) if provider.takes_basic_auth() => {
@@ -377,16 +381,17 @@ impl Oidc {
                     .append_pair("client_assertion", &signed);
             }
         }
+
         TokenRequest {
             form: form.finish(),
             basic_auth,
         }
     }
 
-    /// Checks what ID tokens have besides the claims of every JWT: OpenID Connect Core 1.0, section 3.1.3.7.
+    /// Checks the claims that are specific to ID tokens: OpenID Connect Core 1.0, section 3.1.3.7.
     ///
     /// # Errors
-    /// Why the ID token is not for this login.
+    /// When the ID token was not issued for this client and this login, or has no expiration time.
     pub fn check_id_token(&self, claims: &Claims, nonce: &Secret) -> Result<(), Error> {
         let text = |name: &str| claims.get(name).and_then(Value::as_str);
         if text("nonce") != Some(nonce.0.as_str()) {
@@ -421,7 +426,7 @@ impl TokenResponse {
     /// Parses the answer to a [`TokenRequest`].
     ///
     /// # Errors
-    /// When it has no ID token.
+    /// When the response cannot be parsed or has no ID token.
     pub fn parse(answer: &[u8]) -> Result<Self, Error> {
         #[derive(Deserialize)]
         struct Answer {
@@ -444,7 +449,7 @@ impl TokenResponse {
 /// Adds the claims of the provider's userinfo endpoint to those of an ID token.
 ///
 /// # Errors
-/// When the answer cannot be read or is about somebody else. Nothing is added then.
+/// When the response cannot be parsed or has a different subject. The claims are then left unchanged.
 pub fn add_userinfo(claims: &mut Claims, answer: &[u8]) -> Result<(), Error> {
     let more: Claims =
         serde_json::from_slice(answer).map_err(|error| Error::Provider(error.to_string()))?;

@@ -1,4 +1,4 @@
-//! Bearer tokens of several makers, and what becomes of them.
+//! Tests of bearer token verification and auth method configuration.
 
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
@@ -17,7 +17,7 @@ mod fuzz;
 mod oidc;
 mod rules;
 
-/// Somebody who signs bearer tokens.
+/// A test issuer that signs bearer tokens.
 pub(super) struct Issuer {
     key: EcdsaKeyPair,
     random: SystemRandom,
@@ -37,7 +37,7 @@ impl Issuer {
         Self { key, random }
     }
 
-    /// Its key as an entry of a set.
+    /// The issuer's public key as a JSON Web Key.
     pub(super) fn jwk(&self, id: &str) -> Value {
         let point = self.key.public_key().as_ref();
         json!({
@@ -61,7 +61,7 @@ impl Issuer {
     }
 }
 
-/// Settings with a place of keys that is not looked at.
+/// JWT settings with a JWKS URL that is never fetched.
 pub(super) fn settings(more: &Value) -> Jwt {
     let mut config = json!({ "JWKSURL": "https://x/keys", "JWTSupportedAlgs": ["ES256"] });
     let fields = config.as_object_mut().unwrap();
@@ -72,7 +72,7 @@ pub(super) fn settings(more: &Value) -> Jwt {
     }
 }
 
-/// What becomes of a bearer token.
+/// Verifies a bearer token and returns its identity.
 pub(super) fn read(bearer: &str, keys: &[Key], settings: &Jwt) -> Result<Identity, JwtError> {
     let refused = |error: Error| JwtError::Bearer(error.into());
     let head = JwtHeader::read(bearer, settings).map_err(refused)?;
@@ -88,6 +88,7 @@ fn signatures_verify_only_with_their_own_key() {
         key: String,
         token: String,
     }
+
     let vectors: Vec<Vector> = serde_json::from_str(include_str!("tests/vectors.json")).unwrap();
     assert_eq!(vectors.len(), 10);
     for Vector { alg, key, token } in &vectors {
@@ -99,6 +100,7 @@ fn signatures_verify_only_with_their_own_key() {
         let Source::Keys(keys) = &jwt.source else {
             unreachable!("its keys are in it");
         };
+
         assert!(read(token, keys, &jwt).is_ok(), "{alg}");
         let (message, signature) = token.rsplit_once('.').unwrap();
         let other = if signature.starts_with('A') { "B" } else { "A" };
@@ -115,7 +117,7 @@ fn signatures_verify_only_with_their_own_key() {
     }
 }
 
-/// The examples of RFC 7515 (appendices A.2 and A.3), whose time is over: their keys are as a key set has them.
+/// Uses the expired example tokens of RFC 7515 (appendices A.2 and A.3), with their keys in JWKS form.
 #[test]
 fn examples_of_the_rfc_verify() {
     let payload = "eyJpc3MiOiJqb2UiLA0KICJleHAiOjEzMDA4MTkzODAsDQogImh0dHA6Ly9leGFtcGxlLmNvbS9pc19yb290Ijp0cnVlfQ";
@@ -156,6 +158,7 @@ fn key_set_yields_only_usable_keys() {
     ] });
     let keys = parse_jwks(set.to_string().as_bytes()).unwrap();
     assert_eq!(keys.len(), 1, "{keys:?}");
+
     for (bad, why) in [
         ("{", "cannot be parsed"),
         ("{}", "no \"keys\" list"),
@@ -224,6 +227,7 @@ fn auth_method_config_is_parsed_or_refused() {
         (place.address.as_str(), place.path.as_str()),
         ("https://x:443", "/k?v=1")
     );
+
     for (kind, config, why) in [
         ("jwt", "{}".to_owned(), "exactly one of"),
         (
@@ -320,7 +324,7 @@ fn keys_over_plain_http_come_from_loopback_unless_allowed() {
         let endpoint = config.key_endpoint().unwrap();
         assert_eq!(endpoint.check_secure(false).is_ok(), is_secure, "{url}");
         assert_eq!(endpoint.check_secure(true), Ok(()), "{url}");
-        // An issuer that is reached over TLS cannot name keys that are not.
+        // An HTTPS issuer must not refer to a plain HTTP key endpoint.
         assert_eq!(
             endpoint.with_url("http://localhost/").is_ok(),
             endpoint.is_plain()
@@ -362,6 +366,7 @@ fn token_reviews_are_parsed() {
     let identity = Identity::from(good.clone());
     assert_eq!(identity.variables["serviceaccount.name"], "web");
     assert_eq!(identity.fields["serviceaccount"]["namespace"], "prod");
+
     for (status, why) in [
         (user("system:node:n1"), "not a service account"),
         (
@@ -382,12 +387,14 @@ fn token_reviews_are_parsed() {
         let said = answer(status).unwrap_err().to_string();
         assert!(said.contains(why), "{said}");
     }
+
     assert!(
         parse_token_review(b"<html>")
             .unwrap_err()
             .to_string()
             .contains("cannot parse")
     );
+
     let api = HttpsEndpoint::read("https://k:6443/base/", "").unwrap();
     assert_eq!(
         service_account_endpoint(&api, &good).path,

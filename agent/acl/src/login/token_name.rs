@@ -14,7 +14,7 @@ const DEFAULT: &str = "${auth_method_type}-${auth_method_name}";
 /// Variables that every auth method has.
 const VARIABLES: [&str; 2] = ["auth_method_type", "auth_method_name"];
 
-/// Checks that a format has only known variables: `known`, and those of every auth method.
+/// Checks that a format uses only the variables in `known` and those that every auth method has.
 pub(super) fn check_format(format: &str, known: &[String]) -> Result<(), String> {
     let parsed =
         Interpolation::parse(format).map_err(|why| format!("{TOKEN_NAME_FORMAT}: {why}"))?;
@@ -30,7 +30,7 @@ pub(super) fn check_format(format: &str, known: &[String]) -> Result<(), String>
     }
 }
 
-/// The name of the token that an auth method creates for an identity. It is cut to the longest that a token may have.
+/// The name of the token that an auth method creates for an identity, truncated to the maximum length of a token name.
 pub fn token_name(method: &AclMethod, identity: &Identity) -> String {
     let config: Map<String, Value> = serde_json::from_str(&method.config).unwrap_or_default();
     let format = config.get(TOKEN_NAME_FORMAT).and_then(Value::as_str);

@@ -29,6 +29,7 @@ fn topology_is_filtered_by_permissions() {
             other => panic!("{other:?}"),
         }
     };
+
     let left = |rules: &str| {
         let upstreams = TopologySide {
             links: vec![
@@ -49,12 +50,14 @@ fn topology_is_filtered_by_permissions() {
         let TopologySide { links, instances } = found.upstreams;
         (links.len(), instances.len(), left_out)
     };
+
     let nodes = "node_prefix \"\" { policy = \"read\" }";
     let db = "service \"db\" { policy = \"read\" } node \"n1\" { policy = \"read\" }";
     assert_eq!(left(nodes), (0, 0, true));
     assert_eq!(left(db), (1, 1, true));
     let all = format!("{nodes} service_prefix \"\" {{ policy = \"read\" }}");
     assert_eq!(left(&all), (2, 2, false));
+
     let behind = |rules: &str| {
         let behind = GatewayBackend {
             service: "db".into(),
@@ -73,11 +76,13 @@ fn topology_is_filtered_by_permissions() {
             other => panic!("{other:?}"),
         }
     };
+
     assert_eq!(behind(db), (1, true));
-    // Of a service whose nodes are hidden nothing is told, but one without any is in nobody's way.
+    // A service whose nodes are all hidden is removed, but a service without instances is kept.
     let services = "service_prefix \"\" { policy = \"read\" }";
     assert_eq!(behind(services), (1, true));
     assert_eq!(behind(&all), (2, false));
+
     let of_web = "service \"web\" { policy = \"read\" }";
     assert!(holder(of_web).check_query(&query).is_ok());
     assert!(holder(db).check_query(&query).is_err());
@@ -93,7 +98,7 @@ fn intentions_of_a_service_are_shown_to_who_may_read_them() {
     assert!(holder(&rules("db")).check_query(&query).is_err());
     let holder = holder(&rules("web"));
     assert!(holder.check_query(&query).is_ok());
-    // They stand in the entries of destinations that the token may not read.
+    // The matching intentions are stored in the entries of destinations that the token may not read.
     let entry = ConfigEntry {
         kind: "service-intentions".into(),
         name: "db".into(),

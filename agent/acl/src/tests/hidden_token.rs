@@ -14,7 +14,7 @@ fn query(token: &str) -> PreparedQuery {
     query
 }
 
-/// The token that a query has after this change by somebody who sends the placeholder.
+/// Applies `change` to an update that contains the token placeholder, and returns the query's resulting token.
 fn token_after(rules: &str, change: impl Fn(&mut PreparedQuery)) -> Result<String, Denied> {
     let mut store = store();
     let create = PreparedQueryCommand::Create(Box::new(query("secret")));

@@ -1,4 +1,4 @@
-//! Writes that name an object which belongs to somebody else.
+//! Tests of writes that refer to an object with a different owner.
 
 use std::slice;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::*;
 use agent_state::{CatalogVerb, ConfigEntryCommand, Mesh, entries};
 
-/// Whether a token may register this on a node that stays as it is.
+/// Whether a token may register these services and checks without updating the node.
 fn may_register(rules: &str, services: Vec<Service>, checks: Vec<Check>) -> bool {
     let registration = Register {
         skip_node_update: true,
@@ -16,7 +16,7 @@ fn may_register(rules: &str, services: Vec<Service>, checks: Vec<Check>) -> bool
     may(rules, &Command::Register(Box::new(registration)))
 }
 
-/// Whether a token may do this in a transaction.
+/// Whether a token may run this operation in a transaction.
 fn may_transact(store: &Store, rules: &str, op: &TxnOp) -> bool {
     let denied = holder(rules).check_txn(store, slice::from_ref(op));
     denied.is_empty()
@@ -102,6 +102,7 @@ fn the_id_of_another_services_check_needs_the_right_to_deregister_that_check() {
         verb: CatalogVerb::Set,
         check: Box::new(check.clone()),
     };
+
     let db_only = writes("service", &["db"]);
     let both = writes("service", &["db", "web"]);
     let with_node = format!("{db_only} {}", writes("node", &["n1"]));
@@ -112,6 +113,7 @@ fn the_id_of_another_services_check_needs_the_right_to_deregister_that_check() {
         }
         assert_eq!(may_transact(&store(), rules, &op), wanted, "{rules}");
     }
+
     let new = Check {
         check_id: "new".into(),
         ..check
@@ -137,7 +139,8 @@ fn a_config_entry_needs_read_access_to_the_services_that_it_leads_to() {
         assert!(!may(&web, &command), "{command:?}");
         assert!(may(&reads, &command), "{command:?}");
     }
-    // To itself, and elsewhere.
+
+    // Routing to the same service, or to a peer's service, needs no further permission.
     for entry in [
         resolver("Redirect", json!({"Service": "WEB", "Datacenter": "dc2"})),
         resolver("Failover", json!({"*": {"Datacenters": ["dc2"]}})),
@@ -149,6 +152,7 @@ fn a_config_entry_needs_read_access_to_the_services_that_it_leads_to() {
         let command = set_entry(entry);
         assert!(may(&web, &command), "{command:?}");
     }
+
     let delete = Command::CheckedEntry(ConfigEntryCommand::Delete {
         kind: "service-resolver".into(),
         name: "web".into(),
@@ -211,6 +215,7 @@ fn node_write_may_only_report_a_failure_and_take_it_back() {
             ..register("n1", services, vec![check])
         }))
     };
+
     for (old, new, wanted) in [
         (Passing, Warning, true),
         (Passing, Critical, true),
@@ -251,6 +256,7 @@ fn recovery_with_node_write_adds_moves_and_defines_no_check() {
             ..register("n1", services, checks)
         }))
     };
+
     let probe = r#"{"TCP":"h:1"}"#;
     let failures = vec![
         check("up", "a", "", Critical),

@@ -1,4 +1,4 @@
-//! Decisions on whole writes, and callers without a token.
+//! Tests of authorization decisions for commands, and of callers without a resolved token.
 
 use super::*;
 use crate::{Access, Decision, Permissions, Resource, RowUse, RowUses, UnfilteredOutcome};

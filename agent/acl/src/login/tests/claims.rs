@@ -31,6 +31,7 @@ fn claims_map_to_fields_and_variables() {
     assert_eq!(identity.fields, wanted);
     assert_eq!(identity.variables["value.team"], "Web");
     assert_eq!(identity.variables["value.gone"], "");
+
     let mut odd = claims.clone();
     odd["team"] = json!({});
     assert!(becomes(&more, &odd).unwrap_err().contains("\"team\""));
@@ -58,6 +59,7 @@ fn issuer_and_audience_must_be_the_bound_ones() {
         let said = refused(more.clone(), claims(iss, aud));
         assert!(said.contains(why), "{said}");
     }
+
     // A single audience needs no list.
     let single = json!({ "BoundAudiences": "consul" });
     assert!(becomes(&single, &claims(json!("x"), json!("consul"))).is_ok());
@@ -78,7 +80,7 @@ fn times_are_checked_with_leeway() {
     good(json!({}), json!({ "exp": NOW - 60 }));
     good(none.clone(), json!({ "exp": NOW }));
     good(none.clone(), json!({ "exp": NOW as f64 + 0.5, "nbf": NOW }));
-    // What says only one of its times has the other one by the leeways.
+    // A missing `exp` or `nbf` is derived from the other time claims and the leeways.
     good(json!({}), json!({ "iat": NOW - 210 }));
     good(json!({}), json!({ "exp": NOW + 210 }));
     good(
@@ -89,6 +91,7 @@ fn times_are_checked_with_leeway() {
         json!({ "NotBeforeLeeway": 3_600_000_000_000u64 }),
         json!({ "exp": NOW + 3600 }),
     );
+
     for (more, claims, why) in [
         (json!({}), json!({ "exp": NOW - 61 }), "it expired 61 s ago"),
         (
@@ -140,9 +143,10 @@ fn jwt_with_another_algorithm_is_refused() {
     assert!(with(json!({ "alg": "none" })).contains("signed with \"none\""));
     assert!(with(json!({})).contains("signed with \"none\""));
     assert!(with(json!({ "alg": "RS256" })).contains("only accepts ES256"));
-    // Whoever knows the public key could make such a one.
+    // With HS256, anyone who knows the public key could forge a token.
     assert!(with(json!({ "alg": "HS256" })).contains("only accepts ES256"));
     assert!(with(json!({ "alg": "ES256", "crit": ["b64"] })).contains("crit"));
+
     let parts: Vec<_> = good.split('.').collect();
     let other = base64(json!({ "iat": NOW, "admin": true }).to_string());
     for bad in [
@@ -154,10 +158,11 @@ fn jwt_with_another_algorithm_is_refused() {
         let said = read(&bad).unwrap_err();
         assert!(said.contains("not signed by a key"), "{said}");
     }
+
     for bad in ["", ".", "..", "a.b", "a.b.c.d", "a.b.c"] {
         assert!(read(bad).unwrap_err().contains("it is not a JWT"), "{bad}");
     }
-    // It is signed, but no claims.
+    // The signature is valid, but the payload is not a JSON object.
     let list = issuer.sign(&json!({ "alg": "ES256" }), &json!([]));
     assert!(read(&list).unwrap_err().contains("it cannot be parsed"));
 }

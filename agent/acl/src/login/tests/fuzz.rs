@@ -24,11 +24,12 @@ fn fuzzed_jwts_never_panic_and_unsigned_ones_are_refused() {
             .into_bytes(),
         format!("{}..", base64(r#"{"alg":"none"}"#)).into_bytes(),
     ];
+
     agent_testing::fuzz::run("bearer-token", &seeds, |bytes| {
         let bearer = String::from_utf8_lossy(bytes);
         match read(&bearer, &keys, &settings) {
             Ok(_) => {
-                // The last letter of base64 holds bits that do not count.
+                // Compare only the signed part: the last base64 character of the signature has unused bits.
                 assert!(bearer.starts_with(&signed), "{bearer}");
                 "taken".to_owned()
             }

@@ -1,4 +1,4 @@
-//! Logins in a browser: the settings, and what is sent to a provider and accepted from it.
+//! Tests of browser logins: settings, requests to the provider, and validation of its responses.
 
 use url::Url;
 
@@ -55,6 +55,7 @@ fn settings_of_type_oidc_are_checked() {
         read.id_token.algorithms,
         [Algorithm::named("RS256").unwrap()]
     );
+
     let assertion = |more: Value| {
         let mut assertion = json!({ "PrivateKey": { "PemKey": key } });
         let fields = assertion.as_object_mut().unwrap();
@@ -66,9 +67,11 @@ fn settings_of_type_oidc_are_checked() {
         panic!("{:?}", read.client_proof);
     };
     assert_eq!(audience, ["https://corp"]);
+
     // Go's client sends the settings of the other types, too.
     let empty = json!({ "JWKSURL": "", "JWTValidationPubKeys": null, "BoundIssuer": "", "VerboseOIDCLogging": false });
     assert!(oidc(&empty).is_ok());
+
     for (more, why) in [
         (json!({ "OIDCClientID": "" }), "OIDCClientID is required"),
         (
@@ -119,7 +122,7 @@ fn people_come_back_only_to_allowed_addresses() {
     let oidc = oidc(&json!({})).unwrap();
     for (uri, allowed) in [
         ("http://localhost:8550/oidc/callback", true),
-        // Any port of this machine: RFC 8252.
+        // Loopback URIs match with any port (RFC 8252).
         ("http://localhost:1234/oidc/callback", true),
         ("http://127.0.0.1:8550/oidc/callback", false),
         ("https://localhost:8550/oidc/callback", false),
@@ -133,7 +136,7 @@ fn people_come_back_only_to_allowed_addresses() {
     }
 }
 
-/// Servers keep thousands of them, from anybody.
+/// Servers keep thousands of these unauthenticated requests in memory.
 #[test]
 fn requests_for_a_login_page_are_small() {
     let start = |keys: usize, redirect_uri: String| OidcStart {
@@ -170,6 +173,7 @@ fn the_address_of_the_login_page_has_what_the_provider_needs() {
         assert!(page.as_str().starts_with("https://corp/login?tenant=1&"));
         pairs(page.query().unwrap())
     };
+
     let query = page(&json!({}));
     for (name, value) in [
         ("tenant", "1"),
@@ -188,6 +192,7 @@ fn the_address_of_the_login_page_has_what_the_provider_needs() {
     ] {
         assert_eq!(query[name], value, "{name}");
     }
+
     assert!(!page(&json!({ "OIDCClientUsePKCE": false })).contains_key("code_challenge"));
     let missing = provider(&json!({ "authorization_endpoint": null }));
     let why = oidc(&json!({}))
@@ -214,10 +219,12 @@ fn a_code_is_exchanged_with_the_proof_that_the_provider_takes() {
     assert_eq!((&*form["code"], &*form["redirect_uri"]), ("c", "http://r"));
     assert_eq!(form["code_verifier"], secrets().verifier.0);
     assert!(!form.contains_key("client_secret"));
+
     let post = json!({ "token_endpoint_auth_methods_supported": ["client_secret_post"] });
     let posted = request(&json!({}), &post);
     assert_eq!(posted.basic_auth, None);
     assert_eq!(pairs(&posted.form)["client_secret"], "s:1");
+
     let signed = json!({
         "OIDCClientSecret": "", "OIDCClientUsePKCE": false,
         "OIDCClientAssertion": { "PrivateKey": { "PemKey": include_str!("client_key.pem") } },
@@ -286,6 +293,7 @@ fn tokens_are_named_by_the_format_of_their_auth_method() {
         };
         AuthMethodConfig::of(&method).map(|_| token_name(&method, &identity))
     };
+
     assert_eq!(name(None), Ok("oidc-corp".to_owned()));
     let format = "${auth_method_name}: ${value.name}${value.missing}";
     assert_eq!(name(Some(format)), Ok("corp: Ann Ö".to_owned()));

@@ -161,7 +161,7 @@ fn binding_rules_can_only_use_variables_of_their_auth_method() {
         kind: "kubernetes".into(),
         ..method()
     };
-    // Its settings cannot be read, which was said elsewhere.
+    // The auth method's settings are invalid, which is reported when the method is written, not here.
     let named = rule(id, "", "service", "${value.nope}");
     assert_eq!(check_binding_rule(&of_kubernetes, &named), Ok(()));
 }
