@@ -162,7 +162,7 @@ fn read(entry: &Entry, rules: &mut Rules) -> Result<(), Invalid> {
             let counts = earlier.grant.map_or("\"deny\"", |_| "the last value");
             rules.ignore(
                 entry.at,
-                format!("{name} is set more than once, and only {counts} counts"),
+                format!("{name} is set more than once, and only {counts} applies"),
             );
         }
         return Ok(());
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn what_consul_ignores_is_a_warning_and_the_other_rules_apply() {
+    fn parts_that_consul_ignores_produce_warnings_and_other_rules_apply() {
         let plain = Rules::parse("service \"web\" { policy = \"write\" }").expect("valid");
         let text = r#"services "a" { policy = "read" }
 namespace_prefix "" { service_prefix "" { policy = "read" } }
@@ -368,7 +368,7 @@ service "web" { policy = "Write" intentions = "" sentinel { code = "x" } }"#;
     }
 
     #[test]
-    fn of_a_repeated_rule_the_last_counts_unless_one_denies() {
+    fn last_value_of_a_repeated_rule_wins_unless_one_is_deny() {
         for (first, last, counts) in [
             ("write", "read", "read"),
             ("read", "write", "write"),

@@ -302,7 +302,7 @@ fn lists_are_filtered() {
 }
 
 #[test]
-fn keys_are_filtered_before_they_are_cut() {
+fn keys_are_filtered_before_truncation_at_the_separator() {
     let list = |rules: &str, separator: &str| {
         let query = Query::KvKeys {
             prefix: String::new(),

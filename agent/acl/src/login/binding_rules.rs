@@ -53,7 +53,7 @@ fn selects(rule: &AclBindingRule, identity: &Identity) -> Result<bool, String> {
         return Ok(true);
     }
     let filter = Filter::new(&rule.selector, &CLAIMS);
-    let filter = filter.map_err(|error| format!("its selector cannot be parsed: {error}"))?;
+    let filter = filter.map_err(|error| format!("cannot parse the selector: {error}"))?;
     Ok(filter.keeps(&identity.fields))
 }
 

@@ -56,7 +56,7 @@ impl JwtHeader {
 
         if bearer.len() > BEARER_BYTES_MAX {
             return Err(Error::Bearer(format!(
-                "it is longer than {BEARER_BYTES_MAX} bytes"
+                "the token is longer than {BEARER_BYTES_MAX} bytes"
             )));
         }
         let parts: Vec<_> = bearer.split('.').collect();
@@ -73,7 +73,7 @@ impl JwtHeader {
         })?;
         if sent.crit.is_some() {
             return Err(Error::Bearer(
-                "it requires an unsupported extension (crit)".to_owned(),
+                "the token requires an unsupported extension (crit)".to_owned(),
             ));
         }
 
@@ -82,7 +82,7 @@ impl JwtHeader {
         let Some(algorithm) = settings.algorithms.iter().find(taken) else {
             let taken = settings.algorithms.iter().map(Algorithm::to_string);
             return Err(Error::Bearer(format!(
-                "it is signed with {named:?}, but the auth method only accepts {}",
+                "the token is signed with {named:?}, but the auth method only accepts {}",
                 taken.collect::<Vec<_>>().join(", ")
             )));
         };
@@ -125,7 +125,7 @@ impl JwtHeader {
                 return Ok(claims);
             }
         }
-        let why = "it is not signed by a key of the auth method".to_owned();
+        let why = "the token is not signed by a key of the auth method".to_owned();
         // Report an unknown key even if a key ID matched: an issuer may replace a key and keep its ID.
         Err(JwtError::UnknownKey(why))
     }
@@ -186,7 +186,7 @@ fn check_audience(claims: &Claims, settings: &Jwt) -> Result<(), String> {
             Ok(())
         } else {
             Err(format!(
-                "it has the audience {said:?}, but the auth method has no BoundAudiences: add the audience there if it is meant for this cluster"
+                "the token has the audience {said:?}, but the auth method has no BoundAudiences: add the audience there if it is meant for this cluster"
             ))
         };
     }
@@ -220,7 +220,7 @@ fn check_times(claims: &Claims, settings: &Jwt, unix_s: u64) -> Result<(), Strin
     let begins = time(claims, "nbf")?;
     let ends = time(claims, "exp")?;
     if issued.or(begins).or(ends).is_none() {
-        return Err("it has no time claim (iat, nbf, exp)".to_owned());
+        return Err("the token has no time claim (iat, nbf, exp)".to_owned());
     }
 
     let ends = ends.unwrap_or_else(|| {

@@ -86,10 +86,14 @@ pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, Error> {
         (true, "") => {}
         (_, "") => {
             return Err(Error::Bearer(
-                "Kubernetes did not authenticate it".to_owned(),
+                "Kubernetes did not authenticate the token".to_owned(),
             ));
         }
-        (_, error) => return Err(Error::Bearer(format!("Kubernetes rejected it: {error}"))),
+        (_, error) => {
+            return Err(Error::Bearer(format!(
+                "Kubernetes rejected the token: {error}"
+            )));
+        }
     }
 
     let parts: Vec<_> = user.username.split(':').collect();
@@ -102,7 +106,7 @@ pub fn parse_token_review(answer: &[u8]) -> Result<ServiceAccount, Error> {
             })
         }
         _ => Err(Error::Bearer(format!(
-            "it belongs to {:?}, which is not a service account",
+            "the token belongs to {:?}, which is not a service account",
             user.username
         ))),
     }
@@ -130,7 +134,7 @@ pub fn service_account_endpoint(api: &HttpsEndpoint, account: &ServiceAccount) -
 /// When the answer cannot be parsed.
 pub fn service_name_annotation(answer: &[u8]) -> Result<Option<String>, Error> {
     let answer: Value = serde_json::from_slice(answer).map_err(|error| {
-        Error::Provider(format!("its service account cannot be parsed: {error}"))
+        Error::Provider(format!("cannot parse the token's service account: {error}"))
     })?;
     let annotations = &answer["metadata"]["annotations"];
     let name = annotations[SERVICE_NAME].as_str().unwrap_or("");

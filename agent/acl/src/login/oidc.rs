@@ -341,7 +341,7 @@ impl Oidc {
         let url =
             url.ok_or_else(|| Error::Provider(format!("{} has no {name}", self.provider.url)))?;
         let endpoint = self.provider.with_url(url);
-        endpoint.map_err(|why| Error::Provider(format!("its provider's {name}: {why}")))
+        endpoint.map_err(|why| Error::Provider(format!("the provider's {name}: {why}")))
     }
 
     /// The request that exchanges a code for an ID token. `assertion_id` is random.
@@ -396,19 +396,21 @@ impl Oidc {
         let text = |name: &str| claims.get(name).and_then(Value::as_str);
         if text("nonce") != Some(nonce.0.as_str()) {
             return Err(Error::Bearer(
-                "its nonce does not match this login".to_owned(),
+                "the ID token's nonce does not match this login".to_owned(),
             ));
         }
         let audiences = audiences(claims);
         let client = self.client_id.as_str();
         if !audiences.contains(&client) || text("azp").is_some_and(|party| party != client) {
             return Err(Error::Bearer(format!(
-                "its audience {audiences:?} does not include OIDCClientID {client:?}"
+                "the ID token's audience {audiences:?} does not include OIDCClientID {client:?}"
             )));
         }
         match claims.get("exp") {
             Some(Value::Number(_)) => Ok(()),
-            _ => Err(Error::Bearer("it has no expiration time (exp)".to_owned())),
+            _ => Err(Error::Bearer(
+                "the ID token has no expiration time (exp)".to_owned(),
+            )),
         }
     }
 }
@@ -455,7 +457,7 @@ pub fn add_userinfo(claims: &mut Claims, answer: &[u8]) -> Result<(), Error> {
         serde_json::from_slice(answer).map_err(|error| Error::Provider(error.to_string()))?;
     if more.get("sub") != claims.get("sub") {
         return Err(Error::Provider(
-            "its subject does not match the ID token (sub)".to_owned(),
+            "the userinfo subject does not match the ID token (sub)".to_owned(),
         ));
     }
     claims.extend(more);

@@ -68,7 +68,7 @@ pub(super) fn settings(more: &Value) -> Jwt {
     fields.extend(more.as_object().unwrap().clone());
     match AuthMethodConfig::read("jwt", &config.to_string()).unwrap() {
         AuthMethodConfig::Jwt(jwt) => *jwt,
-        _ => unreachable!("its type is jwt"),
+        _ => unreachable!("the auth method has type jwt"),
     }
 }
 
@@ -95,10 +95,10 @@ fn signatures_verify_only_with_their_own_key() {
         let config = json!({ "JWTValidationPubKeys": [key], "JWTSupportedAlgs": [alg] });
         let read_settings = AuthMethodConfig::read("jwt", &config.to_string());
         let AuthMethodConfig::Jwt(jwt) = read_settings.unwrap() else {
-            unreachable!("its type is jwt");
+            unreachable!("the auth method has type jwt");
         };
         let Source::Keys(keys) = &jwt.source else {
-            unreachable!("its keys are in it");
+            unreachable!("the auth method has static keys");
         };
 
         assert!(read(token, keys, &jwt).is_ok(), "{alg}");
@@ -217,11 +217,11 @@ fn key_is_used_only_for_its_published_purpose() {
 fn auth_method_config_is_parsed_or_refused() {
     let set = |more: &str| format!(r#"{{"JWKSURL": "https://x/k?v=1"{more}}}"#);
     let AuthMethodConfig::Jwt(read) = AuthMethodConfig::read("jwt", &set("")).unwrap() else {
-        unreachable!("its type is jwt");
+        unreachable!("the auth method has type jwt");
     };
     assert_eq!(read.algorithms.len(), Algorithm::NAMES.len());
     let Source::Remote(Remote::Set(place)) = &read.source else {
-        unreachable!("its keys are elsewhere");
+        unreachable!("the auth method has a JWKS URL");
     };
     assert_eq!(
         (place.address.as_str(), place.path.as_str()),
@@ -333,7 +333,7 @@ fn keys_over_plain_http_come_from_loopback_unless_allowed() {
 }
 
 #[test]
-fn es512_key_of_a_set_verifies_without_its_leading_zeros() {
+fn es512_jwk_verifies_without_leading_zeros_in_its_coordinates() {
     use p521::ecdsa::{Signature, SigningKey, signature::Signer as _};
 
     // The x coordinate of the curve's generator, which is this key's point, begins with a zero byte.
@@ -377,12 +377,15 @@ fn token_reviews_are_parsed() {
             user("system:serviceaccount:prod:web:more"),
             "not a service account",
         ),
-        (json!({ "authenticated": false }), "did not authenticate it"),
+        (
+            json!({ "authenticated": false }),
+            "did not authenticate the token",
+        ),
         (
             json!({ "authenticated": false, "error": "expired" }),
-            "rejected it: expired",
+            "rejected the token: expired",
         ),
-        (json!({}), "did not authenticate it"),
+        (json!({}), "did not authenticate the token"),
     ] {
         let said = answer(status).unwrap_err().to_string();
         assert!(said.contains(why), "{said}");

@@ -45,7 +45,7 @@ fn topology_is_filtered_by_permissions() {
         let mut answer = Answer::Graph(GraphAnswer::Topology(Box::new(service_topology)));
         let left_out = holder(rules).filter(&query, &mut answer);
         let Answer::Graph(GraphAnswer::Topology(found)) = answer else {
-            panic!("another answer");
+            panic!("expected a topology answer");
         };
         let TopologySide { links, instances } = found.upstreams;
         (links.len(), instances.len(), left_out)
@@ -89,7 +89,7 @@ fn topology_is_filtered_by_permissions() {
 }
 
 #[test]
-fn intentions_of_a_service_are_shown_to_who_may_read_them() {
+fn intention_match_needs_read_access_only_to_the_matched_service() {
     let query = Query::Graph(GraphQuery::Matching {
         end: End::Source,
         services: vec!["web".into()],
@@ -110,7 +110,7 @@ fn intentions_of_a_service_are_shown_to_who_may_read_them() {
 }
 
 #[test]
-fn whether_services_may_connect_is_told_to_who_may_find_the_destination() {
+fn connection_check_needs_read_access_to_the_destination() {
     let query = Query::Graph(GraphQuery::Connection {
         source: "web".into(),
         destination: "db".into(),

@@ -46,7 +46,7 @@ fn a_query_keeps_its_token_when_it_is_written_back() {
 }
 
 #[test]
-fn a_hidden_token_cannot_be_used_to_find_something_else() {
+fn hidden_token_cannot_be_used_to_select_other_instances() {
     let writes = "query_prefix \"\" { policy = \"write\" }";
     let changes: [fn(&mut PreparedQuery); 3] = [
         |query| query.service.service = "db".into(),

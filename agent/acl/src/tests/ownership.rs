@@ -63,7 +63,7 @@ fn a_proxy_needs_write_access_to_its_destination() {
 }
 
 #[test]
-fn the_id_of_another_node_needs_write_access_to_that_node() {
+fn reusing_a_node_id_needs_write_access_to_the_existing_node() {
     let mut store = store();
     let with_id = |name: &str| {
         let mut registration = register(name, Vec::new(), Vec::new());
@@ -86,7 +86,7 @@ fn the_id_of_another_node_needs_write_access_to_that_node() {
 }
 
 #[test]
-fn the_id_of_another_services_check_needs_the_right_to_deregister_that_check() {
+fn reusing_a_check_id_needs_permission_to_deregister_the_existing_check() {
     let check = Check {
         node: "n1".into(),
         check_id: "of-web".into(),
@@ -122,7 +122,7 @@ fn the_id_of_another_services_check_needs_the_right_to_deregister_that_check() {
 }
 
 #[test]
-fn a_config_entry_needs_read_access_to_the_services_that_it_leads_to() {
+fn config_entry_needs_read_access_to_its_destination_services() {
     let web = writes("service", &["web"]);
     let reads = format!("{web} service \"db\" {{ policy = \"read\" }}");
     let resolver = |field: &str, value: Value| json!({"Kind": "service-resolver", "Name": "web", field: value});
@@ -162,7 +162,7 @@ fn a_config_entry_needs_read_access_to_the_services_that_it_leads_to() {
 }
 
 #[test]
-fn the_id_of_another_intention_needs_write_access_to_its_destination() {
+fn reusing_an_intention_id_needs_write_access_to_its_destination() {
     let with_id = |destination: &str, id: &str| {
         let source = json!({"Name": "a", "Action": "allow", "LegacyID": id});
         set_entry(json!({"Kind": "service-intentions", "Name": destination, "Sources": [source]}))
@@ -181,7 +181,7 @@ fn the_id_of_another_intention_needs_write_access_to_its_destination() {
 }
 
 #[test]
-fn a_new_prepared_query_cannot_replace_the_query_of_somebody_else() {
+fn new_prepared_query_cannot_replace_one_without_write_access() {
     let mut store = store();
     let query = |name: &str| PreparedQuery {
         id: Uuid::from_u128(0x61),
@@ -196,7 +196,7 @@ fn a_new_prepared_query_cannot_replace_the_query_of_somebody_else() {
 }
 
 #[test]
-fn node_write_may_only_report_a_failure_and_take_it_back() {
+fn node_write_may_only_report_failures_and_recoveries_of_service_checks() {
     use agent_state::CheckStatus::{Critical, Passing, Warning};
     let web = Service {
         id: "w".into(),
@@ -236,7 +236,7 @@ fn node_write_may_only_report_a_failure_and_take_it_back() {
 }
 
 #[test]
-fn recovery_with_node_write_adds_moves_and_defines_no_check() {
+fn recovery_with_node_write_cannot_add_move_or_redefine_a_check() {
     use agent_state::CheckStatus::{Critical, Passing};
     let service = |id: &str| Service {
         id: id.into(),
@@ -287,7 +287,7 @@ fn recovery_with_node_write_adds_moves_and_defines_no_check() {
 }
 
 #[test]
-fn empty_tagged_addresses_in_place_of_none_need_no_permission_for_the_node() {
+fn empty_tagged_addresses_equal_missing_ones_and_need_no_node_write() {
     for (addresses, is_allowed) in [(json!({}), true), (json!({"wan": "a"}), false)] {
         let mut registration = register("n1", Vec::new(), Vec::new());
         let addresses = serde_json::from_value(addresses).unwrap();

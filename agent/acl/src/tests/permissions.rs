@@ -94,7 +94,7 @@ fn write_to_a_missing_object_is_answered_without_a_proposal() {
 }
 
 #[test]
-fn operations_are_checked_against_the_rows_that_earlier_ones_leave() {
+fn transaction_operations_are_checked_against_earlier_results() {
     use CatalogVerb::{Delete, Set};
     for (ops, is_allowed) in [
         (
@@ -122,7 +122,7 @@ fn operations_are_checked_against_the_rows_that_earlier_ones_leave() {
 }
 
 #[test]
-fn reserved_ids_and_session_checks_need_a_permission_of_their_own() {
+fn reserved_check_ids_and_session_checks_need_additional_permissions() {
     let node = r#"node "n1" { policy = "write" }"#;
     let follows_session = Check {
         kind: "session".into(),
@@ -149,7 +149,7 @@ fn reserved_ids_and_session_checks_need_a_permission_of_their_own() {
 }
 
 #[test]
-fn denial_names_a_stored_owner_only_to_its_readers() {
+fn denial_names_the_owner_only_if_the_token_may_read_it() {
     for (rules, is_named) in [("", false), (r#"session "n1" { policy = "read" }"#, true)] {
         let denied = holder(rules).check_command(
             &store(),
@@ -162,7 +162,7 @@ fn denial_names_a_stored_owner_only_to_its_readers() {
 }
 
 #[test]
-fn only_a_new_owner_needs_an_exclusive_lock() {
+fn only_owner_changes_need_an_exclusive_lock() {
     for (command, is_exclusive) in [
         (with_check(check("of-web", "web1")), false),
         (

@@ -41,7 +41,7 @@ fn claims_map_to_fields_and_variables() {
 }
 
 #[test]
-fn issuer_and_audience_must_be_the_bound_ones() {
+fn issuer_and_audience_must_match_the_bound_values() {
     let more = json!({ "BoundIssuer": "corp", "BoundAudiences": ["consul", "other"] });
     let claims = |iss: Value, aud: Value| json!({ "iat": NOW, "iss": iss, "aud": aud });
     for aud in [json!("consul"), json!(["x", "other"])] {

@@ -17,7 +17,7 @@ fn config(more: &Value) -> Value {
 fn oidc(more: &Value) -> Result<Oidc, String> {
     match AuthMethodConfig::read("oidc", &config(more).to_string())? {
         AuthMethodConfig::Oidc(oidc) => Ok(*oidc),
-        _ => unreachable!("its type is oidc"),
+        _ => unreachable!("the auth method has type oidc"),
     }
 }
 
@@ -118,7 +118,7 @@ fn settings_of_type_oidc_are_checked() {
 }
 
 #[test]
-fn people_come_back_only_to_allowed_addresses() {
+fn only_allowed_redirect_uris_are_accepted() {
     let oidc = oidc(&json!({})).unwrap();
     for (uri, allowed) in [
         ("http://localhost:8550/oidc/callback", true),
@@ -138,7 +138,7 @@ fn people_come_back_only_to_allowed_addresses() {
 
 /// Servers keep thousands of these unauthenticated requests in memory.
 #[test]
-fn requests_for_a_login_page_are_small() {
+fn oidc_start_requests_have_size_limits() {
     let start = |keys: usize, redirect_uri: String| OidcStart {
         redirect_uri,
         meta: (0..keys)
@@ -160,7 +160,7 @@ fn requests_for_a_login_page_are_small() {
 }
 
 #[test]
-fn the_address_of_the_login_page_has_what_the_provider_needs() {
+fn login_page_url_has_the_required_parameters() {
     let settings = json!({ "OIDCScopes": ["openid", "groups"], "OIDCACRValues": ["a", "b"] });
     let page = |more: &Value| {
         let mut all = settings.clone();
@@ -206,7 +206,7 @@ fn the_address_of_the_login_page_has_what_the_provider_needs() {
 }
 
 #[test]
-fn a_code_is_exchanged_with_the_proof_that_the_provider_takes() {
+fn token_request_uses_client_authentication_that_the_provider_supports() {
     let request = |settings: &Value, metadata: &Value| {
         let verifier = &secrets().verifier;
         let oidc = oidc(settings).unwrap();
@@ -237,7 +237,7 @@ fn a_code_is_exchanged_with_the_proof_that_the_provider_takes() {
 }
 
 #[test]
-fn an_id_token_is_for_this_client_and_this_login() {
+fn id_token_must_match_the_client_id_and_nonce() {
     let oidc = oidc(&json!({})).unwrap();
     let check = |more: &Value| {
         let mut claims = json!({ "aud": "me", "nonce": "nonce", "exp": NOW });
@@ -260,7 +260,7 @@ fn an_id_token_is_for_this_client_and_this_login() {
 }
 
 #[test]
-fn userinfo_adds_claims_about_the_same_person() {
+fn userinfo_claims_are_added_only_for_the_same_subject() {
     let claims = json!({ "sub": "ann" });
     let mut claims = claims.as_object().unwrap().clone();
     let other = br#"{"sub": "bob", "groups": ["ops"]}"#;
