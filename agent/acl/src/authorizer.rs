@@ -204,7 +204,7 @@ impl Names {
         } else {
             self.exact.entry(name.into()).or_insert(grant)
         };
-        *merged = merged.zip(grant).map(|(one, other)| one.max(other));
+        *merged = merged.zip(grant).map(|(old, new)| old.max(new));
     }
 
     /// Returns the rules with lower-case names, or `None` if all names are already in lower case.
@@ -246,8 +246,8 @@ impl Names {
 }
 
 /// The common prefix of two names.
-fn common<'a>(one: &str, other: &'a str) -> &'a str {
-    let pairs = one.chars().zip(other.chars());
+fn common<'a>(name: &str, other: &'a str) -> &'a str {
+    let pairs = name.chars().zip(other.chars());
     let length = pairs
         .take_while(|(a, b)| a == b)
         .map(|(a, _)| a.len_utf8())

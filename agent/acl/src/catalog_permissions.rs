@@ -177,9 +177,10 @@ impl ResolvedToken {
     ) -> Result<(), Denied> {
         self.need_on_node(store, Resource::Node, node, Write)
             .or_else(|denied| {
-                let service = store
-                    .service_row(node, service_id)
-                    .filter(|_| !service_id.is_empty());
+                if service_id.is_empty() {
+                    return Err(denied);
+                }
+                let service = store.service_row(node, service_id);
                 self.need_owner(
                     (Resource::Service, &service.ok_or(denied)?.service),
                     id,

@@ -229,7 +229,7 @@ impl ResolvedToken {
     /// longer be looked up by ID.
     fn check_intention_ids(&self, store: &Store, entry: &ConfigEntry) -> Result<(), Denied> {
         let new = intentions::all(&[Arc::new(entry.clone())]);
-        if new.iter().all(|one| one.id().is_empty()) {
+        if new.iter().all(|intention| intention.id().is_empty()) {
             return Ok(());
         }
 
@@ -241,7 +241,7 @@ impl ResolvedToken {
         let mut taken = known.iter().filter(|old| {
             !old.id().is_empty()
                 && !old.destination.eq_ignore_ascii_case(&entry.name)
-                && new.iter().any(|one| one.id() == old.id())
+                && new.iter().any(|intention| intention.id() == old.id())
         });
         taken
             .try_for_each(|old| self.need_owner((Resource::Intention, &old.destination), "", Write))

@@ -39,7 +39,7 @@ impl ResolvedToken {
 }
 
 /// Whether two queries select the same instances, ignoring health filters and sort order.
-fn finds_the_same(one: &PreparedQuery, other: &PreparedQuery) -> bool {
+fn finds_the_same(old: &PreparedQuery, new: &PreparedQuery) -> bool {
     let choice = |query: &PreparedQuery| QueryService {
         only_passing: false,
         ignore_check_ids: Vec::new(),
@@ -48,6 +48,6 @@ fn finds_the_same(one: &PreparedQuery, other: &PreparedQuery) -> bool {
     };
     // A template's name determines the service names that it looks up, so it must match too.
     let same_template =
-        one.template == other.template && (one.template.kind.is_empty() || one.name == other.name);
-    same_template && choice(one) == choice(other)
+        old.template == new.template && (old.template.kind.is_empty() || old.name == new.name);
+    same_template && choice(old) == choice(new)
 }

@@ -92,7 +92,9 @@ impl Resource {
 
     /// Parses the name that rules use.
     pub fn parse(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|one| one.name() == name)
+        Self::ALL
+            .into_iter()
+            .find(|resource| resource.name() == name)
     }
 
     /// The name that rules use.

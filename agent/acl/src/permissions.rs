@@ -60,8 +60,10 @@ impl Permissions {
     /// Removes the permissions that come only from a default policy that is more permissive than `policy`.
     #[must_use]
     pub fn limited_to(self, policy: DefaultPolicy) -> Self {
-        let token = self.token().filter(|_| policy == DefaultPolicy::Deny);
-        let stricter = token.and_then(|token| token.denying_by_default());
+        if policy != DefaultPolicy::Deny {
+            return self;
+        }
+        let stricter = self.token().and_then(|token| token.denying_by_default());
         stricter.map_or(self, |token| Self::Token(Arc::new(token)))
     }
 

@@ -300,19 +300,18 @@ impl ResolvedToken {
     fn filter_entry_history(&self, answer: &mut RevisionAnswer) -> bool {
         let may = |name: &String| self.check_entry_history(name).is_ok();
         // Also check the name in each stored version, which keeps the original case that rules match.
-        let sees = |one: &Difference| {
-            may(&one.name)
-                && one
-                    .before
-                    .iter()
-                    .chain(&one.after)
-                    .all(|version| match version {
-                        RowVersion::Entry(row) => {
-                            config_entry_permissions::may(self, &row.kind, &row.name, Write)
-                        }
-                        RowVersion::Key(_) => true,
-                    })
-        };
+        let sees =
+            |difference: &Difference| {
+                may(&difference.name)
+                    && difference.before.iter().chain(&difference.after).all(
+                        |version| match version {
+                            RowVersion::Entry(row) => {
+                                config_entry_permissions::may(self, &row.kind, &row.name, Write)
+                            }
+                            RowVersion::Key(_) => true,
+                        },
+                    )
+            };
 
         match answer {
             RevisionAnswer::Off => false,
@@ -340,13 +339,13 @@ impl ResolvedToken {
                 left
             }
             GraphAnswer::Gateway(behind) => {
-                let mut left = keep(behind, |one| {
-                    self.may(Resource::Service, &one.service, Read)
+                let mut left = keep(behind, |backend| {
+                    self.may(Resource::Service, &backend.service, Read)
                 });
-                behind.retain_mut(|one| {
-                    let some = self.keep_instances(&mut one.instances);
+                behind.retain_mut(|backend| {
+                    let some = self.keep_instances(&mut backend.instances);
                     left |= some;
-                    !(some && one.instances.is_empty())
+                    !(some && backend.instances.is_empty())
                 });
                 left
             }

@@ -39,7 +39,7 @@ impl TokenRules {
 /// Appends the rules of all policies and identities in `grants`.
 fn gather(acl: &Acl, grants: &AclGrants, datacenter: &str, rules: &mut Vec<String>) {
     let here = |datacenters: &[String]| {
-        datacenters.is_empty() || datacenters.iter().any(|one| one == datacenter)
+        datacenters.is_empty() || datacenters.iter().any(|name| name == datacenter)
     };
     let policies = grants.policies.iter().filter_map(|id| acl.policy(id));
     let policies = policies.filter(|policy| here(&policy.datacenters));
@@ -54,17 +54,24 @@ fn gather(acl: &Acl, grants: &AclGrants, datacenter: &str, rules: &mut Vec<Strin
 /// The identities and templated policies in `grants`, each as the name of its template, its variable and its datacenters.
 pub fn templates_of(grants: &AclGrants) -> impl Iterator<Item = (&str, &str, &[String])> {
     let services = grants.service_identities.iter();
-    let services = services.map(|one| ("builtin/service", &*one.service_name, &*one.datacenters));
+    let services = services.map(|identity| {
+        (
+            "builtin/service",
+            &*identity.service_name,
+            &*identity.datacenters,
+        )
+    });
     let nodes = grants.node_identities.iter();
-    let nodes = nodes.map(|one| {
+    let nodes = nodes.map(|identity| {
         (
             "builtin/node",
-            &*one.node_name,
-            slice::from_ref(&one.datacenter),
+            &*identity.node_name,
+            slice::from_ref(&identity.datacenter),
         )
     });
     let templated = grants.templated_policies.iter();
-    let templated = templated.map(|one| (&*one.template_name, &*one.name, &*one.datacenters));
+    let templated =
+        templated.map(|policy| (&*policy.template_name, &*policy.name, &*policy.datacenters));
     services.chain(nodes).chain(templated)
 }
 

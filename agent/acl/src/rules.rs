@@ -191,7 +191,7 @@ fn named(
             .try_for_each(|node| named(resource, is_prefix, node, rules)),
         Value::Object(entries) => entries
             .iter()
-            .try_for_each(|entry| one(resource, is_prefix, &entry.key, &entry.node, rules)),
+            .try_for_each(|entry| block(resource, is_prefix, &entry.key, &entry.node, rules)),
         _ => Err(Invalid::at(
             node.at,
             format!(
@@ -203,7 +203,7 @@ fn named(
 }
 
 /// Parses the rule block for one name or prefix.
-fn one(
+fn block(
     resource: Resource,
     is_prefix: bool,
     name: &str,
@@ -216,7 +216,7 @@ fn one(
         Value::List(nodes) => {
             return nodes
                 .iter()
-                .try_for_each(|node| one(resource, is_prefix, name, node, rules));
+                .try_for_each(|node| block(resource, is_prefix, name, node, rules));
         }
         _ => {
             return Err(Invalid::at(

@@ -107,7 +107,7 @@ pub const TEMPLATES: [Template; 7] = [
 
 /// Finds a template by name.
 pub fn template(name: &str) -> Option<&'static Template> {
-    TEMPLATES.iter().find(|one| one.name == name)
+    TEMPLATES.iter().find(|template| template.name == name)
 }
 
 /// Whether this is a valid name for an identity or a templated policy.
@@ -123,12 +123,12 @@ mod tests {
 
     #[test]
     fn every_template_renders_valid_rules() {
-        for one in &TEMPLATES {
-            let text = one.render("web-1.x").unwrap();
+        for builtin in &TEMPLATES {
+            let text = builtin.render("web-1.x").unwrap();
             assert!(!text.contains("{{"), "{text}");
             let rules = Rules::parse(&text);
-            assert!(rules.is_ok(), "{}: {rules:?}", one.name);
-            assert_eq!(template(one.name), Some(one));
+            assert!(rules.is_ok(), "{}: {rules:?}", builtin.name);
+            assert_eq!(template(builtin.name), Some(builtin));
         }
     }
 

@@ -455,7 +455,7 @@ impl ConfigReader {
         let wrong = || format!("Config.{name} must be a list of strings");
         match self.take(name) {
             None => Ok(Vec::new()),
-            Some(Value::String(one)) => Ok(Vec::from_iter((!one.is_empty()).then_some(one))),
+            Some(Value::String(text)) => Ok(Vec::from_iter((!text.is_empty()).then_some(text))),
             Some(value) => serde_json::from_value(value).map_err(|_| wrong()),
         }
     }

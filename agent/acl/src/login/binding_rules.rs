@@ -173,7 +173,7 @@ fn check_variables(
         let pattern = Interpolation::parse(text)?;
         let unknown = pattern
             .variables()
-            .find(|name| !known.iter().any(|one| one == name));
+            .find(|name| !known.iter().any(|variable| variable == name));
         if let Some(name) = unknown {
             return Err(format!(
                 "{text:?} refers to {name}, which identities of auth method {:?} do not have; available: {}",

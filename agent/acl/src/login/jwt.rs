@@ -78,7 +78,7 @@ impl JwtHeader {
         }
 
         let named = sent.alg.as_deref().unwrap_or("none");
-        let taken = |one: &&Algorithm| Algorithm::named(named) == Some(**one);
+        let taken = |allowed: &&Algorithm| Algorithm::named(named) == Some(**allowed);
         let Some(algorithm) = settings.algorithms.iter().find(taken) else {
             let taken = settings.algorithms.iter().map(Algorithm::to_string);
             return Err(Error::Bearer(format!(
@@ -138,7 +138,8 @@ impl JwtHeader {
                 // The caller checks the claims against the auth method's configuration.
                 let mut validation = Validation::new(algorithm);
                 validation.required_spec_claims.clear();
-                (validation.validate_exp, validation.validate_nbf) = (false, false);
+                validation.validate_exp = false;
+                validation.validate_nbf = false;
                 validation.validate_aud = false;
                 match decode::<Claims>(bearer, key, &validation) {
                     Ok(token) => Ok(Some(token.claims)),
@@ -160,7 +161,11 @@ fn check_issuer(claims: &Claims, settings: &Jwt, issuer: Option<&str>) -> Result
     let bound = settings.issuer.as_str();
     let bound = (!bound.is_empty()).then_some(bound);
     let said = claims.get("iss").and_then(Value::as_str).unwrap_or("");
-    match bound.into_iter().chain(issuer).find(|one| *one != said) {
+    match bound
+        .into_iter()
+        .chain(issuer)
+        .find(|wanted| *wanted != said)
+    {
         Some(wanted) => Err(format!(
             "its issuer is {said:?}, but the auth method only accepts {wanted:?}"
         )),
@@ -171,7 +176,7 @@ fn check_issuer(claims: &Claims, settings: &Jwt, issuer: Option<&str>) -> Result
 /// The audiences of a JWT (`aud`).
 pub(super) fn audiences(claims: &Claims) -> Vec<&str> {
     match claims.get("aud") {
-        Some(Value::String(one)) => vec![one.as_str()],
+        Some(Value::String(audience)) => vec![audience.as_str()],
         Some(Value::Array(list)) => list.iter().filter_map(Value::as_str).collect(),
         _ => Vec::new(),
     }
@@ -193,7 +198,7 @@ fn check_audience(claims: &Claims, settings: &Jwt) -> Result<(), String> {
     if settings
         .audiences
         .iter()
-        .any(|one| said.contains(&one.as_str()))
+        .any(|audience| said.contains(&audience.as_str()))
     {
         Ok(())
     } else {

@@ -419,7 +419,8 @@ impl ProviderMetadata {
     /// Whether clients can send their secret by basic authentication, which is the default.
     fn takes_basic_auth(&self) -> bool {
         let ways = self.token_endpoint_auth_methods_supported.as_deref();
-        let has = |way: &str| ways.is_some_and(|ways| ways.iter().any(|one| one == way));
+        let has =
+            |way: &str| ways.is_some_and(|ways| ways.iter().any(|supported| supported == way));
         has("client_secret_basic") || !has("client_secret_post")
     }
 }

@@ -144,7 +144,7 @@ fn examples_of_the_rfc_verify() {
 
 #[test]
 fn key_set_yields_only_usable_keys() {
-    let one = Issuer::new();
+    let usable = Issuer::new();
     let other = Issuer::new();
     let mut to_encrypt = other.jwk("enc");
     to_encrypt["use"] = json!("enc");
@@ -154,7 +154,7 @@ fn key_set_yields_only_usable_keys() {
         { "kty": "oct", "k": base64("secret"), "kid": "oct" },
         { "kty": "EC", "crv": "P-521", "x": "AA", "y": "AA", "kid": "large" },
         { "kty": "new", "kid": "new" },
-        5, to_encrypt, torn, one.jwk("one"),
+        5, to_encrypt, torn, usable.jwk("one"),
     ] });
     let keys = parse_jwks(set.to_string().as_bytes()).unwrap();
     assert_eq!(keys.len(), 1, "{keys:?}");

@@ -18,7 +18,8 @@ const VARIABLES: [&str; 2] = ["auth_method_type", "auth_method_name"];
 pub(super) fn check_format(format: &str, known: &[String]) -> Result<(), String> {
     let parsed =
         Interpolation::parse(format).map_err(|why| format!("{TOKEN_NAME_FORMAT}: {why}"))?;
-    let is_known = |name: &str| VARIABLES.contains(&name) || known.iter().any(|one| one == name);
+    let is_known =
+        |name: &str| VARIABLES.contains(&name) || known.iter().any(|variable| variable == name);
     match parsed.variables().find(|name| !is_known(name)) {
         None => Ok(()),
         Some(name) => Err(format!(
