@@ -1,10 +1,10 @@
-//! Says which revision is built, and links releases so that an idle server takes
-//! little memory (`docs/internals/performance.md`).
+//! Embeds the source revision, and sets linker flags for release builds that reduce the memory use of an idle server
+//! (`docs/internals/performance.md`).
 
 use std::env::var;
 use std::process::Command;
 
-/// The first version of the C library that can read packed relocations.
+/// The first glibc version that supports packed relocations.
 const PACKED_SINCE: (u32, u32) = (2, 36);
 
 fn main() {
@@ -12,9 +12,8 @@ fn main() {
     revision();
     let value = |key: &str| var(key).unwrap_or_default();
     let linux = value("CARGO_CFG_TARGET_OS") == "linux" && value("CARGO_CFG_TARGET_ENV") == "gnu";
-    // A position-independent program is relocated when it starts. Packed, the list of relocations takes 8 KB instead of half a
-    // megabyte, which every process would read. An older C library refuses such a program, hence only where the library that
-    // it is built for is known.
+    // A position-independent executable is relocated at startup. Packing shrinks the relocation table, which every process reads,
+    // from half a megabyte to 8 KB. An older glibc refuses such a binary, so pack only if the target's glibc version is known.
     if linux
         && value("PROFILE") == "release"
         && value("HOST") == value("TARGET")
@@ -24,8 +23,8 @@ fn main() {
     }
 }
 
-/// Sets `AGENT_REVISION` and `AGENT_BUILD_DATE` from git, unless whoever builds has set them. The date is that of the commit, so
-/// that the same sources make the same program. Without git both stay unset.
+/// Sets `AGENT_REVISION` and `AGENT_BUILD_DATE` from git, unless they are set in the build environment. The date is the commit
+/// date, so that builds are reproducible. Without git both stay unset.
 fn revision() {
     let names = ["AGENT_REVISION", "AGENT_BUILD_DATE"];
     for name in names {
@@ -34,12 +33,14 @@ fn revision() {
     if names.iter().all(|name| var(name).is_ok()) {
         return;
     }
-    // Grows with every commit and checkout.
+
+    // The reflog of HEAD changes with every commit and checkout.
     if let Some(log) = git(&["rev-parse", "--git-path", "logs/HEAD"])
         && std::fs::exists(&log).unwrap_or(false)
     {
         println!("cargo::rerun-if-changed={log}");
     }
+
     let date = "--date=format-local:%Y-%m-%dT%H:%M:%SZ";
     let known = [
         ("AGENT_REVISION", git(&["rev-parse", "--short=8", "HEAD"])),
@@ -55,7 +56,7 @@ fn revision() {
     }
 }
 
-/// What git prints; `None` where it fails or is missing.
+/// Runs git and returns its output, or `None` if git fails or is not installed.
 fn git(arguments: &[&str]) -> Option<String> {
     let output = Command::new("git")
         .args(arguments)

@@ -1,4 +1,4 @@
-//! The command line of `agent-cli`, with the daemon and the revision of this build.
+//! Entry point that runs `agent-cli` with the daemon and the revision of this build.
 
 use std::ffi::OsString;
 use std::process::ExitCode;

@@ -1,6 +1,6 @@
 //! Starts and stops an agent: files, threads, listeners, signals, reloads and the service manager.
 //!
-//! [`run`] has the order of the start. A new listener is bound and served in `api.rs`.
+//! [`run`] defines the startup order. To add a listener, bind and serve it in `api.rs`.
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -50,14 +50,14 @@ use service_manager::ServiceManager;
 use signals::Signal;
 use watchdog::Watchdog;
 
-/// Longest time that a leave after a signal may take, in addition to `leave_drain_time`. Consul's limit is 15 s in
-/// total.
+/// Timeout for a graceful leave after a signal, in addition to `leave_drain_time`. Consul's limit is 15 s in total.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// Part of the limit of open files for each request thread. Its runtime takes four descriptors from the reserve.
+/// At most one request thread is started per this many file descriptors of the open-file limit. Each thread's runtime takes four
+/// descriptors from the reserve.
 const DESCRIPTORS_PER_THREAD: u64 = 64;
 
-/// Why an agent does not start.
+/// An error that prevents the agent from starting.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error(transparent)]
@@ -76,7 +76,7 @@ pub(crate) enum Error {
     Lock(#[from] data_dir::LockError),
     #[error("Could not write pid file {path}: {source}")]
     PidFile { path: PathBuf, source: io::Error },
-    /// The operator reads the owner from this sentence.
+    /// The operator parses the owner out of this message.
     #[error(
         "this volume has the data of ConsulCluster {owner}, not of {here}: confirm a clone or a move as its status says, \
          or set spec.recovery.moveAside if the other servers have a leader"
@@ -88,7 +88,7 @@ pub(crate) enum Error {
     Start(#[from] StartError),
 }
 
-/// Why the listeners or the node do not start.
+/// An error from starting the listeners or the node.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StartError {
     #[error("{0}")]
@@ -120,20 +120,24 @@ pub(crate) fn run(
     }
     loaded.warnings.extend(image_variables::warnings(variable));
     let config = loaded.config;
+
     if reaper::is_needed(&flags, &config) {
         return Ok(reaper::run()?);
     }
+
     let _temporary = TemporaryDataDir::create(&config)?;
     let remedy = "stop it, or use a different data_dir";
     let _lock = data_dir::lock(&config.data_dir, remedy)?;
     let finished = data_dir::clone::finish(&Env::real(), &config.data_dir);
     finished.map_err(failed("complete the clone in", &config.data_dir))?;
+
     let log = startup::retry(|| Log::install(&config.log))?;
     let _flush = FlushOnDrop(log.clone());
     let runtime = startup::retry(agent_env::main_runtime)?;
-    // Before the PID file invites signals.
+    // Install the handlers before writing the PID file, which other processes use to send signals.
     let hangups = signals::catch_nonfatal(runtime.handle())?;
     let mut pid_file = PidFile::write(&config)?;
+
     let node_id = text_file::read(config.data_dir.join("node-id")).ok();
     let node_id = node_id.filter(|_| !node::is_from_image(&Env::real(), &config));
     let banner = banner::print(&config, node_id.as_deref().map(str::trim));
@@ -142,9 +146,10 @@ pub(crate) fn run(
     for warning in &loaded.warnings {
         tracing::warn!(target: "agent", "{warning}");
     }
+
     let here = owner::of_pod(variable);
     set_aside::if_ordered(&config, here.as_deref())?;
-    // Moved, so that the runtime ends before the PID file is deleted.
+    // Rebind the runtime so that it is dropped before the PID file is deleted.
     let main = runtime;
     let former_members = main.block_on(takeover::at_start(&Env::real(), &config))?;
     if config.server {
@@ -157,6 +162,7 @@ pub(crate) fn run(
             }
         })?;
     }
+
     let raft = if config.server {
         Some(startup::retry(RuntimeThread::for_raft)?)
     } else {
@@ -169,6 +175,7 @@ pub(crate) fn run(
         disk: Arc::new(MonitoredDisk::new(RealDisk)),
         ..Env::real()
     };
+
     let service_manager = ServiceManager::at(std::env::var_os(service_manager::SOCKET));
     let reloader = Reloader::new(flags, machine, log.clone(), service_manager, config);
     main.block_on(serve(
@@ -185,7 +192,7 @@ pub(crate) fn run(
     ))
 }
 
-/// Writes the last lines of the log before the process ends.
+/// Flushes the log on drop, before the process exits.
 struct FlushOnDrop(Log);
 
 impl Drop for FlushOnDrop {
@@ -194,8 +201,8 @@ impl Drop for FlushOnDrop {
     }
 }
 
-/// Most threads for requests: the configured number, or that of the cores which the affinity mask and the cgroup's quota
-/// allow.
+/// Maximum number of request threads: the configured number, or else the number of cores that the affinity mask and the cgroup
+/// quota allow.
 fn request_threads(config: &Config) -> NonZeroUsize {
     let cores = || std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
     let wanted = NonZeroUsize::new(config.request_threads).unwrap_or_else(cores);
@@ -213,7 +220,7 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error 
     }
 }
 
-/// What belongs to the process, and is set up before the node.
+/// Process-wide resources that are set up before the node starts.
 struct Process<'a> {
     variable: &'a dyn Fn(&str) -> Option<String>,
     log: Log,
@@ -235,14 +242,16 @@ async fn serve(
         mut hangups,
     } = process;
     let shutdown_delay = signals::shutdown_delay(variable)?;
-    // Before anything is started, so that a signal during the start cannot kill the process without cleaning up.
+    // Listen for signals first, so that a signal during startup cannot kill the process without cleanup.
     let mut signals = signals::listen(shutdown_delay)?;
     if scratch::is_scratch(&reloader.current()) {
         scratch::stop_with_parent()?;
     }
-    // Before the node reads its certificates, so that no change is missed.
+
+    // Start tracking files before the node reads its certificates, so that no change is missed.
     let is_automatic = reloader.current().auto_reload_config;
     let auto_reload = is_automatic.then(|| auto_reload::prepare(reloader.clone()));
+
     let starting = async {
         let watchdog = startup::retry_async(async || {
             let keep_alive = reloader.service_manager().keep_alive(variable)?;
@@ -266,6 +275,7 @@ async fn serve(
             return Ok(1);
         }
     };
+
     pid_file.forget_previous();
     reloader.attach(node.clone());
     watchdog.supervise(watchdog::Agent {
@@ -273,15 +283,18 @@ async fn serve(
         raft,
         reloader: reloader.clone(),
     });
+
     let api = bound.serve(&node, env, log, reloader.clone());
     let _auto_reload = auto_reload.map(|start| start());
     let is_reload_pending = hangups.recv().now_or_never().is_some();
     tracing::info!(target: "agent", "Consul agent running!");
-    // Without waiting for other servers: a unit that joins only later would be killed and started again and again.
+    // Report readiness without waiting for other servers. Otherwise the service manager would repeatedly kill and restart an
+    // agent that cannot join yet.
     reloader.service_manager().ready();
     if is_reload_pending {
         reloader.reload_in_background().await;
     }
+
     let code = run_until_exit(&node, &mut signals, &reloader, LEAVE_TIME_MAX).await;
     watchdog.expect_exit(code);
     api.close().await;
@@ -289,8 +302,8 @@ async fn serve(
     Ok(code)
 }
 
-/// Binds the addresses of the API and starts the node. A client has no Raft, and uses the main runtime for all of it.
-/// It also joins `former_members`, which Consul knew in this data directory.
+/// Binds the API addresses and starts the node. A client has no Raft thread and runs everything on the main runtime. The node
+/// also joins `former_members`, the members that Consul had recorded in this data directory.
 async fn start(
     env: &Env,
     reloader: &Reloader,

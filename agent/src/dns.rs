@@ -1,8 +1,8 @@
 //! DNS server: answers names of nodes and services from the state, and forwards other names to the recursors.
 //!
-//! `name` parses a question's name, `answer` builds the records, `size` truncates them to fit, and `cache` holds
-//! encoded answers; all four are pure. hickory encodes the messages. The sockets are this project's own, so that an
-//! answer from local state is sent without another task, and a simulation can replace them.
+//! `name` parses a question's name, `answer` builds the records, `size` truncates them to fit, and `cache` holds encoded answers;
+//! all four are pure. hickory encodes the messages. This crate handles the sockets itself, so that an answer from local state is
+//! sent without spawning a task, and so that a simulation can replace them.
 
 use futures::future::Either;
 use std::future::Future;
@@ -32,14 +32,14 @@ mod tests;
 pub(crate) use server::Transport;
 pub use server::{BindError, Bound, Server, Settings, bind};
 
-/// Whose rights a read has.
+/// The identity whose ACL permissions apply to a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reader {
-    /// The DNS token's.
+    /// The DNS token.
     Dns,
-    /// The agent's own.
+    /// The agent itself.
     Agent(AgentGrant),
-    /// Those of the token with this secret id.
+    /// The token with this secret ID.
     Token(Secret),
 }
 
@@ -61,7 +61,8 @@ pub trait Api: Clone + Send + Sync + 'static {
     /// See [`Node::is_unchanged`].
     fn is_unchanged(&self, query: &Query, options: &ReadOptions, index: u64) -> bool;
 
-    /// Notes a query for `agent top`. Returns whether the limits of its address and token admit it, and its sample.
+    /// Records a query for `agent top`. Returns whether the rate limits for its address and token admit the query, and its
+    /// sample.
     fn admit(&self, reader: &Reader, from: IpAddr, now: Instant) -> (bool, Option<Box<Sample>>);
 }
 

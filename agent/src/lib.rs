@@ -1,4 +1,4 @@
-//! The node of this project: consensus, gossip, state, HTTP API and command line.
+//! The Consul-compatible agent: consensus, gossip, state, HTTP API and command line.
 //!
 //! One process is either a *server*, which takes part in Raft and holds the state, or a *client*, which only
 //! gossips and forwards. This crate has the daemon, DNS and gRPC; `docs/internals/architecture.md` lists the others.
@@ -9,7 +9,7 @@ pub mod dns;
 mod grpc;
 mod mesh;
 
-// The crates below this one, under the paths that programs know.
+// Re-exports of the lower-level crates, under their public paths.
 pub use agent_acl as acl;
 pub use agent_ca as ca;
 pub use agent_client as client;
@@ -26,7 +26,7 @@ pub use agent_rpc as rpc;
 pub use agent_tls as tls;
 pub use agent_types::version::{AGENT_VERSION, BUILD, PRODUCT, VERSION};
 
-/// Revision of the sources: from git, or what `AGENT_REVISION` said to the build. Empty where neither is known.
+/// Source revision, from git or from `AGENT_REVISION` at build time. Empty if neither is available.
 pub const REVISION: &str = match option_env!("AGENT_REVISION") {
     Some(revision) => revision,
     None => "",

@@ -1,7 +1,7 @@
-//! The control plane for Envoy: reads what each connected proxy depends on, and sends it its resources.
+//! The control plane for Envoy: reads the data that each connected proxy depends on, and sends the proxy its xDS resources.
 //!
-//! `agent_xds` decides what those are. `session` drives one stream, and `proxy` builds its configuration. `watches` shares
-//! blocking queries among all streams, and `read` runs them. docs/internals/mesh.md gives the reasons.
+//! `agent_xds` computes the resources. `session` drives one stream, and `proxy` builds its configuration. `watches` shares
+//! blocking queries among all streams, and `read` runs them. docs/internals/mesh.md explains the design.
 
 mod inputs;
 mod prepared_query;
@@ -28,7 +28,7 @@ use session::Session;
 use standby::Standby;
 use watches::Watches;
 
-/// What all streams of an agent share. It does nothing until a proxy connects.
+/// State shared by all xDS streams of an agent. It is idle until a proxy connects.
 pub(crate) struct ControlPlane {
     node: Node,
     metrics: Arc<Metrics>,

@@ -27,11 +27,11 @@ use crate::{BUILD_DATE, REVISION, VERSION, dns, grpc};
 use agent_env::connection_limit::{LimitedListener, Protocol};
 use agent_env::{Env, Listener};
 
-/// Longest time to finish responses after the node has stopped, such as the one to the request that asked for the leave.
-/// Blocking queries and log streams are cut off.
+/// Time allowed for in-flight responses after the node has stopped, such as the response to the leave request. Blocking queries
+/// and log streams are cut off.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Sockets that are bound but not served yet. Connections wait.
+/// Sockets that are bound but not served yet. Incoming connections wait in the backlog.
 pub(super) struct Bound {
     http: Vec<Box<dyn Listener>>,
     https: Vec<Box<dyn Listener>>,
@@ -71,7 +71,7 @@ pub(super) async fn bind(env: &Env, config: &Config) -> Result<Bound, StartError
     })
 }
 
-/// The address of gRPC that `-dev` has chosen by itself, if it is in use. That must not prevent the start.
+/// Returns the default gRPC address of `-dev` mode if it is already in use. Such a conflict must not prevent startup.
 pub(super) fn taken_default_address(config: &Config) -> Option<SocketAddr> {
     let chosen = config.grpc.addresses.iter();
     let mut chosen = chosen.filter(|_| config.grpc.is_dev_default);
@@ -93,6 +93,7 @@ impl Bound {
             revision: REVISION,
             date: BUILD_DATE,
         };
+
         let metrics = Arc::clone(node.metrics());
         let audit = (!config.audit.is_empty())
             .then(|| Arc::new(AuditLog::start(&config.audit, &env.clock, &metrics)));
@@ -101,6 +102,7 @@ impl Bound {
             let gauges = move || [node.gauges(), http::process_gauges()].concat();
             tokio::spawn(Arc::clone(&metrics).push(Arc::clone(&env.net), gauges))
         });
+
         let dns = dns::Server::new(
             node.clone(),
             env.clone(),
@@ -117,6 +119,7 @@ impl Bound {
             );
             server.run(self.grpc, self.grpc_tls).boxed()
         });
+
         reloader.attach_dns(Arc::clone(&dns));
         let dns = tokio::spawn(dns.run(self.dns));
         let members = tokio::spawn(
@@ -124,6 +127,7 @@ impl Bound {
                 .clone()
                 .count_members(Arc::clone(&metrics)),
         );
+
         let (own_api, own_listener) = InProcess::new();
         let watches = Watches::new(env.clone(), Arc::new(own_api));
         reloader.attach_watches(watches.clone());
@@ -140,6 +144,7 @@ impl Bound {
             }),
             shutdown: shutdown.clone(),
         });
+
         let secured = self.https.into_iter().map(|listener| {
             let https = Https::new(listener, Arc::clone(node.tls()), node.env().threads.clone());
             Box::new(https) as Box<dyn Listener>
@@ -147,6 +152,7 @@ impl Bound {
         let listeners = self.http.into_iter().chain(secured).chain([own_listener]);
         let http = server.run(listeners.collect());
         let task = tokio::spawn(join(http, OptionFuture::from(grpc)).map(drop));
+
         Api {
             shutdown,
             task,
@@ -162,7 +168,7 @@ impl Bound {
 impl Api {
     /// Stops accepting requests and waits up to [`CLOSE_TIME_MAX`] for the running ones.
     pub(super) async fn close(self) {
-        // Handlers may still need the API.
+        // Stop the watches first, because their handlers may still need the API.
         self.watches.stop().await;
         self.shutdown.cancel();
         let task = self.task.abort_handle();
@@ -182,7 +188,7 @@ impl Api {
     }
 }
 
-/// What the API can ask of the process: its log, a reload, and changes of TLS.
+/// Gives the HTTP API access to the process: its log, configuration reloads and TLS changes.
 struct AgentProcess {
     log: Log,
     reloader: Reloader,

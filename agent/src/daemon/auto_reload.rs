@@ -1,6 +1,6 @@
 //! `auto_reload_config`: reloads when configuration files or TLS files change.
 //!
-//! The contents are polled, which also works for replaced links, as in Kubernetes, and on network file systems.
+//! File contents are polled, which also works for swapped symlinks (as in Kubernetes) and on network file systems.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use agent_client::tls::files::files_of;
 /// How often the files are read.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Remembers the files as they are now. The function starts to watch them, until its result is dropped.
+/// Records the current fingerprint of the files. The returned function starts a task that polls them until its handle is dropped.
 pub(super) fn prepare(reloader: Reloader) -> impl FnOnce() -> AbortOnDropHandle<()> {
     let changes = Changes::since(fingerprint(&reloader));
     move || AbortOnDropHandle::new(tokio::spawn(watch(reloader, changes)))
@@ -32,7 +32,7 @@ async fn watch(reloader: Reloader, mut changes: Changes) {
     }
 }
 
-/// A hash of the files that a reload reads. One that cannot be read counts as absent.
+/// Hashes the files that a reload reads. An unreadable file is treated as absent.
 fn fingerprint(reloader: &Reloader) -> u64 {
     let mut hasher = DefaultHasher::new();
     let flags = reloader.flags();
@@ -68,8 +68,8 @@ impl Changes {
         Self { loaded, previous }
     }
 
-    /// Whether the files have changed, and then stayed the same for an interval: a certificate and its key are written
-    /// one after the other.
+    /// Whether the files have changed and then stayed the same for one interval. The delay is needed because a certificate and
+    /// its key are not written at the same time.
     fn is_due(&mut self, fingerprint: u64) -> bool {
         let is_due = fingerprint == self.previous && fingerprint != self.loaded;
         self.previous = fingerprint;

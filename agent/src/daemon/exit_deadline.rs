@@ -1,4 +1,4 @@
-//! Ends the process when a stop or a leave takes too long, whatever its other threads are waiting for.
+//! Terminates the process when a stop or a leave takes too long, even if other threads are blocked.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
@@ -10,10 +10,10 @@ use super::LEAVE_TIME_MAX;
 use super::signals::Action;
 use crate::config::Config;
 
-/// Longest time for a stop. Its steps have limits of their own, which add up to 7 s, unless they wait for Raft or the disk.
+/// Timeout for a stop. The steps of a stop have their own timeouts, which add up to 7 s, except for waits on Raft or the disk.
 pub(super) const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Longest time from the start of an action to the end of the process; `None` if the process goes on.
+/// Maximum time from the start of `action` to process exit, or `None` if the action does not end the process.
 pub(super) fn time_limit(action: Action, config: &Config) -> Option<Duration> {
     match action {
         Action::GracefulLeave => Some(LEAVE_TIME_MAX + config.leave_drain_time + STOP_TIME_MAX),
@@ -22,7 +22,7 @@ pub(super) fn time_limit(action: Action, config: &Config) -> Option<Duration> {
     }
 }
 
-/// When the process ends at the latest, and its exit code then.
+/// The deadline for process exit, and the exit code to use when it expires.
 pub(super) struct ExitDeadline {
     at: watch::Sender<Option<Instant>>,
     code: AtomicU8,
@@ -59,7 +59,7 @@ impl ExitDeadline {
                     return self.code.load(Ordering::Relaxed);
                 }
                 Some(_) => {}
-                // `self` keeps the channel open.
+                // Cannot fail, because `self` holds the sender.
                 None => drop(changes.changed().await),
             }
         }

@@ -1,4 +1,4 @@
-//! What a running agent holds in the file system: the lock of its data directory, a temporary one, and the PID file.
+//! Files that exist only while the agent runs: a temporary data directory and the PID file.
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use super::{Error, failed, scratch};
 use crate::config::Config;
 use agent_env::{bounded_file, startup};
 
-/// The temporary data folder of an agent in development mode or of a scratch server, deleted on drop.
+/// The temporary data directory of an agent in development mode or of a scratch server, deleted on drop.
 pub(super) struct TemporaryDataDir(Option<PathBuf>);
 
 impl TemporaryDataDir {
@@ -20,7 +20,7 @@ impl TemporaryDataDir {
             return Ok(Self(None));
         }
         let path = config.data_dir.clone();
-        // Fails if it exists: another user may have created it in the shared temporary folder.
+        // Fails if the directory exists, because another user may have created it in the shared temporary directory.
         let created = fs::DirBuilder::new().mode(0o700).create(&path);
         created.map_err(failed("create the directory", &path))?;
         Ok(Self(Some(path)))
@@ -30,7 +30,7 @@ impl TemporaryDataDir {
 impl Drop for TemporaryDataDir {
     fn drop(&mut self) {
         if let Some(path) = &self.0 {
-            // Anything left is in the system's temporary folder.
+            // Ignore errors: any leftovers are in the system's temporary directory.
             let _ = fs::remove_dir_all(path);
         }
     }
@@ -39,7 +39,7 @@ impl Drop for TemporaryDataDir {
 /// The file with the process ID, deleted on drop.
 pub(super) struct PidFile {
     path: Option<PathBuf>,
-    /// What the file contained before, which a failed start puts back: it may name a running agent that has the ports.
+    /// The previous content of the file, restored if startup fails. It may be the PID of a running agent that holds the ports.
     previous: Option<Vec<u8>>,
 }
 
@@ -59,7 +59,7 @@ impl PidFile {
         Ok(Self { path, previous })
     }
 
-    /// The start did not fail, so the file is this agent's.
+    /// Discards the previous content after a successful start, so that the file is deleted on drop.
     pub(super) fn forget_previous(&mut self) {
         self.previous = None;
     }

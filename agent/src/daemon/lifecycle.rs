@@ -1,4 +1,4 @@
-//! The life of a running agent until its exit code: signals, graceful leave and failures.
+//! Main loop of a running agent: handles signals, graceful leave and failures, and determines the exit code.
 
 use std::time::Duration;
 
@@ -8,16 +8,16 @@ use tokio::time::{Instant, timeout_at};
 use super::reload::Reloader;
 use super::signals::{Action, Signal, decide};
 
-/// How a node ended by itself.
+/// How a node ended without a signal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Ended {
-    /// It left gracefully, after a request over HTTP.
+    /// The node left gracefully after an HTTP request.
     Left,
-    /// It failed, and has logged why.
+    /// The node failed and has already logged the cause.
     Failed,
 }
 
-/// A running node that can leave, be stopped and end by itself. Tests replace it.
+/// Lifecycle operations of a running node. Tests use a fake.
 pub(super) trait Running {
     /// Leaves gracefully, and returns when the leave is complete.
     fn leave(&self) -> impl Future<Output = Result<(), String>>;

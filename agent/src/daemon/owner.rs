@@ -1,7 +1,7 @@
 //! Binds the data of a server in a pod to the namespace and name of its ConsulCluster, so that a volume that was
 //! restored elsewhere is recognised before the agent sends a packet.
 //!
-//! The pod tells where it runs, because everything that the operator writes may have been copied with the volume.
+//! The current owner is read from the pod, because anything that the operator writes may have been copied along with the volume.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,11 +12,11 @@ use agent_data_dir::{self as data_dir, OWNER, clone::Role};
 use agent_env::{Env, write_atomic};
 pub(super) use agent_node::pod::of_pod;
 
-/// File in a configuration directory that confirms a move: the former owner, a space, and the new one. It is no
-/// configuration key, because agents of 0.2.0 would refuse that, and may be moved as they are.
+/// File in a configuration directory that confirms a move. It contains the former owner, a space, and the new owner. This is not
+/// a configuration key because 0.2.0 agents would reject the key, and they can be moved without an upgrade.
 const MOVED: &str = "moved";
 
-/// Follows the block `raft_clone`, unless the data already belongs to the cluster that it names.
+/// Applies the `raft_clone` block, unless the data already belongs to the cluster that the block names.
 pub(super) async fn clone_if_ordered(
     env: &Env,
     config: &Config,
@@ -68,7 +68,7 @@ pub(super) async fn bind(
             let here = here.to_owned();
             return Err(Error::ForeignVolume { owner, here });
         } else {
-            // Its Raft data was moved aside. It still knows the members of the other cluster.
+            // The Raft data was moved aside, but the volume still lists the gossip members of the other cluster.
             let replaced = replace_identity(env, directory, Role::Unbound).await;
             replaced.map_err(failed("reset", directory))?;
         }

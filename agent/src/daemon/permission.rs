@@ -1,4 +1,4 @@
-//! The remedy when the operating system denies something that an agent needs for its start.
+//! Suggests a remedy for permission errors at startup.
 
 use agent_env::startup::permission_remedy;
 
@@ -9,7 +9,7 @@ use crate::node;
 const PORT_REMEDY: &str = "A port below 1024 needs the capability CAP_NET_BIND_SERVICE: in the consul image, \
     set CONSUL_ALLOW_PRIVILEGED_PORTS and omit --user.";
 
-/// What to do if `error` is a denied permission.
+/// Returns a suggested remedy if `error` is a permission error.
 pub(crate) fn remedy(error: &Error) -> Option<String> {
     let file_remedy = match error {
         Error::Io(error) => permission_remedy(error),

@@ -1,6 +1,7 @@
-//! Reaps orphans when the agent is process 1 of a container. Scripts that time out would leave zombies there.
+//! Reaps orphaned processes when the agent is PID 1 of a container, where scripts that time out would leave zombies.
 //!
-//! Process 1 runs the agent as its child: waiting for any child in the agent itself would take exit codes from its checks.
+//! PID 1 runs the agent as a child process. If the agent itself waited for any child, it would consume the exit codes of its
+//! script checks.
 
 use std::io;
 use std::os::unix::process::CommandExt as _;
@@ -13,14 +14,14 @@ use super::Options;
 use super::signals::{self, Signal};
 use crate::config::Config;
 
-/// Whether this is process 1, and the agent may run programs.
+/// Whether this process is PID 1 and the agent may run external commands.
 pub(super) fn is_needed(flags: &Options, config: &Config) -> bool {
     let checks = config.check_settings;
     let runs_programs = checks.enable_script_checks
         || checks.enable_local_script_checks
         || !config.disable_remote_exec
         || !config.watches.is_empty();
-    // The child could not read a pipe again.
+    // The child re-reads the configuration, which is impossible if it came from a pipe.
     let has_files = || {
         flags
             .paths
@@ -37,14 +38,16 @@ pub(super) fn run() -> io::Result<u8> {
 }
 
 async fn supervise() -> io::Result<u8> {
-    // The child delays its shutdown itself.
+    // No delay here: the child applies the shutdown delay.
     let mut signals = signals::listen(std::time::Duration::ZERO)?;
     let mut ended = signal(SignalKind::child())?;
+
     let mut args = std::env::args_os();
     let name = args.next().unwrap_or_default();
     let program = std::env::current_exe().unwrap_or_else(|_| name.into());
-    // In the same group it would get a terminal's Ctrl-C twice, which ends its leave.
+    // Use a separate process group. Otherwise the child would receive a terminal's Ctrl-C twice, which aborts its leave.
     let agent = Pid::from_child(&Command::new(program).args(args).process_group(0).spawn()?);
+
     loop {
         tokio::select! {
             Some(received) = signals.recv() => {
@@ -58,7 +61,7 @@ async fn supervise() -> io::Result<u8> {
             _ = ended.recv() => {
                 while let Some((pid, status)) = process::wait(WaitOptions::NOHANG)? {
                     if pid == agent {
-                        // As shells and container runtimes report it.
+                        // 128 plus the signal number, as shells and container runtimes report it.
                         let killed = status.terminating_signal().map(|number| 128 + number);
                         let code = status.exit_status().or(killed);
                         return Ok(code.and_then(|code| code.try_into().ok()).unwrap_or(1));

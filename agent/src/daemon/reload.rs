@@ -48,7 +48,7 @@ struct Inner {
 /// Loads and validates the configuration that the command line describes.
 pub(super) fn load(flags: &Options, machine: &Machine) -> Result<Loaded, config::Error> {
     let mut files = config::files::read(&flags.paths, flags.format)?;
-    // A pipe is empty once it has been read, which must not remove its settings.
+    // A pipe can be read only once, so keep its content for later reloads.
     for file in files
         .iter_mut()
         .filter(|file| !Path::new(&file.name).is_file())
@@ -110,10 +110,10 @@ impl Reloader {
         let _ = self.inner.node.set(node);
     }
 
-    /// Starts the configured watches, and sets what changes them.
+    /// Starts the configured watches and stores the handle that reloads use to update them.
     pub(super) fn attach_watches(&self, watches: Watches) {
         watches.apply(&self.current().watches);
-        // As with the node, there is no second call.
+        // Called only once, so ignore the error.
         let _ = self.inner.watches.set(watches);
     }
 
@@ -135,7 +135,7 @@ impl Reloader {
         self.inner.pending_restart.load().to_vec()
     }
 
-    /// What the command line says about the configuration.
+    /// The command-line options that determine the configuration.
     pub(super) fn flags(&self) -> &Options {
         &self.inner.flags
     }
@@ -159,12 +159,12 @@ impl Reloader {
         let result = self.load_and_apply().inspect_err(|error| {
             tracing::error!(target: "agent", error = error.to_string(), "Failed to reload configs");
         });
-        // Also after an error: the agent goes on with the old configuration.
+        // Report readiness even after an error, because the agent keeps running with the old configuration.
         self.service_manager().ready();
         result
     }
 
-    /// As [`Reloader::reload`], on another thread, because it reads files. An error is only logged.
+    /// Runs [`Reloader::reload`] on a blocking thread, because it reads files. Errors are only logged.
     pub(super) async fn reload_in_background(&self) {
         let reloader = self.clone();
         let _ = tokio::task::spawn_blocking(move || reloader.reload().is_ok()).await;
@@ -183,10 +183,12 @@ impl Reloader {
             watches,
             dns,
         } = &*self.inner;
-        // First, because logrotate needs it also while the configuration is invalid.
+
+        // Reopen the log first, because logrotate needs this even if the configuration is invalid.
         if let Err(error) = log.reopen() {
             tracing::error!(target: "agent", %error, "Cannot reopen the log file, still writing to the old one");
         }
+
         let loaded = load(flags, machine)?;
         if let Some(node) = node.get() {
             node.reload(&loaded.config)?;
@@ -194,12 +196,14 @@ impl Reloader {
         for warning in &loaded.warnings {
             tracing::warn!(target: "agent", "{warning}");
         }
+
         let old = self.current();
         let diff = Config::reloadable_diff(&old, &loaded.config);
         for key in &diff.restart {
             tracing::warn!(target: "agent", key, "The setting changed but needs a restart of the agent to take effect");
         }
         pending_restart.store(Arc::new(diff.restart));
+
         log.set_level(loaded.config.log.level);
         if let Some(watches) = watches.get() {
             watches.apply(&loaded.config.watches);

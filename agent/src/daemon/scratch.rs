@@ -1,4 +1,4 @@
-//! Ends the temporary server of `agent takeover` when the command ends, even by SIGKILL.
+//! Stops the temporary server of `agent takeover` when that command exits, even if it is killed with SIGKILL.
 
 use std::io;
 use std::path::Path;
@@ -7,7 +7,7 @@ use rustix::process::{Signal, getpid, kill_process};
 
 use crate::config::Config;
 
-/// Environment variable in which `agent takeover` repeats the data directory of its temporary server.
+/// Environment variable that `agent takeover` sets to the data directory of its temporary server.
 const DIRECTORY: &str = "AGENT_SCRATCH_DIRECTORY";
 
 /// Whether this agent is the temporary server, which deletes its data directory when it exits.

@@ -1,5 +1,5 @@
-//! Tells the service manager how the agent is doing, over the socket that `NOTIFY_SOCKET` names: systemd units with
-//! `Type=notify` need this (`man sd_notify`).
+//! Sends status notifications to the service manager over `NOTIFY_SOCKET`. systemd units with `Type=notify` require them (`man
+//! sd_notify`).
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -15,69 +15,69 @@ use agent_env::process_group::{NOTIFY_SOCKET, WATCHDOG_PID, WATCHDOG_USEC};
 /// The variable with the path of the socket. A name that starts with `@` is in Linux's abstract namespace.
 pub(super) const SOCKET: &str = NOTIFY_SOCKET;
 
-/// Longest wait for a service manager that does not read its messages.
+/// Send timeout, in case the service manager does not read its socket.
 const SEND_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Longest time between two messages to the watchdog, so that nearly all of its timeout is left for a pause of the process.
+/// Maximum interval between watchdog keep-alives. It is short so that a process pause can use nearly the whole watchdog timeout.
 const KEEP_ALIVE_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
-/// The service manager. Without a socket, nobody is told anything.
+/// Notifies the service manager. Does nothing if there is no socket.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ServiceManager {
     socket: Option<OsString>,
 }
 
-/// The messages that the service manager's watchdog expects (`man sd_watchdog_enabled`).
+/// Sends the keep-alives that the service manager's watchdog expects (`man sd_watchdog_enabled`).
 pub(super) struct KeepAlive {
-    /// Stays open, so that a shortage of descriptors cannot cause a restart.
+    /// Kept open so that running out of file descriptors cannot cause a restart.
     socket: UnixDatagram,
     address: SocketAddr,
     timeout: Duration,
 }
 
 impl KeepAlive {
-    /// Time between two messages. A few of them may get lost.
+    /// Interval between keep-alives, short enough to tolerate a few lost messages.
     pub(super) fn interval(&self) -> Duration {
         (self.timeout / 4).min(KEEP_ALIVE_INTERVAL_MAX)
     }
 
-    /// The agent is live.
+    /// Reports that the agent is live.
     pub(super) fn send(&self) {
         let _ = self.socket.send_to_addr(b"WATCHDOG=1", &self.address);
     }
 
-    /// The agent is stuck. From version 243 on, systemd then does not wait for the timeout.
+    /// Reports that the agent is stuck. systemd 243 and later then act without waiting for the timeout.
     pub(super) fn give_up(&self) {
         let _ = self.socket.send_to_addr(b"WATCHDOG=trigger", &self.address);
     }
 }
 
 impl ServiceManager {
-    /// The service manager that reads the socket with this name.
+    /// Creates a notifier for the socket with this name.
     pub(super) fn at(socket: Option<OsString>) -> Self {
         Self {
             socket: socket.filter(|name| !name.is_empty()),
         }
     }
 
-    /// The agent serves requests, or has finished a reload.
+    /// Reports that the agent is serving requests or has finished a reload.
     pub(super) fn ready(&self) {
         self.tell("READY=1");
     }
 
-    /// A reload begins. `Type=notify-reload` compares the time with that of its SIGHUP.
+    /// Reports the start of a reload. With `Type=notify-reload`, systemd compares the timestamp with the time of its SIGHUP.
     pub(super) fn reloading(&self) {
         let now = clock_gettime(ClockId::Monotonic);
         let now_us = now.tv_sec * 1_000_000 + now.tv_nsec / 1_000;
         self.tell(&format!("RELOADING=1\nMONOTONIC_USEC={now_us}"));
     }
 
-    /// The agent leaves or stops.
+    /// Reports that the agent is leaving or stopping.
     pub(super) fn stopping(&self) {
         self.tell("STOPPING=1");
     }
 
-    /// The messages for its watchdog, if the environment says that there is one for this process.
+    /// Returns a keep-alive sender if the environment enables the watchdog for this process.
     ///
     /// # Errors
     /// If the process is out of descriptors.
@@ -88,7 +88,7 @@ impl ServiceManager {
         let is_own = variable(WATCHDOG_PID).is_none_or(|pid| pid.parse() == Ok(std::process::id()));
         let timeout_us = variable(WATCHDOG_USEC).and_then(|text| text.parse().ok());
         let timeout_us = timeout_us.filter(|timeout_us| is_own && *timeout_us > 0);
-        // `tell` reports a name that is not valid.
+        // An invalid socket name is ignored here, because `tell` logs it.
         let address = self.socket.as_deref().and_then(|name| address(name).ok());
         let (Some(address), Some(timeout_us)) = (address, timeout_us) else {
             return Ok(None);
@@ -136,7 +136,7 @@ fn send(name: &OsStr, message: &str) -> io::Result<()> {
 pub(super) mod tests {
     use super::*;
 
-    /// The messages that wait in a socket.
+    /// Returns the messages queued on a socket.
     pub(in super::super) fn received(socket: &UnixDatagram) -> Vec<String> {
         socket.set_nonblocking(true).expect("a socket");
         let mut buffer = [0; 256];

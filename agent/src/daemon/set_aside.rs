@@ -1,11 +1,12 @@
-//! Moves the `raft/` folder aside at the start, so that a server can rejoin its cluster with an empty Raft log. For
+//! Moves the `raft/` directory aside at startup, so that a server can rejoin its cluster with an empty Raft log. This is for
 //! environments without manual access to the disk, such as Kubernetes.
 //!
-//! Each order takes effect once. An environment variable names a cluster ID, which no folder has after the move. The
-//! setting `raft_set_aside` has a token, which becomes part of the moved folder's name.
+//! Each request takes effect once. The environment variable names a cluster ID, which no longer matches after the move. The
+//! `raft_set_aside` setting has a token, which becomes part of the moved directory's name.
 //!
-//! In a pod of the operator, the gossip keyrings of another cluster go aside, too. They take precedence over the configured
-//! key, so the server could not join. Elsewhere they stay: after a rotation by hand, only they have the current key.
+//! In a pod of the operator, the gossip keyrings of another cluster are moved aside too. They take precedence over the configured
+//! key, so they would prevent the server from joining. Outside such pods the keyrings are kept, because after a manual key
+//! rotation only they contain the current key.
 
 use std::fs;
 use std::io;
@@ -17,18 +18,19 @@ use crate::config::Config;
 use agent_data_dir::{RAFT_ASIDE, has_raft, move_raft_aside};
 use agent_env::Env;
 
-/// Environment variable with the ID of the cluster whose `raft/` folder is moved aside.
+/// Environment variable with the ID of the cluster whose `raft/` directory is moved aside.
 const VARIABLE: &str = "AGENT_SET_ASIDE_CLUSTER";
 
-/// Prefix of an empty file that marks a token as used, also if nothing was moved or the moved directory is deleted.
+/// Name prefix of an empty file that marks a token as used, even if nothing was moved or the moved directory is deleted.
 const USED_TOKEN: &str = "set-aside-";
 
-/// Follows the orders of the environment and of the configuration. `owner` is the ConsulCluster whose pod this is.
+/// Moves `raft/` aside if the environment or the configuration requests it. `owner` is the ConsulCluster that owns this pod.
 pub(super) fn if_ordered(config: &Config, owner: Option<&str>) -> io::Result<()> {
     let keyrings = match owner {
         Some(_) => foreign_keyrings(config),
         None => Vec::new(),
     };
+
     if let Some(cluster) = std::env::var(VARIABLE).ok().filter(|id| !id.is_empty()) {
         let now = Env::real().clock.unix_ms();
         let moved = of_cluster(&config.data_dir, &keyrings, &cluster, now);
@@ -36,6 +38,7 @@ pub(super) fn if_ordered(config: &Config, owner: Option<&str>) -> io::Result<()>
             tracing::warn!(target: "agent", "raft data of cluster {cluster} moved aside to {}, as requested", path.display());
         }
     }
+
     if let Some(order) = config
         .raft_set_aside
         .as_ref()
@@ -50,7 +53,8 @@ pub(super) fn if_ordered(config: &Config, owner: Option<&str>) -> io::Result<()>
     Ok(())
 }
 
-/// The keyring files without the configured key. The operator keeps that key in the keyrings of its own cluster.
+/// Returns the keyring files that lack the configured key. The operator keeps that key in the keyrings of its own cluster, so
+/// these files belong to another cluster.
 fn foreign_keyrings(config: &Config) -> Vec<PathBuf> {
     let env = Env::real();
     let conflicting = |name| {
@@ -61,7 +65,7 @@ fn foreign_keyrings(config: &Config) -> Vec<PathBuf> {
     names.into_iter().filter_map(conflicting).collect()
 }
 
-/// Moves the keyrings and then `raft/`, whose new name shows that the order was carried out.
+/// Moves the keyrings aside, then `raft/`. `raft/` comes last because its new name marks the request as completed.
 fn move_all(data_dir: &Path, keyrings: &[PathBuf], suffix: &str) -> io::Result<PathBuf> {
     for keyring in keyrings {
         let aside = keyring.with_extension(format!("keyring.aside-{suffix}"));
@@ -94,7 +98,7 @@ fn of_cluster(
 /// Nothing is ever deleted.
 ///
 /// # Errors
-/// The folder cannot be read or moved.
+/// The directory cannot be read or moved.
 fn for_token(
     data_dir: &Path,
     keyrings: &[PathBuf],
@@ -106,11 +110,13 @@ fn for_token(
     if marker.try_exists()? {
         return Ok(None);
     }
+
     let mut is_due = has_raft(data_dir);
     // The marker is missing after a crash, or after a move by release 0.4.0.
     for entry in fs::read_dir(data_dir)? {
         is_due &= !entry?.file_name().to_string_lossy().starts_with(&moved);
     }
+
     let aside = is_due
         .then(|| move_all(data_dir, keyrings, &format!("{token}-{unix_ms}")))
         .transpose()?;

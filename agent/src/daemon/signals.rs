@@ -8,8 +8,8 @@ use tokio::sync::mpsc;
 
 use crate::config::Config;
 
-/// Environment variable with the time for which the agent keeps serving after SIGTERM. Not a configuration key, which
-/// older agents would refuse.
+/// Environment variable that sets how long the agent keeps serving after SIGTERM. It is not a configuration key because older
+/// agents would reject the key.
 const SHUTDOWN_DELAY: &str = "AGENT_SHUTDOWN_DELAY";
 
 /// The handled signals.
@@ -90,8 +90,8 @@ pub(super) fn catch_nonfatal(runtime: &Handle) -> std::io::Result<unix::Signal> 
     signal(SignalKind::hangup())
 }
 
-/// Starts to listen for signals, and returns them in order. SIGTERM is returned after `shutdown_delay`, or as soon as
-/// another one follows.
+/// Listens for signals and delivers them in order. SIGTERM is delivered after `shutdown_delay`, or as soon as a second SIGTERM
+/// arrives.
 pub(super) fn listen(shutdown_delay: Duration) -> std::io::Result<mpsc::Receiver<Signal>> {
     // A small buffer is enough: repeated signals have no further effect.
     let (sender, signals) = mpsc::channel(8);

@@ -104,7 +104,7 @@ struct Bed {
     signal: mpsc::Sender<Signal>,
     signals: mpsc::Receiver<Signal>,
     reloader: Reloader,
-    /// What the service manager receives.
+    /// The service manager's end of the notification socket.
     notifications: UnixDatagram,
     dir: tempfile::TempDir,
 }

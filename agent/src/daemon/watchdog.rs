@@ -1,6 +1,7 @@
-//! The watchdog: a thread that waits for no other, and ends the process or has it restarted when nothing else would.
+//! The watchdog: an independent thread that terminates the process, or has it restarted, when the agent hangs.
 //!
-//! It probes the parts of the agent, reports a stalled disk, answers systemd's watchdog and enforces the deadline of a stop.
+//! It probes the agent's threads and tasks, reports a stalled disk, sends keep-alives to systemd and enforces the shutdown
+//! deadline.
 
 use std::io;
 use std::sync::{Arc, mpsc};
@@ -25,7 +26,7 @@ use probes::Probes;
 use stall_log::StallLog;
 use verdict::{History, INTERVAL, Observation, Part};
 
-/// Handle of the watchdog. Dropping it starts the deadline of a stop; the thread ends with the process.
+/// Handle of the watchdog. Dropping it starts the shutdown deadline; the thread runs until the process exits.
 pub(super) struct Watchdog(Arc<Shared>);
 
 /// A running agent.
@@ -37,7 +38,7 @@ pub(super) struct Agent {
 }
 
 struct Shared {
-    /// `None` during the start, which may take any time, and at the end.
+    /// `None` during startup, which has no time limit, and after the handle is dropped.
     agent: ArcSwapOption<Agent>,
     deadline: ExitDeadline,
     disk: Arc<dyn Disk>,
@@ -50,7 +51,7 @@ impl Watchdog {
     /// Starts the thread.
     ///
     /// # Errors
-    /// If the process can have no more threads or descriptors.
+    /// If the process is out of threads or file descriptors.
     pub(super) fn start(
         disk: Arc<dyn Disk>,
         log: Log,
@@ -78,12 +79,12 @@ impl Watchdog {
         Ok(Self(shared))
     }
 
-    /// Probes the agent from now on.
+    /// Starts probing the agent.
     pub(super) fn supervise(&self, agent: Agent) {
         self.0.agent.store(Some(Arc::new(agent)));
     }
 
-    /// The node has ended: if closing the rest takes too long, the process exits with `code`.
+    /// Called after the node has ended. If the rest of the shutdown takes too long, the process exits with `code`.
     pub(super) fn expect_exit(&self, code: u8) {
         self.0.deadline.set_code(code);
         self.0.deadline.limit_to(STOP_TIME_MAX);
@@ -98,7 +99,7 @@ impl Drop for Watchdog {
 }
 
 impl Shared {
-    /// Returns only if it cannot start.
+    /// Runs the watchdog. Returns only if setup fails.
     fn run(&self, started: impl FnOnce()) -> io::Result<()> {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_all().build()?.block_on(async {
@@ -121,18 +122,21 @@ impl Shared {
             let before = Instant::now();
             sleep(INTERVAL).await;
             let elapsed = before.elapsed();
+
             let disk = self.disk.activity();
-            // After the process was frozen, a call that was in progress only seems old.
+            // Skip this check after a process freeze, which makes any pending disk call look old.
             if elapsed <= 2 * INTERVAL {
                 stalls.observe(disk.clone().stall().as_ref());
             }
+
             let Some(agent) = self.agent.load_full() else {
                 continue;
             };
             self.limit_phase(&agent);
+
             let silent = probes.silent();
             let threads = (!silent.is_empty()).then(agent_env::thread_states);
-            // Not before: a thread that a probe has just woken looks busy.
+            // Send new probes only after reading the thread states, because a thread that a probe has just woken looks busy.
             probes.renew(&agent.node, agent.raft.as_ref());
             let stuck = history.observe(Observation {
                 elapsed,
@@ -183,7 +187,7 @@ impl Shared {
         }
     }
 
-    /// Sets the deadline for each signal that ends the process. The main thread gets them too, but may be blocked.
+    /// Sets the exit deadline on each terminating signal. The main thread receives the signals too, but may be blocked.
     async fn limit_stops(&self, mut signals: tokio::sync::mpsc::Receiver<Signal>) {
         let mut is_leaving = false;
         while let Some(signal) = signals.recv().await {
@@ -200,7 +204,7 @@ impl Shared {
         }
     }
 
-    /// Sets the deadline for an end without a signal: a leave that was requested over HTTP, or a failure.
+    /// Sets the exit deadline for a shutdown without a signal: a leave requested over HTTP, or a failure.
     fn limit_phase(&self, agent: &Agent) {
         let action = match *agent.node.phase().borrow() {
             Phase::Running => return,
@@ -217,7 +221,7 @@ impl Shared {
         }
     }
 
-    /// Ends the process as a crash would, which loses nothing that was acknowledged.
+    /// Exits without cleanup, like a crash. No acknowledged write is lost.
     fn exit(&self, code: u8) {
         let stall = self.disk.activity().stall();
         let why = stall.map(|call| format!(", because the disk is stalled: {call}"));

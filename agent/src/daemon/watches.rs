@@ -25,24 +25,25 @@ pub(super) struct Watches {
 
 struct Inner {
     env: Env,
-    /// Leads to the API of this agent.
+    /// In-process transport to this agent's HTTP API.
     api: Arc<dyn Net>,
     runtime: Handle,
     running: Mutex<Vec<Running>>,
     tasks: TaskTracker,
-    /// Ends the watches and their handlers.
+    /// Cancels the watches and their handlers.
     shutdown: CancellationToken,
 }
 
-/// A watch, and what ends it. A handler that runs at that time may finish: it may have asked for the reload.
+/// A running watch and its cancellation token. Cancelling it lets a running handler finish, because the handler may have
+/// requested the reload.
 struct Running {
     watch: Watch,
     end: CancellationToken,
 }
 
 impl Watches {
-    /// Without watches yet. `api` leads to the API of this agent, whatever the address. Must be called in the runtime that
-    /// runs the watches.
+    /// Creates an empty set of watches. `api` connects to this agent's HTTP API regardless of the address. Must be called on the
+    /// runtime that runs the watches.
     pub(super) fn new(env: Env, api: Arc<dyn Net>) -> Self {
         Self {
             inner: Arc::new(Inner {
@@ -56,7 +57,7 @@ impl Watches {
         }
     }
 
-    /// Starts these watches and ends all others. Those that are unchanged go on.
+    /// Starts these watches and stops all others. Unchanged watches keep running.
     pub(super) fn apply(&self, watches: &[Watch]) {
         let inner = &self.inner;
         let mut running = inner.running.lock().unwrap_or_else(PoisonError::into_inner);
@@ -100,7 +101,7 @@ impl Inner {
     }
 }
 
-/// Calls the handler with the data, and again at each change, until `end`.
+/// Calls the handler with the initial data and again on each change, until `end` is cancelled.
 async fn follow(inner: Arc<Inner>, watch: Watch, end: CancellationToken) {
     let kind = watch.kind.as_str();
     let client = match inner.client(&watch) {
@@ -110,6 +111,7 @@ async fn follow(inner: Arc<Inner>, watch: Watch, end: CancellationToken) {
             return;
         }
     };
+
     let mut seen = Seen::default();
     let mut last = None;
     let mut backoff = Backoff::new(RETRY, RETRY_MAX);
@@ -132,6 +134,7 @@ async fn follow(inner: Arc<Inner>, watch: Watch, end: CancellationToken) {
                 continue;
             }
         };
+
         backoff.reset();
         let index = next.index;
         seen = if watch.watched.has_restarted(&seen, &next) {

@@ -14,19 +14,19 @@ use super::lookup::Lookup;
 use super::name::ParsedName;
 use super::recursor::Recursors;
 
-/// Maximum length of a chain of names. It ends the search if names refer to each other.
+/// Maximum length of a CNAME chain. The limit also breaks CNAME loops.
 const CHAIN_MAX: usize = 3;
 
 /// Maximum number of hosts that are resolved for one response. Clients resolve the others themselves.
 const HOSTS_MAX: usize = 256;
 
-/// Hosts of one response that are resolved at once. Each may take a socket to a recursor.
+/// Maximum number of hosts that are resolved concurrently for one response. Each may need a socket to a recursor.
 const CONCURRENT_HOSTS_MAX: usize = 8;
 
 /// Time after which no further host is resolved, so that a slow recursor does not make the client time out.
 const START_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// The first name in a response that has no address there yet.
+/// Returns the first target name in the group that has no address record yet.
 fn unresolved(group: &Group, kind: RecordType) -> Option<Name> {
     match kind {
         RecordType::A | RecordType::AAAA | RecordType::ANY => alias(&group.answers),
@@ -103,7 +103,7 @@ pub(super) async fn follow<A: Api>(
     }
 }
 
-/// The records of a name, and the next name to resolve.
+/// Resolves one name. Returns its records and the next name in the CNAME chain.
 async fn resolve<A: Api>(
     lookup: &Lookup<A>,
     recursors: &Recursors,

@@ -22,7 +22,8 @@ pub(super) struct Content {
     pub(super) code: ResponseCode,
     pub(super) groups: Vec<Group>,
     pub(super) authorities: Vec<Record>,
-    /// The state that it depends on. Set only if that is a single query, and the order of the groups does not matter.
+    /// The state that the response depends on. Set only if it comes from a single query and the order of the groups does not
+    /// matter.
     pub(super) basis: Option<Basis>,
 }
 
@@ -56,7 +57,7 @@ impl Content {
 pub(super) struct RecordBuilder<'a> {
     pub(super) settings: &'a Dns,
     pub(super) datacenter: &'a str,
-    /// The domain in the question, which names in the answer use, too.
+    /// The domain from the question. Names in the answer use the same domain.
     pub(super) domain: &'a Name,
     /// The name in the question.
     pub(super) name: &'a Name,
@@ -167,7 +168,8 @@ impl RecordBuilder<'_> {
         })
     }
 
-    /// The addresses of instances, or else one alias: a name with a CNAME has no other record (RFC 1034, 3.6.2).
+    /// Returns the instances' address records or, if there are none, one CNAME. A name with a CNAME must have no other record
+    /// (RFC 1034, 3.6.2).
     fn addresses(&self, instances: &[ServiceHealth], ttl: u32) -> Vec<Group> {
         let limit = match self.settings.a_record_limit {
             0 => usize::MAX,
@@ -215,11 +217,11 @@ impl RecordBuilder<'_> {
         groups.collect()
     }
 
-    /// The name of an instance in an SRV record, and its address.
+    /// Returns the SRV target name of an instance, and its address.
     fn target<'n>(&self, node: &'n Node, service: &'n Service) -> Option<(Name, &'n str)> {
         let address = self.instance_address(node, service);
         let Ok(ip) = address.parse::<IpAddr>() else {
-            // A host name is used directly, and resolved elsewhere: the target must not be an alias.
+            // Use a host name directly as the target, because an SRV target must not be an alias. It is resolved separately.
             return Some((host_name(address)?, ""));
         };
         let of_node = (address == node.address).then(|| self.node_name(&node.node));
@@ -258,7 +260,7 @@ impl RecordBuilder<'_> {
         tagged.unwrap_or(&node.address)
     }
 
-    /// The tag of the requested address, if `address` is of the other family.
+    /// Returns the tagged-address key for the requested IP family, if `address` is of the other family.
     fn other_family(&self, address: &str) -> Option<&'static str> {
         let (lan, wan) = match (self.kind, address.parse::<IpAddr>().ok()?) {
             (RecordType::A, IpAddr::V6(_)) => ("lan_ipv4", "wan_ipv4"),
@@ -268,7 +270,7 @@ impl RecordBuilder<'_> {
         Some(if self.is_translated { wan } else { lan })
     }
 
-    /// The records of a name that contains its address.
+    /// The records for an `addr` name, which encodes an IP address.
     pub(super) fn address(&self, ip: IpAddr) -> Content {
         let ttl = seconds(self.settings.node_ttl);
         let answers = address_records(self.name, &ip.to_string(), ttl, self.kind);
@@ -326,14 +328,14 @@ pub(super) fn is_healthy(entry: &ServiceHealth, only_passing: bool) -> bool {
     })
 }
 
-/// Makes answers show an instance with its port of this name. Returns whether it has one.
+/// Makes the port with this name the instance's port in answers. Returns whether the instance has such a port.
 pub(super) fn select_port(entry: &mut ServiceHealth, name: &str) -> bool {
     let ports = entry.service.ports();
     let mut ports = ports.iter();
     let Some(port) = ports.find(|port| port.name.eq_ignore_ascii_case(name)) else {
         return false;
     };
-    // The default one is there already, with its number in the WAN if that is another.
+    // The default port is already set, and may have been translated to its WAN port.
     if !port.default {
         Arc::make_mut(&mut entry.service).port = port.port;
     }
@@ -387,7 +389,7 @@ fn meta_records(name: &Name, meta: &SmallMap, ttl: u32) -> Vec<Record> {
         if strings.is_empty() {
             strings.push(b"");
         }
-        // Fails only for a text that fits into no message.
+        // Fails only if the text is too long for any DNS message.
         let text = TXT::try_new(strings.into_iter()).ok()?;
         Some(Record::from_rdata(name.clone(), ttl, RData::TXT(text)))
     };

@@ -21,7 +21,7 @@ const BYTES_MAX: usize = 1 << 20;
 /// Estimated overhead of an entry in bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
 
-/// Longest question that is cached, in bytes. One with a name of full length and EDNS has 286.
+/// Maximum size of a cached question in bytes. A question with a maximum-length name and EDNS takes 286.
 pub(super) const QUESTION_MAX: usize = 320;
 
 /// Offsets in the header of a message (RFC 1035, section 4.1.1), and the offset of the question that follows it.
@@ -30,7 +30,7 @@ const ANSWER_COUNT_OFFSET: usize = 6;
 const ADDITIONAL_COUNT_OFFSET: usize = 10;
 const QUESTION_OFFSET: u16 = 12;
 
-/// The flag TC in the byte at [`FLAGS_OFFSET`].
+/// The TC (truncated) flag in the byte at [`FLAGS_OFFSET`].
 const TRUNCATED: u8 = 0x02;
 
 /// Offset of the target in an SRV record whose name is a pointer.
@@ -55,7 +55,7 @@ pub(super) struct ShuffledAnswer {
 struct Instance {
     offset: u32,
     answer_len: u16,
-    /// Of the address of an SRV record's target, which follows the answer. 0 for other answers.
+    /// Length of the address record for an SRV target, which is stored after the answer record. 0 for other answers.
     additional_len: u16,
 }
 
@@ -116,7 +116,7 @@ impl ShuffledAnswer {
         })
     }
 
-    /// Writes the answer to a question with this id, in a new order that `below(n)`, a number smaller than n, chooses.
+    /// Writes a freshly shuffled answer with the message ID `id`. `below(n)` must return a random number less than n.
     pub(super) fn next(&mut self, id: [u8; 2], below: impl FnMut(u64) -> u64, into: &mut Vec<u8>) {
         let count = self.shuffle(below);
         let shown = &self.instances[..count];
@@ -171,7 +171,7 @@ impl ShuffledAnswer {
     }
 }
 
-/// Whether a group is one record of the requested name: an address, or an SRV record with its target's address.
+/// Whether a group has exactly one answer for the requested name: an address, or an SRV record with its target's address.
 fn is_plain_instance(group: &Group, question: &Question) -> bool {
     let [answer] = &*group.answers else {
         return false;
@@ -216,7 +216,7 @@ pub(super) struct CachedAnswer {
     pub(super) service: Option<Arc<str>>,
 }
 
-/// Cached answers, by the bytes of their questions without the id.
+/// Cached answers, keyed by the query's bytes without the message ID.
 #[derive(Default)]
 pub(super) struct AnswerCache {
     answers: HashMap<Box<[u8]>, CachedAnswer>,
@@ -229,7 +229,7 @@ impl AnswerCache {
         self.answers.get_mut(question)
     }
 
-    /// Caches an answer, in place of an older one.
+    /// Caches an answer, replacing any older one.
     pub(super) fn put(&mut self, question: &[u8], cached: CachedAnswer) {
         let size = |cached: &CachedAnswer| {
             let service = cached.service.as_deref().map_or(0, str::len);
@@ -323,7 +323,7 @@ mod tests {
         }
     }
 
-    /// Draws three answers, and compares each with the encoding of the content in that order.
+    /// Generates three shuffled answers, and compares each with the regular encoding of the content in the same order.
     fn assert_equals_encode(request: &Message, mut content: Content, limits: Limits) {
         let head = head(request);
         let mut shuffled = ShuffledAnswer::of(&head, &content, limits).expect("plain instances");

@@ -26,19 +26,19 @@ const SERVER_SERVICE: &str = "consul";
 /// Looks up names in the configured domains.
 pub(super) struct Lookup<A> {
     pub(super) api: A,
-    /// Whose permissions the answers reflect.
+    /// The identity whose ACL permissions apply to the answers.
     pub(super) reader: Reader,
     pub(super) env: Env,
     pub(super) settings: Dns,
     pub(super) domains: Domains,
     /// Whether answers from other datacenters contain WAN addresses.
     pub(super) translate_wan_addrs: bool,
-    /// The agent's datacenter. That of `domains` is another one after [`Lookup::at`].
+    /// The agent's own datacenter. It differs from the datacenter in `domains` after [`Lookup::at`].
     pub(super) local_datacenter: String,
 }
 
 impl<A: Api> Lookup<A> {
-    /// Answers a question for a name in one of the domains. `client` is the address of who asks.
+    /// Answers a question for a name in one of the domains. `client` is the client's address.
     pub(super) async fn look_up(
         &self,
         target: NameTarget,
@@ -59,6 +59,7 @@ impl<A: Api> Lookup<A> {
                 }),
             };
         }
+
         let builder = self.builder(question, domain);
         match question.query_type() {
             RecordType::AXFR | RecordType::IXFR => {
@@ -84,10 +85,11 @@ impl<A: Api> Lookup<A> {
             }
             _ => {}
         }
+
         Ok(match target {
             NameTarget::Apex => builder.found(Vec::new()),
             NameTarget::Node(node) => {
-                // Only the larger query finds a node by its ID.
+                // Only the more expensive `NodeServices` query can find a node by its ID.
                 let query = if uuid::Uuid::try_parse(&node).is_ok() {
                     Query::NodeServices { node }
                 } else {
@@ -108,7 +110,7 @@ impl<A: Api> Lookup<A> {
                         .iter()
                         .any(|tag| tag.eq_ignore_ascii_case("udp"))
                 };
-                // Unhealthy instances count, so that their failure does not send clients to a TCP port.
+                // Check for the tag before filtering by health, so that failing UDP instances do not send clients to a TCP port.
                 if instances.iter().any(is_udp) {
                     instances.retain(is_udp);
                 }
@@ -259,8 +261,8 @@ impl<A: Api> Lookup<A> {
         Ok(self.instances(instances_of(SERVER_SERVICE, None)).await?.0)
     }
 
-    /// The healthy instances in random order, and the index of the result unless ACLs have removed something from it:
-    /// the index does not change when the token gets more rights.
+    /// Returns the healthy instances in random order, and the result's index. The index is `None` if ACLs filtered the result,
+    /// because the index does not change when the token gains permissions.
     async fn instances(
         &self,
         query: Query,
@@ -269,7 +271,7 @@ impl<A: Api> Lookup<A> {
         Ok((self.healthy(instances), index))
     }
 
-    /// The healthy ones, in random order.
+    /// Returns the healthy instances in random order.
     fn healthy(&self, mut instances: Vec<ServiceHealth>) -> Vec<ServiceHealth> {
         instances.retain(|entry| is_healthy(entry, self.settings.only_passing));
         self.shuffle(&mut instances);
@@ -284,14 +286,14 @@ impl<A: Api> Lookup<A> {
         }
     }
 
-    /// A generator of random numbers below a bound, for the order of records. The order needs no secure randomness, and
-    /// asking the system for each number would take longer than the rest of the answer.
+    /// Returns a generator of random numbers below a bound, for shuffling records. Shuffling needs no secure randomness, and a
+    /// system call for each number would take longer than the rest of the answer.
     pub(super) fn random_numbers(&self) -> impl FnMut(u64) -> u64 + use<A> {
         let random = SeededRandom::new(self.env.random.next_u64());
         move |bound| random.below(bound)
     }
 
-    /// All instances, and the index as for [`Lookup::instances`].
+    /// Returns all instances, healthy or not, and the index as described for [`Lookup::instances`].
     async fn read_instances(
         &self,
         query: Query,
@@ -341,6 +343,7 @@ impl<A: Api> Lookup<A> {
                 .read(reader, query, non_blocking(fresh), cache)
                 .await;
         }
+
         let same_reader = reader.clone();
         let again = query.clone();
         let reply = self
@@ -350,19 +353,19 @@ impl<A: Api> Lookup<A> {
         if reply.last_contact <= self.settings.max_stale {
             return Ok(reply);
         }
-        // The cache would give the same result again.
+        // Bypass the cache, which would return the same stale result.
         self.api
             .read(same_reader, again, non_blocking(fresh), None)
             .await
     }
 
-    /// How a query uses the agent cache, if it does.
+    /// Returns the cache options for a query, or `None` if it bypasses the agent cache.
     fn cache_control(&self, query: &Query) -> Option<CacheControl> {
-        // An entry for addresses would scan the catalog after each change.
+        // A cache entry for a reverse lookup would scan the catalog after each change.
         if !self.settings.use_cache || matches!(query, Query::AddressOwners { .. }) {
             return None;
         }
-        // As in Consul, the age limits prepared queries alone: all else is refreshed in the background.
+        // As in Consul, the maximum age applies only to prepared queries. All other entries are refreshed in the background.
         let max_age = self.settings.cache_max_age;
         let max_age = max_age.filter(|_| matches!(query, Query::PreparedQuery { .. }));
         Some(CacheControl {

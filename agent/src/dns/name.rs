@@ -9,7 +9,7 @@ use hickory_proto::rr::{Name, RecordType};
 pub(super) struct Domains {
     /// The domain that is used in answers to reverse lookups.
     pub(super) main: Name,
-    /// Further domains with the same names.
+    /// Alternative domains that serve the same names.
     pub(super) others: Vec<Name>,
     /// The default datacenter, for names without one.
     pub(super) datacenter: String,
@@ -30,7 +30,7 @@ pub(super) enum NameTarget {
         name: String,
         /// Only instances with this tag.
         tag: Option<String>,
-        /// Only instances that have a port with this name, which answers then contain.
+        /// Only instances that have a port with this name. Answers then contain that port.
         port: Option<String>,
     },
     /// Healthy instances of a service with the tag `udp`, or all if no instance has that tag.
@@ -45,7 +45,7 @@ pub(super) enum NameTarget {
     Virtual(String),
     /// A prepared query, by name or id.
     Query(String),
-    /// The address that the name contains.
+    /// An IP address encoded in the name.
     Address(IpAddr),
     /// A target in another datacenter.
     OtherDatacenter(String, Box<NameTarget>),
@@ -54,7 +54,7 @@ pub(super) enum NameTarget {
 }
 
 impl NameTarget {
-    /// The service that it asks for.
+    /// The name of the requested service, if any.
     pub(super) fn service(&self) -> Option<&str> {
         match self {
             Self::Service { name, .. }
@@ -68,7 +68,7 @@ impl NameTarget {
         }
     }
 
-    /// Whether the answer may depend on who asks.
+    /// Whether the answer may depend on the client's address.
     pub(super) fn depends_on_client(&self) -> bool {
         match self {
             Self::Query(_) => true,
@@ -113,7 +113,7 @@ impl Domains {
             });
             (target, domain)
         });
-        // One domain may be inside the other. The inner one counts, if the name has a meaning there.
+        // One domain may be a subdomain of the other. Prefer the more specific domain if the name is valid in it.
         let best = parsed
             .max_by_key(|(target, domain)| (*target != NameTarget::Unknown, domain.iter().count()));
         if let Some((target, domain)) = best {
@@ -129,7 +129,7 @@ impl Domains {
         if labels.is_empty() {
             return NameTarget::Apex;
         }
-        // The last matching label counts, so that a service may be called `node`.
+        // Search from the right, so that a service may be called `node`.
         for (at, label) in labels.iter().enumerate().rev() {
             let parts = &labels[..at];
             let rest = &labels[at + 1..];
@@ -187,8 +187,8 @@ fn single_service(parts: &[String], target: fn(String) -> NameTarget) -> NameTar
     }
 }
 
-/// Parses `NAME`, `TAG.NAME`, where the tag may contain dots, `PORT.port.NAME`, also behind a tag, or `_NAME._TAG` as in
-/// RFC 2782.
+/// Parses a service name in one of these forms: `NAME`, `TAG.NAME` (the tag may contain dots), `[TAG.]PORT.port.NAME`, or
+/// `_NAME._TAG` as in RFC 2782.
 fn service(parts: &[String]) -> NameTarget {
     let joined = |tags: &[String]| (!tags.is_empty()).then(|| tags.join("."));
     let (name, tag, port) = match parts {
@@ -197,7 +197,7 @@ fn service(parts: &[String]) -> NameTarget {
             return NameTarget::UdpService(name[1..].to_owned());
         }
         [name, tag] if name.starts_with('_') && tag.starts_with('_') => {
-            // The default protocol does not select instances.
+            // The default protocol, `tcp`, is not treated as a tag.
             let tag = Some(&tag[1..]).filter(|tag| !matches!(*tag, "tcp" | ""));
             (&name[1..], tag.map(str::to_owned), None)
         }
@@ -351,7 +351,7 @@ mod tests {
             };
             assert_eq!(asked(name), wanted, "{name}");
         }
-        // Without the name of a port, `port` is a tag.
+        // Without a port name before it, `port` is a tag.
         assert_eq!(asked("port.web.service.consul."), web(Some("port")));
     }
 

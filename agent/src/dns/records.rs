@@ -1,6 +1,6 @@
 //! Writes the records of a response, with name compression (RFC 1035, section 4.1.4). Pure.
 //!
-//! The library compresses only the first 120 names of a message, and a large service has thousands.
+//! hickory compresses only the first 120 names of a message, but the answer for a large service has thousands.
 
 use std::collections::HashMap;
 
@@ -8,23 +8,23 @@ use hickory_proto::ProtoError;
 use hickory_proto::rr::{Name, RData, Record};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder, NameEncoding};
 
-/// Largest offset that a pointer can have.
+/// Largest offset that a compression pointer can hold.
 pub(super) const OFFSET_MAX: usize = 0x3fff;
 
-/// Marks two bytes as a pointer.
+/// The high bits that mark two bytes as a compression pointer.
 pub(super) const POINTER: u16 = 0xc000;
 
 /// A message that is being written.
 pub(super) struct Writer {
     bytes: Vec<u8>,
-    /// The offsets of the names and their suffixes so far, by wire form; `None` without compression.
+    /// Offsets of the names and suffixes written so far, keyed by wire form. `None` if compression is disabled.
     offsets: Option<HashMap<Vec<u8>, u16>>,
     /// The wire form of the current name or record data.
     scratch: Vec<u8>,
 }
 
 impl Writer {
-    /// Continues a message after its header.
+    /// Creates a writer that appends to an encoded header.
     pub(super) fn new(header: Vec<u8>, compress: bool) -> Self {
         Self {
             bytes: header,
@@ -46,7 +46,7 @@ impl Writer {
         self.bytes.extend(bytes);
     }
 
-    /// Writes a name, of which the longest known suffix is a pointer.
+    /// Writes a name, replacing its longest already written suffix with a pointer.
     pub(super) fn name(&mut self, name: &Name) {
         self.write_name(name, true);
     }
@@ -118,10 +118,10 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes anything that the library can encode.
+    /// Encodes a value with hickory, without name compression.
     ///
     /// # Errors
-    /// Those of the library.
+    /// When hickory cannot encode the value.
     pub(super) fn uncompressed(&mut self, value: &impl BinEncodable) -> Result<(), ProtoError> {
         self.scratch.clear();
         let mut encoder = BinEncoder::new(&mut self.scratch);

@@ -47,8 +47,8 @@ impl Recursors {
         !self.settings.recursors.is_empty()
     }
 
-    /// Forwards a query unchanged. Returns the first useful response, with the id of the query. One that is too long
-    /// for a datagram loses its records, so that the client asks again over TCP.
+    /// Forwards a query unchanged. Returns the first final response, with the query's ID. A response that is too long for a
+    /// datagram is truncated to the question, so that the client retries over TCP.
     pub(super) async fn forward(&self, packet: &[u8], over: Transport) -> Option<Vec<u8>> {
         let _permit = self.permits.try_acquire().ok()?;
         let descriptors = self.env.net.descriptors();
@@ -57,12 +57,14 @@ impl Recursors {
             self.warning.log(effect, &descriptors);
             return None;
         };
+
         let mut servers = self.settings.recursors.clone();
         if self.settings.recursors_in_random_order {
             for at in (1..servers.len()).rev() {
                 servers.swap(at, self.env.random.below(at as u64 + 1) as usize);
             }
         }
+
         let client_id = packet.get(..2)?;
         let mut question = packet.to_vec();
         for server in servers {
@@ -178,7 +180,7 @@ fn question_end(packet: &[u8]) -> Option<usize> {
     (at + 4 <= packet.len()).then_some(at + 4)
 }
 
-/// A response with the question alone, and with the flag TC.
+/// Builds a response that contains only the question and has the TC flag set.
 fn truncated(answer: &[u8], question: &[u8]) -> Option<Vec<u8>> {
     let mut short = question[..question_end(question)?].to_vec();
     short[..4].copy_from_slice(answer.get(..4)?);

@@ -69,10 +69,10 @@ pub struct Bound {
 /// Binds a UDP and a TCP socket on every address.
 ///
 /// # Errors
-/// The first one that fails; the others are closed.
+/// Returns the first bind error. Sockets that were already bound are closed.
 pub async fn bind(net: &dyn Net, addresses: &[SocketAddr]) -> Result<Bound, BindError> {
     let mut bound = Bound::default();
-    // 0.0.0.0 comes last: it takes IPv6 too, unless another address in the list has the port there.
+    // Bind 0.0.0.0 last: it also listens on IPv6, unless another address in the list already holds the IPv6 port.
     let mut addresses = addresses.to_vec();
     addresses.sort_by_key(|address| address.ip() == Ipv4Addr::UNSPECIFIED);
     for address in addresses {
@@ -84,7 +84,7 @@ pub async fn bind(net: &dyn Net, addresses: &[SocketAddr]) -> Result<Bound, Bind
             }
         };
         let listener = net.listen(address).await.map_err(failed("TCP"))?;
-        // Use the same port for both, also if the system selected it.
+        // Use the same port for UDP and TCP, even if the system selected it.
         let port = listener.local_addr().map_err(failed("TCP"))?.port();
         let socket = net.bind_udp(SocketAddr::new(address.ip(), port)).await;
         let socket = socket.map_err(failed("UDP"))?;
@@ -133,14 +133,14 @@ impl Settings {
 pub struct Server<A> {
     env: Env,
     resolver: ArcSwap<Resolver<A>>,
-    /// For queries by name, and for reverse lookups.
+    /// Latency timers for domain queries and for reverse lookups.
     timers: [Timer; 2],
     pending: Arc<Semaphore>,
     connections: Arc<Semaphore>,
     shutdown: CancellationToken,
 }
 
-/// What depends on the settings. A reload replaces it as a whole, so no cached answer outlives its settings.
+/// The state that depends on the settings. A reload replaces it as a whole, so no cached answer outlives its settings.
 struct Resolver<A> {
     lookup: Lookup<A>,
     recursors: Recursors,
@@ -210,8 +210,8 @@ impl<A: Api> Server<A> {
         tasks.wait().await;
     }
 
-    /// Serves a socket on the request thread with this index, as long as that is in use. Each loop starts the one on
-    /// the next thread, and holds `_running` for the loop before it.
+    /// Serves a UDP socket on the request thread with this index, for as long as that thread is in use. Each loop spawns the loop
+    /// for the next thread, and holds `_running` so that the previous loop can tell that it is still running.
     async fn datagrams(
         self: Arc<Self>,
         socket: Arc<dyn Datagrams>,
@@ -223,6 +223,7 @@ impl<A: Api> Server<A> {
         let mut ready = Vec::new();
         let next_loop = Arc::new(());
         let mut shutdown = pin!(self.shutdown.cancelled());
+
         for count in (0..QUERIES_PER_MEASUREMENT).cycle() {
             if self.shutdown.is_cancelled() {
                 return;
@@ -236,6 +237,7 @@ impl<A: Api> Server<A> {
                     self.spawn_datagrams(socket.clone(), thread + 1, next_loop.clone());
                 }
             }
+
             // Yield to other tasks on this thread, even if there is always another query.
             tokio::task::coop::consume_budget().await;
             let received = match socket.try_recv_from(&mut buffer) {
@@ -249,7 +251,7 @@ impl<A: Api> Server<A> {
             let (len, from) = match received {
                 Ok(received) => received,
                 Err(error) => {
-                    // This includes ICMP errors for our responses.
+                    // This includes ICMP errors caused by earlier responses.
                     tracing::debug!(target: "dns", %error, "Failed to receive a datagram");
                     if error.kind() != io::ErrorKind::ConnectionRefused {
                         tokio::time::sleep(RETRY_PAUSE).await;
@@ -257,10 +259,12 @@ impl<A: Api> Server<A> {
                     continue;
                 }
             };
+
             if self.respond_from_cache(&buffer[..len], from.ip(), &mut ready) {
                 send(&*socket, &ready, from).await;
                 continue;
             }
+
             let server = self.clone();
             let question = buffer[..len].to_vec();
             let mut answered = threads
@@ -353,7 +357,7 @@ impl<A: Api> Server<A> {
         }
     }
 
-    /// Writes the answer to a datagram from the cache; false if it has none that is still valid.
+    /// Writes the cached answer to a UDP query. Returns false if the cache has no valid answer.
     pub(super) fn respond_from_cache(
         &self,
         packet: &[u8],
@@ -366,6 +370,7 @@ impl<A: Api> Server<A> {
         if question.len() > QUESTION_MAX {
             return false;
         }
+
         let started = Instant::now();
         let resolver = self.resolver.load();
         let mut cache = resolver.cache();
@@ -373,6 +378,7 @@ impl<A: Api> Server<A> {
         let Some(cached) = cached.filter(|cached| resolver.lookup.is_current(&cached.basis)) else {
             return false;
         };
+
         cached
             .answer
             .next(*id, resolver.lookup.random_numbers(), into);
@@ -425,12 +431,14 @@ impl<A: Api> Server<A> {
             Ok(request) => request,
             Err(answer) => return answer,
         };
+
         let question = &request.queries[0];
         let parsed = lookup.domains.parse(question.name(), question.query_type());
         let sample = match admit(lookup, packet, parsed.service(), from, started) {
             Ok(sample) => sample,
             Err(refusal) => return Some(refusal),
         };
+
         let timer = match parsed {
             ParsedName::Reverse(_) => &self.timers[1],
             _ => &self.timers[0],
@@ -454,7 +462,7 @@ impl<A: Api> Resolver<A> {
     }
 
     fn cache(&self) -> MutexGuard<'_, AnswerCache> {
-        // After a panic, at worst the records are in another order.
+        // Poisoning is harmless: at worst, a panic leaves the records in a different order.
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -469,11 +477,12 @@ impl<A: Api> Resolver<A> {
     ) -> Option<Vec<u8>> {
         let question = &request.queries[0];
         let mut head = head(request);
-        // A resolver asks for its own clients.
+        // A recursive resolver passes its client's address in the EDNS client subnet option.
         let client = head.subnet.map_or(from, |subnet| subnet.addr());
         let mut depends_on_client = false;
         head.metadata.recursion_available = self.recursors.is_configured();
         let service = parsed.service().map(Arc::from);
+
         let looked_up = match parsed {
             ParsedName::InDomain(target, domain) => {
                 depends_on_client = target.depends_on_client();
@@ -482,7 +491,7 @@ impl<A: Api> Resolver<A> {
                 content.map(Some)
             }
             ParsedName::Reverse(ip) if self.recursors.is_configured() => {
-                // Most addresses are not the cluster's, so their names must not depend on its servers.
+                // Most addresses are outside the cluster, so reverse lookups must keep working when the servers are unavailable.
                 let found = tokio::time::timeout(
                     lookup.settings.recursor_timeout,
                     lookup.reverse(ip, question),
@@ -501,6 +510,7 @@ impl<A: Api> Resolver<A> {
             ParsedName::Reverse(ip) => lookup.reverse(ip, question).await,
             ParsedName::External => Ok(None),
         };
+
         let settings = &self.lookup.settings;
         let mut limits = match over {
             Transport::Udp => Limits::datagram(request.edns.as_ref(), settings.udp_answer_limit),
@@ -508,6 +518,7 @@ impl<A: Api> Resolver<A> {
         };
         limits.report_truncation = settings.enable_truncate;
         limits.compress = !settings.disable_compression;
+
         let content = match looked_up {
             Ok(Some(mut content)) => {
                 head.metadata.authoritative = true;
@@ -535,12 +546,14 @@ impl<A: Api> Resolver<A> {
                 Content::without_records(ResponseCode::ServFail)
             }
         };
+
         if let Some(subnet) = &mut head.subnet
             && depends_on_client
             && content.code == ResponseCode::NoError
         {
             subnet.set_scope_prefix(subnet.source_prefix());
         }
+
         if let (Transport::Udp, Some(basis)) = (over, &content.basis)
             && lookup.reader == Reader::Dns
             && let Some(key) = cache_key(request, packet)
@@ -554,6 +567,7 @@ impl<A: Api> Resolver<A> {
             };
             self.cache().put(key, cached);
         }
+
         encode(&head, &content, limits)
             .or_else(|_| refuse(&head, ResponseCode::ServFail))
             .ok()
@@ -569,7 +583,8 @@ fn cache_key<'a>(request: &Message, packet: &'a [u8]) -> Option<&'a [u8]> {
     (!has_options && question.len() <= QUESTION_MAX).then_some(question)
 }
 
-/// Notes a valid query for `agent top`. The error is the response if its address or token is over its limit.
+/// Records a valid query for `agent top` and applies the rate limits. If the address or token is over its limit, the error is the
+/// response to send.
 fn admit<A: Api>(
     lookup: &Lookup<A>,
     packet: &[u8],
@@ -605,7 +620,7 @@ async fn send(socket: &dyn Datagrams, answer: &[u8], to: SocketAddr) {
     }
 }
 
-/// Parses a query. The error is the response to an invalid one: `None` if a response could start a loop.
+/// Parses a query. For an invalid query, the error is the response to send, or `None` if responding could start a packet loop.
 pub(super) fn read(packet: &[u8]) -> Result<Message, Option<Vec<u8>>> {
     let Some(&[high, low, flags, _, questions @ .., _, _, _, _, _, _]) = packet.first_chunk::<12>()
     else {
@@ -614,6 +629,7 @@ pub(super) fn read(packet: &[u8]) -> Result<Message, Option<Vec<u8>>> {
     if flags & 0x80 != 0 {
         return Err(None);
     }
+
     let bare = || {
         let mut request = Message::query();
         request.metadata.id = u16::from_be_bytes([high, low]);
@@ -621,7 +637,8 @@ pub(super) fn read(packet: &[u8]) -> Result<Message, Option<Vec<u8>>> {
         request
     };
     let error_response = |request: &Message, code| Err(refuse(&head(request), code).ok());
-    // Checked before parsing, so that no memory is allocated for the given number.
+
+    // Check the question count before parsing, so that a large count cannot cause a large allocation.
     if u16::from_be_bytes(questions) != 1 {
         return error_response(&bare(), ResponseCode::FormErr);
     }
@@ -631,6 +648,7 @@ pub(super) fn read(packet: &[u8]) -> Result<Message, Option<Vec<u8>>> {
     let Some(question) = request.queries.first() else {
         return error_response(&bare(), ResponseCode::FormErr);
     };
+
     if request.metadata.op_code != OpCode::Query {
         return error_response(&request, ResponseCode::NotImp);
     }

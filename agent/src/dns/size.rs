@@ -11,8 +11,8 @@ use super::records::Writer;
 /// Offset of the four counts in the header of a message.
 const COUNTS_OFFSET: usize = 4;
 
-/// Maximum size of a datagram that this server accepts, as it announces with EDNS, and that it passes on from a recursor:
-/// larger ones would serve amplification attacks with names that others control.
+/// Maximum size of a datagram that this server accepts (as advertised with EDNS) or relays from a recursor. Larger ones would
+/// enable amplification attacks with names that an attacker controls.
 pub(super) const DATAGRAM_MAX: u16 = 4096;
 
 /// Maximum size of a datagram with this server's own answer. Source: Consul, which leaves room for the largest IP header.
@@ -28,7 +28,7 @@ pub(super) struct Limits {
     pub(super) bytes: usize,
     /// Maximum number of answer groups.
     pub(super) answers: usize,
-    /// Whether the flag TC is set if answers are omitted.
+    /// Whether the TC flag is set if answers are omitted.
     pub(super) report_truncation: bool,
     /// Whether names are compressed.
     pub(super) compress: bool,
@@ -72,7 +72,7 @@ pub(super) struct Head<'a> {
     pub(super) question: Option<&'a Query>,
     /// Whether the client supports EDNS.
     pub(super) edns: bool,
-    /// The client subnet of the query (RFC 7871). Its scope tells resolvers for whom the response is valid.
+    /// The client subnet of the query (RFC 7871). Its scope tells resolvers for which clients the response is valid.
     pub(super) subnet: Option<ClientSubnet>,
 }
 
@@ -87,7 +87,7 @@ pub(super) fn head(request: &Message) -> Head<'_> {
     let edns = request.edns.as_ref();
     let subnet = match edns.and_then(|edns| edns.option(EdnsCode::Subnet)) {
         Some(EdnsOption::Subnet(of)) => {
-            // For everybody, unless the answer says otherwise.
+            // Scope 0 means valid for all clients. The caller narrows it if the answer depends on the client.
             Some(ClientSubnet::new(of.addr(), of.source_prefix(), 0))
         }
         _ => None,
@@ -117,6 +117,7 @@ pub(super) fn encode(
     if let Some(bytes) = fitting(max, true) {
         return Ok(bytes);
     }
+
     // Binary search for the largest number that fits: `fits` groups do, `too_many` do not.
     let mut fits = 0;
     let mut too_many = max;
@@ -128,10 +129,12 @@ pub(super) fn encode(
             None => too_many = middle,
         }
     }
-    // An answer without its additional records is better than none, and so is a part of one.
+
+    // If no whole group fits, drop the first group's additional records, or else send only some of its answers.
     if let Some(bytes) = best.or_else(|| fitting(1, false)) {
         return Ok(bytes);
     }
+
     if let Some(first) = content.groups.first()
         && first.answers.len() + content.authorities.len() > 1
     {
@@ -152,7 +155,8 @@ pub(super) fn encode(
             },
         );
     }
-    // Without the flag, the response would say that the name has no such records.
+
+    // Always set the TC flag here. Without it, the response would mean that the name has no such records.
     encode_first(
         head,
         content,
@@ -180,6 +184,7 @@ pub(super) fn encode_first(
     let answers = groups.iter().flat_map(|group| &group.answers);
     let with_additionals = if additionals { groups } else { &[] };
     let additionals = with_additionals.iter().flat_map(|group| &group.additionals);
+
     let mut message = Message::new(
         head.metadata.id,
         MessageType::Response,
@@ -191,14 +196,16 @@ pub(super) fn encode_first(
     let mut header = message.to_vec()?;
     header.truncate(COUNTS_OFFSET);
     let mut writer = Writer::new(header, limits.compress);
+
     let counts = [
         usize::from(head.question.is_some()),
         answers.clone().count(),
         content.authorities.len(),
         additionals.clone().count() + usize::from(head.edns),
     ];
-    // A count that does not fit belongs to a message that is refused below.
+    // A count can overflow only in a message that is rejected as too long below.
     writer.numbers(&counts.map(|count| count as u16));
+
     if let Some(question) = head.question {
         writer.name(question.name());
         writer.numbers(&[question.query_type().into(), question.query_class().into()]);
@@ -209,6 +216,7 @@ pub(super) fn encode_first(
             return Err(ProtoError::MaxBufferSizeExceeded(writer.len()));
         }
     }
+
     if head.edns {
         let mut edns = Edns::new();
         edns.set_max_payload(DATAGRAM_MAX).set_version(0);

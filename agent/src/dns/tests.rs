@@ -40,9 +40,9 @@ struct FakeNode {
     age: Duration,
     reads: Arc<Mutex<Vec<Consistency>>>,
     broken: bool,
-    /// Whether ACLs hide something.
+    /// Whether replies are marked as filtered by ACLs.
     filtered: bool,
-    /// The token that shows instances; the agent alone knows it.
+    /// The token required to read instances. Only the agent may read it from a prepared query.
     secret: Option<&'static str>,
     /// The other datacenters, nearest first.
     others: Vec<(String, FakeNode)>,
@@ -220,7 +220,7 @@ impl TestServer {
         }
     }
 
-    /// The cached response to a question, as a client with another id gets it.
+    /// Returns the cached response to the same question sent with a different message ID.
     fn cached(&self, message: &Message) -> Option<Message> {
         let mut other = message.clone();
         other.metadata.id = other.metadata.id.wrapping_add(1);
@@ -492,14 +492,14 @@ async fn cached_answer_is_used_until_the_state_changes() {
     let before = reads();
     let cached = dns.cached(&ask).expect("nothing has changed");
     assert_eq!((lines(&cached.answers), reads()), (vec![wanted(1)], before));
-    // Neither another service nor another question matters.
+    // A change to another service keeps the entry valid, and another question does not match it.
     let mut other = service("", 81, &[]);
     other.service = "other".into();
     dns.register(node("n9", "10.0.0.9"), vec![other], vec![]);
     assert!(dns.cached(&ask).is_some());
     let aaaa = question("web.service.consul.", RecordType::AAAA);
     assert!(dns.cached(&aaaa).is_none());
-    // A second instance, a critical one, and another address of a node.
+    // These changes invalidate the entry: a second instance, a check turning critical, and a new node address.
     type Change<'a> = &'a dyn Fn();
     let changes: [(Change<'_>, &[u16]); 3] = [
         (&|| add(2, CheckStatus::Passing), &[1, 2]),

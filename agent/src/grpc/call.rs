@@ -1,4 +1,4 @@
-//! One call: its token, and the conversion between HTTP bodies and messages.
+//! A single gRPC call: its ACL token, and the conversion between HTTP bodies and messages.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -21,38 +21,40 @@ use tonic_prost::ProstDecoder;
 
 use super::metrics::Open;
 
-/// Largest message of a stream, as in other gRPC servers. A proxy that reconnects lists all of its resources in one.
+/// Maximum message size on a bidirectional stream, as in other gRPC servers. A reconnecting proxy lists all of its resources in
+/// one message.
 const STREAM_MESSAGE_BYTES_MAX: usize = 4 << 20;
 
-/// Largest request of the other methods: twice the largest DNS message.
+/// Maximum request size for unary and server-streaming methods: twice the largest DNS message.
 const REQUEST_BYTES_MAX: usize = 128 << 10;
 
-/// Time limit for that request to arrive.
+/// Timeout for receiving the request of a unary or server-streaming call.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Initial size of a call's read buffer: enough for an acknowledgement.
 const READ_BUFFER_BYTES: usize = 256;
 
-/// A message begins with a flag for compression, and its length.
+/// Size of the gRPC message prefix: a compression flag and the message length.
 const PREFIX_BYTES: usize = 5;
 
 /// The response to a call.
 pub(super) type Response = hyper::Response<Body>;
 
-/// The messages of a response. The first error ends it.
+/// A stream of response messages. The first error ends the stream.
 pub(super) type Messages<T> = BoxStream<'static, Result<T, Status>>;
 
 /// A call whose messages have not been read.
 pub(super) struct Call {
     request: hyper::Request<Incoming>,
     from: SocketAddr,
-    /// Cancelled when the client has to connect again.
+    /// Cancelled when the connection is closing and the client must reconnect.
     closing: CancellationToken,
 }
 
-/// Encoded messages, followed by the status in trailers. The default is empty, for a status in the headers.
+/// A response body: encoded messages, followed by the status in trailers. The default is an empty body, for responses that carry
+/// the status in their headers.
 ///
-/// Not tonic's encoder, which keeps a buffer of the size of the largest message for as long as the stream lives.
+/// tonic's encoder is not used, because it keeps a buffer as large as the largest message for the lifetime of the stream.
 #[derive(Default)]
 pub(super) struct Body(Option<Messages<Bytes>>);
 
@@ -96,7 +98,7 @@ impl Call {
         Handled: Future<Output = Result<Out, Status>>,
     {
         let handled = async { handler(read_request(self.request.into_body()).await?).await };
-        // Boxed, because the task of every stream would otherwise have room for the largest handler.
+        // Boxed, because otherwise every stream's task would be as large as the largest handler future.
         match Box::pin(handled).await {
             Ok(message) => respond(stream::iter([Ok(message)]).boxed()),
             Err(status) => status.into_http(),
@@ -145,7 +147,7 @@ fn decode<In: Message + Default + 'static>(body: Incoming, bytes_max: usize) -> 
     Streaming::new_request(decoder, body, None, Some(bytes_max))
 }
 
-/// Ends a stream with `Unavailable` when its connection closes, after which clients connect again.
+/// Ends a stream with `Unavailable` when its connection is closing, which makes the client reconnect.
 fn until_closing<Out: Send + 'static>(
     mut messages: Messages<Out>,
     closing: CancellationToken,
@@ -184,7 +186,7 @@ fn encode(message: &impl Message) -> Result<Bytes, Status> {
 
 fn trailers(status: &Status) -> HeaderMap {
     let mut trailers = HeaderMap::new();
-    // The code is added first, and clients take a missing one for an error.
+    // Ignoring a failure is safe: the status code is added first, and clients treat a missing code as an error.
     let _ = status.add_header(&mut trailers);
     // Envoy logs the message without decoding it, and gRPC allows plain spaces.
     if let Some(message) = trailers.get_mut("grpc-message") {

@@ -1,4 +1,4 @@
-//! One HTTP/2 connection: its limits, its calls, and its graceful end.
+//! Serves one HTTP/2 connection: its limits, its calls, and its graceful shutdown.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -24,23 +24,23 @@ use crate::node::Phase;
 use agent_env::BoxStream;
 use agent_env::connection_limit::refuse;
 
-/// What every HTTP/2 client sends first.
+/// The HTTP/2 client connection preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Time limit for the preface. After it, keepalive pings detect silent clients.
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time for running calls to finish when the connection is closed: more than a request waits for a leader by default.
+/// Time for in-flight calls to finish when the connection closes. It exceeds the default time that a request waits for a leader.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Concurrent calls on one connection. A dataplane has two streams, and one call for each pending DNS query.
+/// Maximum number of concurrent calls on one connection. A dataplane has two streams, and one call for each pending DNS query.
 const STREAMS_MAX: u32 = 256;
 
-/// Unread bytes that a client may send on one stream, and on all streams of a connection.
+/// HTTP/2 flow-control windows for one stream and for the whole connection.
 const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 256 << 10;
 
-/// Unsent bytes of a stream above which its next message is not produced.
+/// Send buffer size per stream. The next message is not produced while the buffer is full.
 const SEND_BUFFER_BYTES: usize = 64 << 10;
 
 const NOT_HTTP2: &str = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\nThis is a gRPC port, which needs HTTP/2. The HTTP API has a port of its own.\n";
@@ -52,7 +52,7 @@ pub(super) enum Transport {
     Tls,
 }
 
-/// Serves a connection until the client closes it, or until it has to connect again.
+/// Serves a connection until the client closes it, or until the agent requires the client to reconnect.
 pub(super) async fn serve(
     server: Arc<Server>,
     stream: BoxStream,
@@ -69,12 +69,14 @@ pub(super) async fn serve(
             Err(error) => return tracing::debug!(target: "grpc", %from, %error, "Handshake failed"),
         },
     };
+
     let _open = server.usage.connections.open();
     let closing = CancellationToken::new();
     let service = hyper::service::service_fn(|request| {
         let call = Call::new(request, from, closing.clone());
         route::respond(Arc::clone(&server), call).map(Ok::<_, Infallible>)
     });
+
     let mut calls = Calls::default();
     let settings = &server.node.config().grpc;
     let mut connection = http2::Builder::new(calls.started.clone())
@@ -87,6 +89,7 @@ pub(super) async fn serve(
         .max_send_buf_size(SEND_BUFFER_BYTES)
         .auto_date_header(false)
         .serve_connection(TokioIo::new(stream), service);
+
     let ended = tokio::select! {
         biased;
         ended = poll_fn(|context| calls.poll_with(&mut connection, context)) => ended,
@@ -114,7 +117,7 @@ async fn until_outdated(server: &Server, transport: Transport) {
     }
 }
 
-/// Waits for the preface, for which hyper has no time limit, and returns the stream with the preface unread.
+/// Reads the preface with a timeout, which hyper lacks, and returns a stream that replays the preface.
 async fn read_preface(
     mut stream: BoxStream,
 ) -> io::Result<impl AsyncRead + AsyncWrite + Unpin + Send> {
@@ -128,7 +131,7 @@ async fn read_preface(
     Ok(tokio::io::join(PREFACE.chain(reader), writer))
 }
 
-/// The calls of a connection. They run in its task, so they move between threads with it, and end with it.
+/// The calls of a connection. They run in the connection's task, so they move between threads and end together with it.
 #[derive(Default)]
 struct Calls {
     started: Started,
@@ -147,7 +150,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Started
 }
 
 impl Calls {
-    /// Polls the connection, then the calls that can continue.
+    /// Polls the connection, then the calls that are ready to make progress.
     fn poll_with<C: Future + Unpin>(
         &mut self,
         connection: &mut C,

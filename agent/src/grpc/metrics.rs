@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::metrics::{Counter, Metrics};
 
-/// Consul has a second gRPC server, for its agents.
+/// Consul labels this server `external`, because it has a second, internal gRPC server for its agents.
 const LABELS: &[(&str, &str)] = &[("server_type", "external")];
 
 /// The metrics of the server.
@@ -14,7 +14,7 @@ pub(super) struct Usage {
     pub(super) streams: Arc<Tally>,
 }
 
-/// A counter of what has been opened, and a gauge of what is open.
+/// Metrics for connections or streams: a counter of the total opened, and a gauge of those currently open.
 pub(super) struct Tally {
     metrics: Arc<Metrics>,
     opened: Counter,
@@ -22,7 +22,7 @@ pub(super) struct Tally {
     open: Mutex<i32>,
 }
 
-/// Counts as open until it is dropped.
+/// Guard that counts one connection or stream as open until it is dropped.
 pub(super) struct Open(Arc<Tally>);
 
 impl Usage {

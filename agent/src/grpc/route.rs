@@ -1,4 +1,4 @@
-//! The methods of the server, each with its handler.
+//! Routes gRPC methods to their handlers.
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use super::services::{self, acl, ca, dataplane, dns, servers};
 use agent_rpc::traffic::{Sample, Subject};
 use agent_xds::discovery;
 
-/// The variant of xDS that sends all resources at each change.
+/// The method for state-of-the-world xDS, which sends all resources on each change.
 const STATE_OF_THE_WORLD: &str =
     "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources";
 
 const DNS_QUERY: &str = "/hashicorp.consul.dns.DNSService/Query";
 
-/// Longest name of a method in `agent top`. The client chooses it.
+/// Maximum length of a method name in `agent top`. The name comes from the client, so it must be bounded.
 const METHOD_CHARS_MAX: usize = 64;
 
 /// Handles one call.
@@ -27,7 +27,7 @@ pub(super) async fn respond(server: Arc<Server>, call: Call) -> Response {
     let _sample = sample(&server, &token, &call);
     match call.method() {
         discovery::METHOD => {
-            // Under a rate limit, other requests could keep new intentions and certificates from a proxy.
+            // Exempt from rate limits. Otherwise other requests could delay new intentions and certificates for a proxy.
             let caller = services::caller(&server.node, &token).unlimited();
             call.bidirectional(server.usage.streams.open(), |requests| server.mesh.delta(caller, requests))
         }
@@ -47,7 +47,7 @@ pub(super) async fn respond(server: Arc<Server>, call: Call) -> Response {
     }
 }
 
-/// Counts a call for `agent top`, and a stream only at its start. The DNS server counts its own queries.
+/// Records a call for `agent top`. A stream counts once, when it starts. The DNS server records its own queries.
 fn sample(server: &Server, token: &str, call: &Call) -> Option<Box<Sample>> {
     if call.method() == DNS_QUERY {
         return None;

@@ -1,4 +1,4 @@
-//! Consul's public gRPC services, each with its messages, and what they share: tokens, status codes and watches.
+//! Consul's public gRPC services and their shared helpers for tokens, status codes and watches.
 //!
 //! Requests go through the node like those of the HTTP API, so the same permissions and rate limits apply.
 
@@ -19,7 +19,7 @@ pub(super) mod dataplane;
 pub(super) mod dns;
 pub(super) mod servers;
 
-/// Longest blocking query of a watch.
+/// Maximum wait time of a watch's blocking query.
 const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// A handle with the permissions of a call's token. As in Consul, the agent's default token does not apply.
@@ -42,7 +42,7 @@ fn check_scope(namespace: &str, partition: &str) -> Result<(), Status> {
     Ok(())
 }
 
-/// Requires a token that exists and is not the anonymous one, whatever its permissions are.
+/// Requires a valid, non-anonymous token, regardless of its permissions.
 async fn require_any_token(node: &Node) -> Result<(), Status> {
     match node.permissions().await.map_err(Status::from)? {
         Permissions::Unrestricted { .. } => Ok(()),
@@ -59,8 +59,8 @@ async fn read_stale(node: &Node, query: Query) -> Result<Answer, Status> {
     Ok(reply.await.map_err(Status::from)?.answer)
 }
 
-/// Streams a view of a query's answer to the holder of any token: at once, and whenever the view changes. The stream
-/// ends when the token is deleted or expires. Only its start counts against rate limits.
+/// Streams a view of a query's result, immediately and then whenever the view changes. Any valid token is accepted, and the
+/// stream ends when the token is deleted or expires. Only the start of the stream counts against rate limits.
 async fn watch<View: Clone + PartialEq + Send + 'static>(
     node: &Node,
     agent: &Node,
@@ -91,14 +91,14 @@ async fn watch<View: Clone + PartialEq + Send + 'static>(
 async fn until_revoked(node: &Node) -> Status {
     let mut index = 0;
     loop {
-        // A blocking query fails as soon as its token is gone. This one needs no permission and rarely changes.
+        // A blocking query fails as soon as its token is deleted. The CA roots query needs no permission and rarely changes.
         if let Err(status) = next_answer(node, &Query::CaRoots, &mut index).await {
             return status;
         }
     }
 }
 
-/// Waits for an answer after `index`, and advances that.
+/// Waits for a result newer than `index`, and advances `index`.
 async fn next_answer(node: &Node, query: &Query, index: &mut u64) -> Result<Answer, Status> {
     let reply = node.read(query.clone(), ReadOptions::stale_after(*index, WAIT_MAX));
     let reply = reply.await.map_err(Status::from)?;

@@ -1,4 +1,4 @@
-//! The watches of one stream, and what it has seen of each.
+//! The watches of one xDS stream, with the last observation of each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -17,29 +17,29 @@ pub(super) struct Inputs {
     pub(super) subscriber: Arc<Subscriber>,
     /// The permissions of the stream's token.
     permissions: Permissions,
-    /// The secret of the token that has registered a local proxy.
+    /// The secret of the token that registered a local proxy.
     registrant: Option<Arc<str>>,
     all: BTreeMap<Arc<Topic>, Input>,
-    /// Whether any of them may have a trouble.
+    /// Whether any input may have a `Trouble`.
     has_troubles: bool,
 }
 
 struct Input {
     subscription: Subscription,
-    /// Of the subscription, at the last look.
+    /// The subscription's version at the last refresh.
     version: u64,
     seen: Option<Arc<Observation>>,
     trouble: Option<Trouble>,
 }
 
-/// What has changed since the last look.
+/// Changes since the last refresh.
 #[derive(Default)]
 pub(super) struct Changes {
     /// Whether the configuration must be built again.
     pub(super) config: bool,
-    /// Instances of which only the endpoints differ.
+    /// Instance topics whose changes affect only endpoints.
     pub(super) endpoints: BTreeSet<Arc<Topic>>,
-    /// What ACLs have begun to hide.
+    /// Messages about data that ACLs have newly hidden.
     pub(super) hidden: Vec<Arc<str>>,
 }
 
@@ -59,7 +59,7 @@ impl Inputs {
         &self.permissions
     }
 
-    /// Moves to the watches that these tokens allow. Returns whether one has changed.
+    /// Sets the tokens and resubscribes to the watches that they allow. Returns whether any subscription changed.
     pub(super) fn set_tokens(
         &mut self,
         permissions: Permissions,
@@ -73,6 +73,7 @@ impl Inputs {
         if is_same_registrant && before.are_same_as(&self.permissions) {
             return false;
         }
+
         let moved = self
             .all
             .iter()
@@ -82,15 +83,15 @@ impl Inputs {
         !moved.is_empty()
     }
 
-    /// Watches a topic, unless that is done already.
+    /// Watches a topic, unless it is already watched.
     pub(super) fn watch(&mut self, topic: Topic) {
         if !self.all.contains_key(&topic) {
             self.join(Arc::new(topic));
         }
     }
 
-    /// Stops watching the needs that a configuration has not asked for. While that is incomplete, those with an answer
-    /// stay, because the last one may use them.
+    /// Stops watching the needs that the new configuration did not request. While that configuration is incomplete, needs that
+    /// already have an answer are kept, because the previous configuration may use them.
     pub(super) fn retain(&mut self, needs: &BTreeSet<Need>, is_complete: bool) {
         self.all.retain(|topic, input| match &**topic {
             Topic::Need(need) => needs.contains(need) || !is_complete && input.seen.is_some(),
@@ -98,24 +99,27 @@ impl Inputs {
         });
     }
 
-    /// Takes the latest observations.
+    /// Fetches the latest observations and reports the changes.
     pub(super) fn refresh(&mut self) -> Changes {
         let mut changes = Changes::default();
         let mut has_arrived = false;
         let mut is_missing = false;
         self.has_troubles = false;
+
         for (topic, input) in &mut self.all {
             let version = std::mem::replace(&mut input.version, input.subscription.version());
             if version == input.version && input.seen.is_some() && input.trouble.is_none() {
                 continue;
             }
+
             let (latest, trouble) = input.subscription.latest();
             if let Some(Trouble::SomeHidden(text) | Trouble::AllHidden(text)) = &trouble
                 && trouble != input.trouble
             {
                 changes.hidden.push(text.clone());
             }
-            // A new subscriber does not start with what a deleted token has read last.
+
+            // A new subscriber must not start with data that was last read with a since deleted token.
             let is_stale =
                 input.seen.is_none() && matches!(trouble, Some(Trouble::ReaderRefused(_)));
             self.has_troubles |= trouble.is_some();
@@ -131,6 +135,7 @@ impl Inputs {
             {
                 continue;
             }
+
             match (input.seen.as_deref(), &*latest) {
                 (Some(Observation::Fact(old)), Observation::Fact(new))
                     if !old.changes_config(new) =>
@@ -146,7 +151,8 @@ impl Inputs {
             }
             input.seen = Some(latest);
         }
-        // One attempt for all that the last one has missed.
+
+        // Rebuild once, after all missing facts have arrived.
         changes.config |= has_arrived && !is_missing;
         changes
     }
@@ -156,13 +162,13 @@ impl Inputs {
         self.all.get(topic)?.seen.as_deref()
     }
 
-    /// What is wrong with the watches.
+    /// The current problems of the watches.
     pub(super) fn troubles(&self) -> impl Iterator<Item = &Trouble> {
         let inputs = self.has_troubles.then(|| self.all.values());
         (inputs.into_iter().flatten()).filter_map(|input| input.trouble.as_ref())
     }
 
-    /// Says what an incomplete configuration waits for.
+    /// Describes the input that an incomplete configuration is waiting for.
     pub(super) fn awaited(&self) -> String {
         let unread = self.all.iter().find(|(_, input)| input.seen.is_none());
         match unread {
@@ -171,7 +177,7 @@ impl Inputs {
         }
     }
 
-    /// The end of the certificate that expires first.
+    /// The earliest expiry time of the leaf certificates.
     pub(super) fn first_certificate_end(&self) -> Option<Timestamp> {
         let ends = self
             .all
@@ -188,7 +194,7 @@ impl Inputs {
     fn join(&mut self, topic: Arc<Topic>) {
         let audience = self.audience(&topic);
         let subscription = self.watches.subscribe(topic, audience, &self.subscriber);
-        // The watch's own copy of the topic is shared by all its subscribers.
+        // Use the watch's copy of the topic, so that all its subscribers share one allocation.
         let topic = subscription.topic().clone();
         let input = Input {
             subscription,
@@ -222,7 +228,7 @@ impl Facts for Inputs {
     }
 }
 
-/// The inputs, with the facts that are still being read as unavailable.
+/// A view of the inputs that reports facts still being read as unavailable.
 pub(super) struct WithoutWaiting<'a>(pub(super) &'a Inputs);
 
 impl Facts for WithoutWaiting<'_> {

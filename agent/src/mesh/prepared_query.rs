@@ -1,4 +1,4 @@
-//! Follows the result of a prepared query, which has no blocking query of its own.
+//! Watches the result of a prepared query, which does not support blocking queries itself.
 
 use std::time::Duration;
 
@@ -13,17 +13,18 @@ use crate::rpc::Reply;
 use agent_state::Query;
 use agent_xds::{Fact, Instances, Selection};
 
-/// Longest time between two executions. The order of datacenters for failover changes without notice. Consul's interval.
+/// Maximum time between two executions, as in Consul. Polling is needed because no watch reports a change in the failover order
+/// of datacenters.
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
 
-/// The executions of one prepared query.
+/// State for executing one prepared query repeatedly.
 #[derive(Default)]
 pub(super) struct Execution {
-    /// What the last one has read, with whose token and where, and the index of each answer.
+    /// The reads of the last execution: the handle (token and datacenter), the query, and the index of its result.
     reads: Vec<(Node, Query, u64)>,
-    /// Whether the last result came from a datacenter of the failover.
+    /// Whether the last result came from a failover datacenter.
     has_failed_over: bool,
-    /// Of the last answer that it has read.
+    /// How much of the last read's result ACLs left visible.
     pub(super) visibility: Visibility,
 }
 
@@ -47,7 +48,7 @@ impl Execution {
             });
         let waits: Vec<_> = waits.collect();
         if !waits.is_empty() {
-            // The execution that follows reports an error, if it lasts.
+            // Ignore errors here: the next execution reports any that persist.
             let _ = timeout(INTERVAL_MAX, select_all(waits)).await;
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -69,14 +70,16 @@ impl Execution {
                 return Ok(Fact::Instances(none));
             }
         };
+
         let is_empty = executed.instances.is_empty();
-        // The instances in a datacenter that does not respond may still work.
+        // Keep the previous failover result, because instances in an unresponsive datacenter may still work.
         if is_empty
             && self.has_failed_over
             && let Some((_, error)) = executed.failures.pop()
         {
             return Err(error);
         }
+
         let remote = executed.failed_over_to.as_deref().filter(|_| !is_empty);
         self.has_failed_over = remote.is_some();
         Ok(Fact::Instances(Instances::new(
@@ -88,7 +91,7 @@ impl Execution {
     }
 }
 
-/// Reads with a proxy's token, and records what to watch.
+/// Reads with a proxy's token, and records each query so that it can be watched.
 struct Recorder<'a> {
     node: &'a Node,
     datacenter: &'a str,

@@ -23,16 +23,17 @@ use agent_state::Service;
 use agent_xds::discovery::{self, SemanticVersion};
 use agent_xds::{Agent, Assignment, Config, ENVOY_VERSIONS, Stream, Subsets};
 
-/// How long a stream waits for its first request, and for the registration of its proxy. Envoy then connects again.
+/// How long a stream waits for its first request and for its proxy's registration. After that, the stream fails and Envoy
+/// reconnects.
 pub(super) const START_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// Shortest time between two checks of a token that nothing has asked for.
+/// Minimum interval between periodic checks of a token.
 const RECHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// How long a new configuration may wait for a fact before its intentions and certificates are sent without the rest.
 const STALL_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// A proxy, and what its configuration is built from.
+/// A connected proxy and the inputs of its configuration.
 pub(super) struct Proxy {
     plane: Arc<ControlPlane>,
     id: String,
@@ -40,34 +41,34 @@ pub(super) struct Proxy {
     inherited_policy: Option<watch::Receiver<Option<InheritedDenial>>>,
     envoy_version: Option<SemanticVersion>,
     inputs: Inputs,
-    /// What the configuration was built from.
+    /// The registration and agent settings from which the configuration was last built.
     built_for: Option<(Arc<Service>, Agent)>,
-    /// Whether a fact has changed since.
+    /// Whether a fact has changed since the last build.
     is_outdated: bool,
     /// The endpoints of the last complete configuration, by cluster.
     assignments: Vec<(Arc<str>, Assignment)>,
     warnings: BTreeSet<String>,
-    /// Those that it serves as a gateway. Their times count from `created`.
+    /// The service subsets that the proxy serves as a gateway. Their times are relative to `created`.
     subsets: Subsets,
     created: Instant,
-    /// Until the first configuration is complete.
+    /// The start time of the stream; `None` once the first configuration is complete.
     started: Option<Instant>,
-    /// When the stream is looked at again without a cause.
+    /// When the next update is due even if nothing changes.
     next_check: Option<Instant>,
-    /// Since when the configuration of a running proxy waits for a fact.
+    /// When the configuration of a running proxy began waiting for a fact.
     stalled_since: Option<Instant>,
-    /// Whether no server has confirmed the token at the last check.
+    /// Whether the last token check failed because no server confirmed the token.
     is_unconfirmed: bool,
-    /// The end of the first certificate in the last complete configuration.
+    /// The earliest certificate expiry in the last complete configuration.
     certificate_expires_at: Option<Timestamp>,
 }
 
-/// What the status of a proxy shows of its inputs.
+/// Diagnostics about a proxy's inputs, shown in its status.
 #[derive(PartialEq)]
 pub(super) struct Findings {
-    /// Why the configuration may not be the current one.
+    /// Why the configuration may be out of date.
     pub(super) delay: Option<Arc<str>>,
-    /// What another datacenter does not tell.
+    /// Describes a failed read from another datacenter.
     pub(super) unreachable: Option<Arc<str>>,
     pub(super) missing_permissions: Vec<Arc<str>>,
     pub(super) certificate_expires_at: Option<Timestamp>,
@@ -75,14 +76,14 @@ pub(super) struct Findings {
 
 /// Where a proxy is registered.
 enum Registry {
-    /// With this agent, whose changes this reports.
+    /// With this agent. The receiver signals changes to the local registrations.
     Agent(watch::Receiver<u64>),
     /// In the catalog, on this node.
     Catalog(String),
 }
 
 impl Proxy {
-    /// The proxy that Envoy names in its first request. `caller` has the token of the stream.
+    /// Creates the proxy that Envoy names in its first request. `caller` has the token of the stream.
     pub(super) fn new(
         plane: Arc<ControlPlane>,
         caller: Node,
@@ -99,6 +100,7 @@ impl Proxy {
                 "node.id is missing: set it to the service ID of the proxy",
             ));
         }
+
         let local = caller.view(Permissions::Unresolved);
         let registry = match envoy.metadata("node_name") {
             name if name.is_empty()
@@ -108,6 +110,7 @@ impl Proxy {
             }
             name => Registry::Catalog(name.to_owned()),
         };
+
         let inherited_policy = caller.watch_inherited_policy();
         let subscriber = plane.watches.new_subscriber(caller);
         subscriber.changed.notify_one();
@@ -132,17 +135,17 @@ impl Proxy {
         })
     }
 
-    /// Its service ID.
+    /// The proxy's service ID.
     pub(super) fn id(&self) -> &str {
         &self.id
     }
 
-    /// Tells its stream from all others of this agent.
+    /// A number that uniquely identifies the proxy's stream on this agent.
     pub(super) fn number(&self) -> u64 {
         self.inputs.subscriber.id
     }
 
-    /// The node on which it is registered.
+    /// The node on which the proxy is registered.
     pub(super) fn node_name(&self) -> &str {
         match &self.registry {
             Registry::Agent(_) => &self.node().config().node_name,
@@ -150,27 +153,27 @@ impl Proxy {
         }
     }
 
-    /// A handle with its token.
+    /// A node handle with the proxy's token.
     pub(super) fn node(&self) -> &Node {
         &self.inputs.subscriber.node
     }
 
-    /// The accessor ID of its token; `None` without ACLs.
+    /// The accessor ID of the proxy's token; `None` without ACLs.
     pub(super) fn accessor(&self) -> Option<Uuid> {
         self.inputs.permissions().accessor()
     }
 
-    /// Whether it is registered with this agent.
+    /// Whether the proxy is registered with this agent.
     pub(super) fn is_local(&self) -> bool {
         matches!(self.registry, Registry::Agent(_))
     }
 
-    /// Whether its registration was found, and its token accepted.
+    /// Whether the proxy's registration was found and its token accepted.
     pub(super) fn is_authorized(&self) -> bool {
         self.built_for.is_some()
     }
 
-    /// Whether a configuration was complete once.
+    /// Whether a complete configuration has been built at least once.
     pub(super) fn is_configured(&self) -> bool {
         self.started.is_none()
     }
@@ -186,7 +189,7 @@ impl Proxy {
                     missing_permissions.push(text.clone())
                 }
                 Trouble::Unreachable(text) => unreachable = Some(text.clone()),
-                // That may be intended.
+                // Partial visibility may be intended, so do not report it.
                 Trouble::SomeHidden(_) => {}
             }
         }
@@ -214,12 +217,13 @@ impl Proxy {
         }
     }
 
-    /// Checks the token, and applies what has changed.
+    /// Checks the token, and applies any changes to the stream.
     pub(super) async fn update(&mut self, stream: &mut Stream) -> Result<(), Status> {
         let catalog = match &self.registry {
             Registry::Catalog(node) => Some(Topic::Registrations(node.clone())),
             Registry::Agent(_) => None,
         };
+
         let permissions = self.node().permissions().await;
         self.next_check = self.recheck_time(
             permissions
@@ -237,6 +241,7 @@ impl Proxy {
             }
             Err(error) => return Err(error.into()),
         };
+
         let registrant = (permissions.token().is_some() && self.is_local())
             .then(|| self.node().registration_secret(&permissions, &self.id))
             .flatten();
@@ -247,8 +252,10 @@ impl Proxy {
             .into_iter()
             .chain(grants)
             .for_each(|topic| self.inputs.watch(topic));
+
         let changes = self.refresh();
         self.is_outdated |= changes.config;
+
         let Some(service) = self.registration()? else {
             return Ok(());
         };
@@ -262,9 +269,11 @@ impl Proxy {
         permissions
             .check(|token| token.need_owner(owner, &self.id, Access::Write))
             .map_err(Error::from)?;
+
         if !self.is_authorized() {
             self.warn_of_old_envoy();
         }
+
         self.is_outdated |= self.subsets.expire(self.created.elapsed());
         let wanted = (service, self.agent());
         let changed = self.assignments.iter().filter(|(_, assignment)| {
@@ -276,8 +285,9 @@ impl Proxy {
                 stream.update(assignment.resource(cluster, &self.inputs));
             }
         }
+
         if std::mem::take(&mut self.is_outdated) || self.built_for.as_ref() != Some(&wanted) {
-            // After a restart, every proxy of the agent needs this at the same time.
+            // Build on the thread pool, because after a restart all proxies of the agent rebuild at the same time.
             agent_env::move_to_pool().await;
             if self.is_local()
                 && self
@@ -291,6 +301,7 @@ impl Proxy {
             self.build(&wanted.0, &wanted.1, stream);
             self.built_for = Some(wanted);
         }
+
         let expiry = self.subsets.next_expiry().map(|end| self.created + end);
         self.next_check = self.next_check.into_iter().chain(expiry).min();
         match self.stalled_since.map(|since| since + STALL_TIME_MAX) {
@@ -303,7 +314,8 @@ impl Proxy {
         Ok(())
     }
 
-    /// A cached token, and one of the primary datacenter, can be revoked without a sign.
+    /// Returns when to check the token again. Polling is needed because a cached token, or one from the primary datacenter, can
+    /// be revoked without notification.
     fn recheck_time(&self, expires_ms: Option<u64>) -> Option<Instant> {
         let acl = &self.node().config().acl;
         let now = Instant::now();
@@ -336,7 +348,7 @@ impl Proxy {
                     Some(Observation::Registrations(all)) => {
                         (all.iter().find(|one| one.id == *id).cloned(), Some(node))
                     }
-                    // The only code at which a dataplane moves to another server.
+                    // This is the only status code that makes a dataplane switch to another server.
                     Some(Observation::NoLeader) => {
                         return Err(Status::resource_exhausted(
                             "this server has no leader: connect to another one, or run `agent status`",
@@ -352,6 +364,7 @@ impl Proxy {
                 }
             }
         };
+
         if found.is_some() || !is_late && self.built_for.is_none() {
             return Ok(found);
         }
@@ -403,7 +416,7 @@ impl Proxy {
                 .needs
                 .into_iter()
                 .for_each(|need| self.inputs.watch(Topic::Need(need)));
-            // Other streams may have read all of them already.
+            // Refresh immediately, because other streams may already have read all of these facts.
             let changes = self.refresh();
             if !changes.config {
                 if !changes.endpoints.is_empty() {
@@ -415,6 +428,7 @@ impl Proxy {
                 return self.report(built.warnings);
             }
         };
+
         self.stalled_since = None;
         self.report(built.warnings);
         self.assignments = config.assignments;
@@ -425,6 +439,7 @@ impl Proxy {
             .map(|(cluster, one)| one.resource(cluster, &self.inputs));
         stream.configure(config.resources.into_iter().chain(endpoints));
         self.certificate_expires_at = self.inputs.first_certificate_end();
+
         if self.is_local() {
             self.local().expose_checks(self.id(), config.exposes_checks);
         }
@@ -439,7 +454,7 @@ impl Proxy {
         }
     }
 
-    /// Sends the intentions and certificates of a configuration that waits for something else.
+    /// Sends the intentions and certificates of a configuration that is still waiting for other facts.
     async fn send_urgent(&mut self, stream: &mut Stream) {
         agent_env::move_to_pool().await;
         let Some((service, agent)) = &self.built_for else {
@@ -464,7 +479,7 @@ impl Proxy {
         }
     }
 
-    /// Takes the latest observations, and logs what ACLs newly hide.
+    /// Fetches the latest observations, and logs any data that ACLs have newly hidden.
     fn refresh(&mut self) -> Changes {
         let changes = self.inputs.refresh();
         for hidden in &changes.hidden {

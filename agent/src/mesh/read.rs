@@ -1,4 +1,4 @@
-//! What a watch reads, with which query, and who may share the answer.
+//! The topics that watches read, their queries, and the rules for sharing results between tokens.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,25 +18,27 @@ use agent_state::views::HealthView;
 use agent_state::{AclQuery, Answer, CaRoots, GraphQuery, Query, Service, ServiceHealth, entries};
 use agent_xds::{Chain, Fact, Instances, Need, Selection, Source};
 
-/// Longest blocking query, before jitter. A server that is cut off from the leader shows that only to the next one.
+/// Maximum wait time of a blocking query, before jitter. A server that is cut off from the leader reports this only on the next
+/// query.
 const WAIT: Duration = Duration::from_secs(15);
 
-/// Shortest time between two reports of changed ACLs. Each wakes every stream, and each login is one.
+/// Minimum interval between ACL change notifications. Each one wakes every stream, and every login causes one.
 const GRANTS_PAUSE: Duration = Duration::from_millis(250);
 
-/// Pause after a blocking query that has ended without a change, as they do at once on a server that leaves.
+/// Pause after a blocking query returns unchanged. A leaving server ends blocking queries immediately, which would cause a busy
+/// loop.
 const UNCHANGED_PAUSE: Duration = Duration::from_millis(50);
 
-/// How often the list of datacenters is read. It has no blocking query.
+/// Polling interval for the list of datacenters, which does not support blocking queries.
 const DATACENTERS_INTERVAL: Duration = Duration::from_secs(3);
 
-/// What a watch reads.
+/// The data that a watch reads.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Topic {
     Need(Need),
     /// The services of a node in the catalog.
     Registrations(String),
-    /// Changes whenever the permissions of a token may have.
+    /// Changes whenever the permissions of any token may have changed.
     Grants,
 }
 
@@ -46,15 +48,15 @@ pub(super) enum Observation {
     Fact(Fact),
     Registrations(Vec<Arc<Service>>),
     Grants(u64),
-    /// In place of registrations: this server has no leader, so it may miss changes that other servers have.
+    /// Reported instead of registrations when this server has no leader and may be missing changes that other servers have.
     NoLeader,
 }
 
-/// Reads one topic again and again.
+/// Reads one topic repeatedly.
 pub(super) struct Reader {
     topic: Arc<Topic>,
     query: Blocking,
-    /// Only for the topics that these read.
+    /// `leaf` and `prepared_query` are set only for topics of those kinds.
     leaf: Option<LeafWatch>,
     prepared_query: Option<Box<Execution>>,
 }
@@ -62,15 +64,15 @@ pub(super) struct Reader {
 /// A sequence of blocking queries.
 #[derive(Default)]
 pub(super) struct Blocking {
-    /// Of the last answer; 0 if there is none.
+    /// The index of the last result, or 0 if there is none.
     index: u64,
-    /// Whether an answer that ACLs have filtered is an error, because other tokens wait for it.
+    /// Whether several tokens share the result. If so, a result that ACLs have filtered is an error.
     is_shared: bool,
-    /// Of the last answer.
+    /// The visibility of the last result.
     visibility: Visibility,
 }
 
-/// How much of an answer ACLs have left.
+/// How much of a result is visible after ACL filtering.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub(super) enum Visibility {
     #[default]
@@ -97,7 +99,7 @@ impl Visibility {
 }
 
 impl Topic {
-    /// The datacenter that answers, where it may be another one.
+    /// The datacenter to query, for topics that can be remote.
     fn datacenter(&self) -> Option<&str> {
         match self {
             Self::Need(Need::Instances(selection)) => Some(&selection.datacenter),
@@ -110,7 +112,8 @@ impl Topic {
         self.datacenter().is_some_and(|name| name != own_datacenter)
     }
 
-    /// Says that ACLs have filtered the answer, and which permission it needs; `None` if that does not matter.
+    /// Returns a message that ACLs have filtered the result, naming the required permission. `None` for topics where filtering
+    /// does not matter.
     pub(super) fn hidden(&self, is_remote: bool) -> Option<String> {
         let Self::Need(need) = self else {
             return None;
@@ -138,10 +141,10 @@ impl Topic {
         ))
     }
 
-    /// Whether a token gets the same answer as one that may read everything.
+    /// Whether `token` gets the complete, unfiltered result of this topic.
     pub(super) fn is_whole_for(&self, token: &ResolvedToken, own_datacenter: &str) -> bool {
         let need = match self {
-            // A token may have other permissions there, or none.
+            // A token may have different permissions in another datacenter, or none.
             _ if self.is_remote(own_datacenter) => return false,
             Self::Grants => return true,
             Self::Registrations(_) => return token.sees_catalog(),
@@ -190,7 +193,7 @@ impl fmt::Display for Topic {
 }
 
 impl Blocking {
-    /// The first answer at once, and each further one when it may have changed.
+    /// Returns the first result immediately. Later calls block until the result may have changed.
     ///
     /// Reads are never stale: a server that has just started would answer that there are no intentions.
     pub(super) async fn next(&mut self, node: &Node, query: &Query) -> Result<Answer, Error> {
@@ -228,7 +231,7 @@ impl Reader {
         }
     }
 
-    /// Of the last observation.
+    /// The visibility of the last observation.
     pub(super) fn visibility(&self) -> Visibility {
         match &self.prepared_query {
             Some(execution) => execution.visibility,
@@ -236,7 +239,7 @@ impl Reader {
         }
     }
 
-    /// The first observation at once, and each further one when it may have changed.
+    /// Returns the first observation immediately. Later calls block until it may have changed.
     pub(super) async fn next(&mut self, node: &Node) -> Result<Observation, Error> {
         match &*self.topic.clone() {
             Topic::Need(need) => self.fact(node, need).await.map(Observation::Fact),
@@ -274,6 +277,7 @@ impl Reader {
                 _ => fact_of(need, answer),
             };
         }
+
         match need {
             Need::Leaf { service, hosts } => {
                 let watch = self
@@ -349,7 +353,7 @@ fn query_of(need: &Need) -> Option<Query> {
 fn fact_of(need: &Need, answer: Answer) -> Result<Fact, Error> {
     Ok(match (need, answer) {
         (_, Answer::CaRoots(roots)) => roots_of(&roots).ok_or(ca::Error::Uninitialized)?,
-        // The age of routes decides among them.
+        // Include `CreateIndex`, because the age of a route determines its precedence.
         (Need::Entries(_), Answer::Entries(found)) => {
             let with_age = found.iter().map(|one| {
                 let mut fields = entries::body(one);

@@ -15,7 +15,7 @@ use crate::node::Node;
 use agent_xds::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use agent_xds::{Kind, Rejection, Stream};
 
-/// Pause before a rejected resource is sent again. Its port may be free by then, or its file be there.
+/// Delay before a rejected resource is sent again. By then, a port that it needs may be free or a missing file may exist.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// The state of one stream.
@@ -26,7 +26,7 @@ pub(super) struct Session {
     requests: Streaming<DeltaDiscoveryRequest>,
     stream: Stream,
     started: Instant,
-    /// Known from the first request on.
+    /// Set by the first request.
     proxy: Option<(Proxy, Recorder)>,
     /// When rejected resources are sent again.
     next_retry: Option<Instant>,
@@ -57,12 +57,15 @@ impl Session {
             if let Some(response) = self.stream.next_response() {
                 return Ok(Some(response));
             }
+
             let mut proxy = None;
             if let Some((known, recorder)) = &mut self.proxy {
                 recorder.record(known, &self.stream);
                 proxy = Some(known);
             }
-            // Until its token has been checked, a client cannot make the stream store anything more.
+
+            // Read no further requests until the token has been checked, so that an unauthorized client cannot make the stream
+            // store more data.
             let is_reading = proxy.as_ref().is_none_or(|proxy| proxy.is_authorized());
             let request = tokio::select! {
                 biased;
@@ -77,6 +80,7 @@ impl Session {
                     None => return Ok(None),
                 },
             };
+
             let result = match (request, &mut self.proxy) {
                 (Some(request), _) => self.receive(request),
                 (None, Some((proxy, _))) => Box::pin(proxy.update(&mut self.stream)).await,
@@ -149,7 +153,7 @@ impl Drop for Session {
     }
 }
 
-/// Waits until a proxy needs an update, or without one until the deadline.
+/// Waits until the proxy needs an update or, if there is no proxy yet, until the deadline.
 async fn changed(proxy: Option<&mut Proxy>, deadline: Instant) {
     match proxy {
         Some(proxy) => proxy.changed().await,
@@ -157,7 +161,7 @@ async fn changed(proxy: Option<&mut Proxy>, deadline: Instant) {
     }
 }
 
-/// Waits until that time, or forever.
+/// Sleeps until `time`, or forever if it is `None`.
 pub(super) async fn until(time: Option<Instant>) {
     match time {
         Some(time) => sleep_until(time).await,

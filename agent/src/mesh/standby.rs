@@ -1,4 +1,5 @@
-//! Keeps the watches of a local proxy running after its stream has ended, so that it can start again without the servers.
+//! Keeps the watches of a local proxy running after its stream has ended, so that the proxy can restart while the servers are
+//! unavailable.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,7 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::proxy::Proxy;
 use agent_xds::Stream;
 
-/// A task for each such proxy, by its service ID.
+/// One background task for each disconnected local proxy, keyed by service ID.
 pub(super) struct Standby {
     tasks: Mutex<BTreeMap<String, AbortOnDropHandle<()>>>,
     shutdown: CancellationToken,
@@ -24,7 +25,7 @@ impl Standby {
         }
     }
 
-    /// Goes on building the configuration of a proxy, until it is deregistered or its token is refused.
+    /// Keeps building a proxy's configuration until the proxy is deregistered or its token is refused.
     pub(super) fn keep(&self, mut proxy: Proxy) {
         let is_kept = proxy.is_local() && proxy.is_configured();
         let Some(runtime) = Handle::try_current().ok().filter(|_| is_kept) else {
@@ -47,13 +48,13 @@ impl Standby {
         tasks.insert(id, AbortOnDropHandle::new(runtime.spawn(task)));
     }
 
-    /// Ends the task of a proxy, because a new stream has joined the watches that it needs.
+    /// Stops a proxy's background task, once a new stream has subscribed to the same watches.
     pub(super) fn release(&self, id: &str) {
         self.tasks().remove(id);
     }
 
     fn tasks(&self) -> MutexGuard<'_, BTreeMap<String, AbortOnDropHandle<()>>> {
-        // A panic leaves no change half done.
+        // Poisoning is harmless, because a panic cannot leave a partial update.
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

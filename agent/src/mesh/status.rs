@@ -11,18 +11,18 @@ use crate::rpc::{ProxyRejection, ProxyState, ProxyStatus};
 use agent_xds::discovery;
 use agent_xds::{Kind, Rejection, Stream};
 
-/// Limits of the texts that reach the servers with each report.
+/// Limits on the text in each status report to the servers.
 const MESSAGE_CHARS_MAX: usize = 500;
 const PERMISSIONS_MAX: usize = 5;
 
-/// The status of one stream. Its end is recorded when it is dropped.
+/// Records the status of one stream. Dropping it records the end of the stream.
 pub(super) struct Recorder {
     node: Node,
     number: u64,
     stream: OpenStream,
-    /// What was recorded last, with whether all was acknowledged, and the rejection.
+    /// The last recorded findings, whether all resources were acknowledged, and the latest rejection.
     recorded: Option<(Findings, bool, Option<ProxyRejection>)>,
-    /// The resources that are still rejected, the latest last.
+    /// The resources that are still rejected, oldest first.
     rejections: Vec<(Kind, Arc<str>, ProxyRejection)>,
     error: Option<Status>,
 }
@@ -58,6 +58,7 @@ impl Recorder {
         if !proxy.is_authorized() {
             return;
         }
+
         let status = &mut self.stream.status;
         self.rejections
             .retain(|(kind, name, _)| stream.is_rejected(*kind, name));
@@ -66,6 +67,7 @@ impl Recorder {
         if self.recorded.as_ref() == Some(&current) {
             return;
         }
+
         let (findings, is_acknowledged, rejection) = &current;
         status.last_rejection.clone_from(rejection);
         let is_in_sync = *is_acknowledged && findings.delay.is_none();
@@ -77,12 +79,14 @@ impl Recorder {
         if *is_acknowledged {
             status.certificate_expires_at = findings.certificate_expires_at;
         }
+
         let reason = findings.delay.as_ref().or(findings.unreachable.as_ref());
         status.reason = reason.map(|text| shorten(text)).unwrap_or_default();
         let missing = findings.missing_permissions.iter().take(PERMISSIONS_MAX);
         status.missing_permissions = missing.map(|text| shorten(text)).collect();
         let is_lacking = !status.missing_permissions.is_empty();
         status.accessor_id = proxy.accessor().filter(|_| is_lacking);
+
         let since = self.stream.changing_since;
         self.stream.changing_since = (!is_in_sync).then(|| since.unwrap_or_else(Instant::now));
         self.recorded = Some(current);

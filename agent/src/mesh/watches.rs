@@ -1,4 +1,4 @@
-//! Watches that streams share. Each runs one blocking query, however many proxies depend on its answer.
+//! Watches shared between streams. Each runs one blocking query, regardless of how many proxies depend on its result.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -15,19 +15,19 @@ use crate::node::{Error, Node};
 use agent_env::{Backoff, with_jitter};
 use agent_xds::{Fact, Need};
 
-/// Pauses after a read that has failed.
+/// Backoff after a failed read.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), PAUSE_MAX);
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
-/// The pause before the first certificate is this fraction of the wait so far, and at least so long. When many proxies
-/// start, the CA would be idle for seconds if their pauses doubled.
+/// Until the first leaf certificate arrives, the retry delay is the time waited so far divided by this number, and at least
+/// `FIRST_LEAF_PAUSE_MIN`. With exponential backoff, the CA would sit idle for seconds when many proxies start.
 const FIRST_LEAF_PAUSE_SHARE: u32 = 8;
 const FIRST_LEAF_PAUSE_MIN: Duration = Duration::from_millis(250);
 
 /// How long the configuration of a proxy waits for the first answer of another datacenter.
 const REMOTE_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Failures in a row after which a watch logs a warning. A change of the leader causes fewer.
+/// Number of consecutive failures after which a watch logs a warning. A leader change causes fewer.
 const FAILURES_BEFORE_WARNING: u32 = 5;
 
 /// The running watches of an agent.
@@ -37,7 +37,7 @@ pub(super) struct Watches {
     next_id: AtomicU64,
 }
 
-/// A stream, as watches know it.
+/// An xDS stream that subscribes to watches.
 pub(super) struct Subscriber {
     pub(super) id: u64,
     /// A handle with the stream's token.
@@ -53,25 +53,25 @@ pub(super) struct Subscription {
     subscriber: u64,
 }
 
-/// Who may share a watch.
+/// The streams that may share a watch.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Audience {
-    /// All whose tokens may read the whole answer.
+    /// All streams whose tokens may read the whole result.
     Shared,
     /// Streams with these secrets, for which the servers may filter the answer.
     Tokens {
         own: Arc<str>,
-        /// Of the token that has registered a local proxy. It is used if only it gets the whole answer.
+        /// Secret of the token that registered a local proxy. It is used only if it gets the whole result and `own` does not.
         registrant: Option<Arc<str>>,
     },
 }
 
-/// Why a watch has no complete and current answer. Each has a sentence for people.
+/// Why a watch lacks a complete, current result. Each variant carries a human-readable message.
 #[derive(Clone, PartialEq)]
 pub(super) enum Trouble {
     /// The last read has failed.
     Failing(Arc<str>),
-    /// The same in another datacenter, which the configuration does not wait for.
+    /// A read from another datacenter has failed. The configuration does not wait for it.
     Unreachable(Arc<str>),
     /// The token of one subscriber was refused. The servers may have a newer answer for the others.
     ReaderRefused(Arc<str>),
@@ -89,9 +89,9 @@ struct Watch {
     topic: Arc<Topic>,
     audience: Audience,
     state: Mutex<State>,
-    /// Counts the changes of the observation and the trouble, so that subscribers need the lock only after one.
+    /// Incremented whenever the observation or the trouble changes, so that subscribers take the lock only after a change.
     version: AtomicU64,
-    /// Notified when the subscriber whose token is in use has gone.
+    /// Notified when the subscriber whose token is in use unsubscribes.
     reader_left: Notify,
 }
 
@@ -104,7 +104,7 @@ struct State {
     reader: u64,
 }
 
-/// A panic leaves no change half done.
+/// Locks a mutex and ignores poisoning, because a panic cannot leave a partial update.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -126,7 +126,7 @@ impl Watches {
         })
     }
 
-    /// Joins a watch, and starts it if necessary. A subscriber must not join one twice.
+    /// Subscribes to a watch, starting it if necessary. A subscriber must not subscribe to the same watch twice.
     pub(super) fn subscribe(
         self: &Arc<Self>,
         topic: Arc<Topic>,
@@ -172,12 +172,12 @@ impl Subscription {
         &self.watch.audience
     }
 
-    /// Changes with [`Subscription::latest`].
+    /// A counter that changes whenever [`Subscription::latest`] does.
     pub(super) fn version(&self) -> u64 {
         self.watch.version.load(Ordering::Acquire)
     }
 
-    /// The latest observation, if there is one yet, and what is wrong with it.
+    /// The latest observation, if there is one yet, and the current problem, if any.
     pub(super) fn latest(&self) -> (Option<Arc<Observation>>, Option<Trouble>) {
         let state = lock(&self.watch.state);
         (state.latest.clone(), state.trouble.clone())
@@ -199,7 +199,7 @@ impl Drop for Subscription {
 }
 
 impl Watch {
-    /// Publishes each new observation. While no server answers, the last one stays.
+    /// Publishes each new observation. The last one is kept while no server responds.
     async fn run(self: Arc<Self>) {
         let mut reader = self.new_reader();
         let mut uses_registrant = false;
@@ -220,6 +220,7 @@ impl Watch {
                     }
                 }
             };
+
             let error = match result {
                 None => continue,
                 Some(Ok(observation)) => {
@@ -235,6 +236,7 @@ impl Watch {
                 }
                 Some(Err(error)) => error,
             };
+
             let text = format!("cannot read {}: {error}", self.topic).into();
             self.set_trouble(Some(match error {
                 _ if self.is_final(&error) => Trouble::Denied(text),
@@ -253,11 +255,13 @@ impl Watch {
             {
                 self.publish(Observation::NoLeader);
             }
+
             failures += 1;
             if failures == FAILURES_BEFORE_WARNING {
                 tracing::warn!(target: "envoy", "cannot read {}, still trying: {error}", self.topic);
             }
-            // The token may be the cause, so the next attempt has that of another subscriber.
+
+            // The token may be the cause, so use another subscriber's token for the next attempt.
             lock(&self.state).reader += 1;
             let random = &*node.env().random;
             let pause = match &*self.topic {
@@ -275,7 +279,8 @@ impl Watch {
         Reader::new(self.topic.clone(), self.audience == Audience::Shared)
     }
 
-    /// The next observation: with the proxy's token, or with that of its registration if only that one sees everything.
+    /// Reads the next observation with the proxy's token, or with the registration's token if only that token sees the whole
+    /// result.
     async fn read(
         &self,
         reader: &mut Reader,
@@ -293,6 +298,7 @@ impl Watch {
             Ok(_) => reader.visibility() != Visibility::All,
             Err(error) => matches!(error, Error::Denied(_)),
         };
+
         let registrant = node.with_token(secret);
         if *uses_registrant {
             let result = Box::pin(reader.next(&registrant)).await;
@@ -301,10 +307,12 @@ impl Watch {
             }
             (*reader, *uses_registrant) = (self.new_reader(), false);
         }
+
         let own = Box::pin(reader.next(node)).await;
         if !is_restricted(&own, reader) {
             return own;
         }
+
         let mut second = self.new_reader();
         let result = Box::pin(second.next(&registrant)).await;
         if is_restricted(&result, &second) {
@@ -326,8 +334,8 @@ impl Watch {
         Some(subscriber.node.clone())
     }
 
-    /// Whether an error is the answer for all subscribers. A deleted token is not: its streams end, and their proxies keep
-    /// what they have.
+    /// Whether an error should be published as the result for all subscribers. An unknown token is not final: its streams end,
+    /// and their proxies keep their current configuration.
     fn is_final(&self, error: &Error) -> bool {
         self.audience != Audience::Shared
             && matches!(error, Error::Denied(_))
@@ -352,7 +360,7 @@ impl Watch {
     }
 
     fn publish(&self, observation: Observation) {
-        // Compared without the lock, because it may be large. Only this task publishes.
+        // Compare outside the lock, because the observation may be large. This is safe because only this task publishes.
         let latest = lock(&self.state).latest.clone();
         if latest.as_deref() == Some(&observation) {
             return;

@@ -1,4 +1,4 @@
-//! Sends a probe to each event loop and vital task, and sees which of them have responded.
+//! Sends a probe to each event loop and vital task, and tracks which of them have responded.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,18 @@ use super::verdict::Part;
 use crate::node::{Node, VitalTask};
 use agent_env::EventLoop;
 
-/// The probes that are under way: one for each part.
+/// The outstanding probes, at most one for each part.
 #[derive(Default)]
 pub(super) struct Probes(BTreeMap<Part, AbortOnDropHandle<()>>);
 
 impl Probes {
-    /// The parts whose probe is still under way.
+    /// Returns the parts that have not answered their probe yet.
     pub(super) fn silent(&mut self) -> Vec<Part> {
         self.0.retain(|_, probe| !probe.is_finished());
         self.0.keys().copied().collect()
     }
 
-    /// Sends a probe to each part that is not silent.
+    /// Sends a new probe to each part that has no outstanding probe.
     pub(super) fn renew(&mut self, node: &Node, raft: Option<&EventLoop>) {
         let threads = &node.env().threads;
         for event_loop in threads.for_requests() {
@@ -33,7 +33,8 @@ impl Probes {
         }
     }
 
-    /// Probes an event loop and tasks on it. The probes run there too, so that their locks cannot hold up the watchdog.
+    /// Probes an event loop and the given tasks on it. The probes run on that event loop, so that the locks they take cannot
+    /// block the watchdog.
     fn send(&mut self, node: &Node, event_loop: &EventLoop, tasks: &[VitalTask]) {
         for task in tasks.iter().copied().map(Some).chain([None]) {
             let part = Part {

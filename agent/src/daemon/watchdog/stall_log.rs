@@ -1,4 +1,4 @@
-//! Logs the start and the end of a stall of the disk.
+//! Logs the start and the end of a disk stall.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use agent_env::PendingCall;
 /// Interval at which the log repeats that the disk is stalled.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The stall that the log has reported last, until it ends.
+/// The ongoing disk stall that has been logged, if any.
 #[derive(Default)]
 pub(super) struct StallLog(Option<Reported>);
 

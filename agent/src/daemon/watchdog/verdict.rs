@@ -1,7 +1,7 @@
 //! Decides which parts of an agent are stuck. Pure.
 //!
-//! A late response proves nothing: the part may wait for the disk, for a core, or for work that takes long. So only the
-//! time counts in which the kernel shows that none of these is the reason.
+//! A late response does not prove that a part is stuck: it may be waiting for the disk, for a CPU core, or for long-running work.
+//! Unresponsive time therefore counts only while the kernel's thread states rule out these causes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,25 +13,26 @@ use agent_env::{DiskActivity, RunState, ThreadId, ThreadState};
 /// Time between two observations.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time without a response after which a part that sleeps is stuck: far above every timeout that it waits for.
+/// Time after which a sleeping, unresponsive part counts as stuck. Far above every timeout that a part waits for.
 const SLEEP_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// CPU time without a response after which a thread is in an endless loop. Its longest tasks take about a second.
+/// CPU time after which an unresponsive thread counts as being in an endless loop. The longest tasks take about a second.
 const CPU_TIME_MAX: Duration = Duration::from_secs(120);
 
-/// Time after its last error for which a shortage lasts. Whoever waits for one to end tries again every second.
+/// How long a resource shortage is assumed to last after its latest error. Tasks that are blocked by a shortage retry every
+/// second.
 const SHORTAGE_TIME: Duration = Duration::from_secs(5);
 
 /// The threads of the process.
 pub(super) type ThreadStates = BTreeMap<ThreadId, ThreadState>;
 
-/// Something that is probed.
+/// An event loop or task that the watchdog probes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Part {
     /// The task; `None` for the event loop of the thread itself.
     pub(super) task: Option<VitalTask>,
     pub(super) thread: ThreadId,
-    /// Also the beginning of the names of threads that work for this one.
+    /// Name of the thread, and the name prefix of its worker threads.
     pub(super) thread_name: &'static str,
 }
 
@@ -40,21 +41,21 @@ pub(super) struct Part {
 pub(super) struct Observation {
     /// Time since the previous observation.
     pub(super) elapsed: Duration,
-    /// The parts that have not responded since then.
+    /// The parts that have not responded since the previous observation.
     pub(super) silent: Vec<Part>,
     pub(super) disk: DiskActivity,
-    /// Empty if no part is silent, or the kernel does not tell.
+    /// Empty if all parts have responded, or if the kernel does not report thread states.
     pub(super) threads: ThreadStates,
 }
 
-/// What earlier observations have shown.
+/// State accumulated from earlier observations.
 #[derive(Debug, Default)]
 pub(super) struct History {
     silences: BTreeMap<Part, Silence>,
     threads: ThreadStates,
 }
 
-/// The times that count against a part, since its last response.
+/// Time that a part has spent asleep and on the CPU since its last response.
 #[derive(Debug, Clone, Copy, Default)]
 struct Silence {
     asleep: Duration,
@@ -81,7 +82,7 @@ impl History {
         stuck.map(|(part, _)| *part).collect()
     }
 
-    /// Whether any thread waits for a device. Every part may be waiting for that thread.
+    /// Whether any thread is blocked on I/O. Any part could be waiting for that thread.
     fn waits_for_disk(&self, now: &Observation) -> bool {
         let mut threads = now.threads.iter();
         let oldest_call = now.disk.oldest_call.as_ref();
@@ -91,7 +92,7 @@ impl History {
             })
     }
 
-    /// What the time since the previous observation counts against a silent part.
+    /// Returns how much of the time since the previous observation counts against an unresponsive part.
     fn silence(&self, part: &Part, now: &Observation) -> Silence {
         let Some(own) = now.threads.get(&part.thread) else {
             return Silence::default();
@@ -118,7 +119,7 @@ impl History {
         }
     }
 
-    /// The CPU time of a thread since the previous observation; zero if that did not include it.
+    /// CPU time that a thread has used since the previous observation, or zero if that observation did not include the thread.
     fn cpu_used(&self, id: ThreadId, thread: &ThreadState) -> Duration {
         let before = self.threads.get(&id).unwrap_or(thread);
         thread.cpu_time.saturating_sub(before.cpu_time)
@@ -154,10 +155,10 @@ mod tests {
         ..THREAD
     };
 
-    /// Changes the observation of a second, in which all threads sleep.
+    /// Modifies the observation for a given second. By default, all threads are asleep.
     type Change = fn(&mut Observation, u32);
 
-    /// The second in which a silent part is found stuck, within an hour.
+    /// Returns the second in which an unresponsive part is first reported as stuck, searching up to one hour.
     fn stuck_after(part: Part, change: Change) -> Option<u32> {
         let mut history = History::default();
         (1..=3600).find(|second| {

@@ -16,16 +16,16 @@ use crate::config::{Watch, WatchHandler};
 use agent_env::Env;
 use agent_env::process_group::{ProcessGroup, separate};
 
-/// How much of a handler's output is logged: its end, as in Consul.
+/// Maximum amount of a handler's output that is logged. As in Consul, the last bytes are kept.
 const OUTPUT_BYTES: usize = 4 << 10;
 
-/// How long processes that a handler has left running may keep its output open.
+/// How long to wait for a handler's output to close after it exits. Its background processes may keep the output open.
 const OUTPUT_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// How long a handler may take to end when the agent stops. Then it is killed.
+/// Grace period for a handler to exit when the agent stops, before it is killed.
 const STOP_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// Runs the handler with the data and waits for its end. `shutdown` ends it early, with everything it has started.
+/// Runs the handler with the data and waits for it to finish. `shutdown` terminates the handler and its child processes.
 pub(super) async fn run(
     env: &Env,
     watch: &Watch,
@@ -75,8 +75,8 @@ async fn execute(
     }
 }
 
-/// Runs a command that leads a process group. Returns its status and its output; the output is `None` if processes that
-/// the command has left running still write to it.
+/// Runs a command as the leader of a process group, and returns its status and output. The output is `None` if background
+/// processes of the command still hold it open.
 pub(super) async fn run_command(
     mut command: Command,
     input: String,
@@ -89,16 +89,18 @@ pub(super) async fn run_command(
         .stderr(Stdio::piped())
         .spawn()?;
     if let Some(mut stdin) = child.stdin.take() {
-        // In a task of its own, because a command may write before it reads. It may also not read at all.
+        // Write from a separate task, because the command may write output before it reads, or never read at all.
         tokio::spawn(async move { drop(stdin.write_all(input.as_bytes()).await) });
     }
+
     let stdout = child.stdout.take();
     let stderr = child.stderr.take();
-    // The task reads on if nobody waits for it any more, so that what still runs can go on writing.
+    // This task keeps reading after the timeout below, so that background processes can keep writing.
     let output = tokio::spawn(async move {
         let (stdout, stderr) = tokio::join!(read_end(stdout), read_end(stderr));
         String::from_utf8_lossy(&[stdout, stderr].concat()).into_owned()
     });
+
     let status = tokio::select! {
         status = child.wait() => status?,
         () = shutdown.cancelled() => stop(&mut child).await?,
@@ -107,12 +109,12 @@ pub(super) async fn run_command(
     Ok((status, output.ok().and_then(Result::ok)))
 }
 
-/// Ends a command with everything in its process group.
+/// Terminates a command and its whole process group.
 async fn stop(child: &mut Child) -> io::Result<ExitStatus> {
     let group = ProcessGroup::led_by(child.id());
     group.signal(Signal::TERM);
     let ended = timeout(STOP_TIME_MAX, child.wait()).await;
-    // Kills what is left of it.
+    // Dropping the group kills its remaining processes.
     drop(group);
     match ended {
         Ok(status) => status,

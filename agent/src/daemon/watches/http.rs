@@ -1,4 +1,4 @@
-//! Handlers that are HTTP requests.
+//! HTTP watch handlers.
 
 use std::io;
 
@@ -13,7 +13,7 @@ use agent_client::fetch::{Fetch, parse_url};
 use agent_client::tls::ClientTls;
 use agent_env::Env;
 
-/// Longest response that is read. Only its status counts.
+/// Maximum size of the response body that is read. Only the status determines success.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 /// Sends the data. Returns the response's body if the status is 2xx.
@@ -53,7 +53,7 @@ async fn exchange(
     };
     let response = fetch.send(request(handler, input, index)?).await?;
     let (head, body) = response.into_parts();
-    // A body that is too long does not matter.
+    // An oversized body is not an error.
     let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
     let body = body.map(|body| body.to_bytes()).unwrap_or_default();
     let body = String::from_utf8_lossy(&body).into_owned();

@@ -33,7 +33,7 @@ fn watch(kind: &str, handler: WatchHandler) -> Watch {
     }
 }
 
-/// Connects everywhere to one address. Without an address, it refuses and notes the time.
+/// A network that sends every connection to one address. Without an address, it refuses connections and records the time.
 struct Redirect {
     to: Option<SocketAddr>,
     refused: Mutex<Vec<Instant>>,
@@ -184,6 +184,6 @@ async fn everything_that_a_handler_started_ends_with_the_agent() {
     let (ended, ()) = tokio::join!(run_command(command, String::new(), &shutdown), stop);
     let (status, output) = ended.unwrap();
     assert_eq!(status.signal(), Some(15));
-    // The output has an end, so no process has it open any more.
+    // The output reached EOF, so no process still holds it open.
     assert_eq!(output.as_deref(), Some(""));
 }

@@ -11,7 +11,7 @@ use agent_state::Query;
 use agent_types::Secret;
 
 impl<A: Api> Lookup<A> {
-    /// Executes a prepared query. `client` is the address of who asks.
+    /// Executes a prepared query. `client` is the client's address.
     pub(super) async fn prepared(
         &self,
         name: &str,
@@ -25,6 +25,7 @@ impl<A: Api> Lookup<A> {
         for (datacenter, error) in &executed.failures {
             tracing::error!(target: "dns", %datacenter, %error, "Failed querying for service in datacenter");
         }
+
         self.shuffle(&mut executed.instances);
         let client = client.to_canonical().to_string();
         let origin = near::origin(
@@ -33,6 +34,7 @@ impl<A: Api> Lookup<A> {
             Some(&client),
         );
         executed.sort(&mut DnsReader(self), origin).await?;
+
         let query = &executed.query;
         let instances = executed.instances;
         let datacenter = executed
@@ -57,7 +59,7 @@ impl<A: Api> Lookup<A> {
     }
 }
 
-/// Reads as the DNS settings say.
+/// Performs the reads of a prepared query according to the DNS settings.
 struct DnsReader<'a, A>(&'a Lookup<A>);
 
 impl<A: Api> prepared::Reader for DnsReader<'_, A> {

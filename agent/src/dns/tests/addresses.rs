@@ -1,4 +1,4 @@
-//! Which address and port an answer has.
+//! Selection of the address and port in an answer.
 
 use super::*;
 use agent_state::ServiceAddress;

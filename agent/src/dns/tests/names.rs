@@ -107,7 +107,7 @@ async fn a_named_port_is_found_with_the_instances_that_have_it() {
         let got = dns.ask(name, RecordType::A).await;
         assert_eq!(lines(&got.answers), [format!("{name} 0 A 10.0.0.1")]);
     }
-    // Who asks for no port gets the default one.
+    // A query without a port name gets the default port.
     assert_eq!(
         lines(&srv("web.service.consul.").await.answers),
         [
@@ -238,7 +238,7 @@ async fn prepared_query_is_sorted_by_distance_from_the_client() {
         }
     }
 
-    // A resolver asks for a client, and learns that the answer is for this one alone.
+    // A resolver passes a client subnet, and the response is scoped to that client.
     let subnet = |scope| {
         let client = "10.0.0.1".parse().unwrap();
         EdnsOption::Subnet(ClientSubnet::new(client, 32, scope))

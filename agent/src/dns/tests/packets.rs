@@ -167,7 +167,7 @@ async fn external_names_are_forwarded_to_recursors() {
 
 #[tokio::test]
 async fn alias_is_resolved_despite_a_closed_port_and_a_truncated_response() {
-    // A connected socket rejects datagrams from all others.
+    // A connected socket rejects datagrams from all other senders, so it acts as a closed port.
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let closed = socket.local_addr().unwrap();
     socket.connect(closed).unwrap();

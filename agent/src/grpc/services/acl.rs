@@ -12,7 +12,7 @@ use agent_acl::login::Login;
 use agent_state::{AclQuery, AclToken, Query};
 use agent_types::Secret;
 
-/// Longest wait until this server has applied a new token.
+/// Maximum time to wait for this server to apply a new token.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Message)]
@@ -113,12 +113,13 @@ fn login_status(error: Error, method: &str) -> Status {
     }
 }
 
-/// A dataplane uses its token at once, on the same server, which may be a follower.
+/// Waits until this server has applied the new token. A dataplane uses the token immediately on the same server, which may be a
+/// follower.
 async fn wait_until_applied(agent: &Node, token: &AclToken) {
     let options =
         ReadOptions::stale_after(token.create_index.saturating_sub(1), REPLICATION_TIMEOUT);
     let agent = agent.clone().without_rate_limits();
-    // The token exists, whatever the result is.
+    // Ignore errors: the token has been created either way.
     let _ = agent
         .read(Query::Acl(AclQuery::Token(token.accessor)), options)
         .await;

@@ -1,4 +1,4 @@
-//! `hashicorp.consul.connectca.ConnectCAService`: the roots of the mesh, and signing of certificates.
+//! `hashicorp.consul.connectca.ConnectCAService`: the mesh CA roots, and certificate signing.
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -1,4 +1,4 @@
-//! `hashicorp.consul.dataplane.DataplaneService`: what a dataplane needs to start Envoy.
+//! `hashicorp.consul.dataplane.DataplaneService`: the information that a dataplane needs to start Envoy.
 
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ pub(crate) struct BootstrapRequest {
     node_id: String,
     #[prost(string, tag = "2")]
     node_name: String,
-    /// Newer dataplanes repeat it as `proxy_id`.
+    /// Newer dataplanes also send this value as `proxy_id`.
     #[prost(string, tag = "3")]
     service_id: String,
     #[prost(string, tag = "4")]
@@ -98,7 +98,8 @@ pub(crate) async fn features(node: &Node) -> Result<FeaturesResponse, Status> {
     })
 }
 
-/// `GetEnvoyBootstrapParams`: describes a proxy of the catalog. Needs `service:read` on it, and nothing on its node.
+/// `GetEnvoyBootstrapParams`: describes a proxy that is registered in the catalog. Needs `service:read` on the proxy, but no
+/// permission on its node.
 pub(crate) async fn bootstrap_params(
     node: &Node,
     agent: &Node,

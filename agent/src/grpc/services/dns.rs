@@ -13,7 +13,7 @@ use agent_types::Secret;
 pub(crate) struct QueryRequest {
     #[prost(bytes = "vec", tag = "1")]
     msg: Vec<u8>,
-    /// How the query reached the dataplane, which limits the size of the response.
+    /// The transport over which the dataplane received the query. It determines the maximum response size.
     #[prost(int32, tag = "2")]
     protocol: i32,
 }

@@ -1,4 +1,4 @@
-//! `hashicorp.consul.serverdiscovery.ServerDiscoveryService`: the servers to which a dataplane can move.
+//! `hashicorp.consul.serverdiscovery.ServerDiscoveryService`: lists the servers that a dataplane can connect to.
 
 use prost::Message;
 use tonic::Status;
@@ -23,7 +23,7 @@ pub(crate) struct WatchServersResponse {
 struct Server {
     #[prost(string, tag = "1")]
     id: String,
-    /// Without a port.
+    /// The server's address, without a port.
     #[prost(string, tag = "2")]
     address: String,
     #[prost(string, tag = "3")]
@@ -52,7 +52,7 @@ pub(crate) async fn watch(
     super::watch(node, agent, query, view).await
 }
 
-/// Only gossip's check counts: other checks of the node say nothing about the server.
+/// Whether an instance is a server whose `serfHealth` check passes. The node's other checks do not reflect the server's health.
 fn is_live_server(instance: &ServiceHealth) -> bool {
     let mut checks = instance.checks.iter();
     instance.service.id == "consul"
