@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn the_earliest_deadline_counts() {
+    async fn earliest_deadline_applies() {
         let deadline = ExitDeadline::default();
         let start = Instant::now();
         let set = async {

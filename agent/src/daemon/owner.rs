@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn data_of_another_owner_needs_the_confirmation_of_this_very_move() {
+    async fn data_of_another_owner_needs_a_confirmation_naming_both_owners() {
         let data = tempfile::tempdir().unwrap();
         let config = tempfile::tempdir().unwrap();
         let env = Env::real();

@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn a_denied_file_names_the_user_and_a_denied_port_the_capability() {
+    fn remedy_suggests_chown_for_files_and_a_capability_for_ports() {
         let file = remedy(&unreadable(io::ErrorKind::PermissionDenied));
         let chown = format!("`chown -R {}:{}`", geteuid().as_raw(), getegid().as_raw());
         assert!(file.unwrap().contains(&chown));

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn bootstrap_needs_no_permit_without_the_flag_for_it() {
+    fn bootstrap_permit_applies_only_if_both_flags_are_set() {
         let line = "-server -bootstrap -data-dir /d";
         assert_eq!(bootstrap(line, None), (Bootstrap::Alone, 0));
         let line = "-server -data-dir /d -bootstrap-permit PERMIT=4711";

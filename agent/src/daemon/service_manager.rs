@@ -151,7 +151,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn messages_reach_sockets_with_a_path_and_abstract_ones() {
+    fn notifications_reach_pathname_and_abstract_sockets() {
         let dir = tempfile::tempdir().expect("a folder");
         let path = dir.path().join("notify");
         let name = format!("agent-test-{}", std::process::id());
@@ -180,7 +180,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_watchdog_is_answered_only_if_it_is_for_this_process() {
+    fn keep_alive_is_enabled_only_if_the_watchdog_is_for_this_process() {
         let manager = ServiceManager::at(Some("/run/notify".into()));
         let own = std::process::id().to_string();
         for (timeout_us, pid, interval) in [

@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_moves_one_folder_once() {
+    fn each_token_moves_the_raft_directory_at_most_once() {
         let dir = tempfile::tempdir().expect("a folder");
         let raft = dir.path().join("raft");
         assert_eq!(

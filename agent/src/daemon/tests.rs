@@ -41,7 +41,7 @@ fn config(line: &str) -> Config {
 }
 
 #[test]
-fn signals_mean_what_the_configuration_says() {
+fn signal_action_depends_on_the_configuration() {
     use Action::{ExitNow, GracefulLeave, Ignore, Reload, Stop};
     use Signal::{Hangup, Interrupt, Terminate};
     let client = "-data-dir=/d -bind=127.0.0.1";
@@ -159,7 +159,7 @@ impl Bed {
 }
 
 #[tokio::test]
-async fn a_graceful_leave_ends_with_0_and_a_failed_one_with_1() {
+async fn graceful_leave_exits_with_0_and_failed_leave_with_1() {
     for (result, wanted) in [(Ok(()), 0), (Err("no".to_owned()), 1)] {
         let mut bed = Bed::new("");
         bed.signal
@@ -174,7 +174,7 @@ async fn a_graceful_leave_ends_with_0_and_a_failed_one_with_1() {
 }
 
 #[tokio::test]
-async fn a_stop_without_a_leave_ends_with_1() {
+async fn stop_without_leave_exits_with_1() {
     let mut bed = Bed::new("-server");
     bed.signal
         .send(Signal::Terminate)
@@ -207,7 +207,7 @@ async fn a_second_signal_ends_a_leave_at_once() {
 }
 
 #[tokio::test]
-async fn a_leave_without_an_end_is_given_up() {
+async fn hanging_leave_times_out() {
     let mut bed = Bed::new("-hcl=performance{leave_drain_time=\"1ms\"}");
     bed.signal
         .send(Signal::Interrupt)
@@ -218,7 +218,7 @@ async fn a_leave_without_an_end_is_given_up() {
 }
 
 #[tokio::test]
-async fn the_nodes_own_end_decides_the_code() {
+async fn exit_code_reflects_how_the_node_ended() {
     for (ended, wanted, asked) in [(Ended::Left, 0, &[][..]), (Ended::Failed, 1, &["stop"])] {
         let mut bed = Bed::new("");
         bed.end
@@ -237,7 +237,7 @@ async fn the_nodes_own_end_decides_the_code() {
 }
 
 #[tokio::test]
-async fn service_manager_hears_of_reloads_and_of_every_end() {
+async fn service_manager_is_notified_of_reloads_and_every_shutdown() {
     for (flags, signal) in [("", Signal::Interrupt), ("-server", Signal::Terminate)] {
         let mut bed = Bed::new(flags);
         bed.signal.send(Signal::Hangup).await.expect("listened to");
@@ -258,7 +258,7 @@ async fn service_manager_hears_of_reloads_and_of_every_end() {
 }
 
 #[tokio::test]
-async fn a_reload_applies_what_it_can_and_keeps_the_rest() {
+async fn reload_applies_only_valid_reloadable_settings() {
     let bed = Bed::new("-server");
     let path = bed.dir.path().join("a.hcl");
     assert!(!bed.reloader.current().leave_on_terminate);
@@ -300,7 +300,7 @@ fn settings_from_a_pipe_survive_a_reload() {
 }
 
 #[test]
-fn files_that_belong_to_the_process_go_with_it() {
+fn pid_file_and_temporary_data_dir_are_deleted_on_drop() {
     let dir = tempfile::tempdir().expect("a folder");
     let pid = dir.path().join("pid");
     let line = format!("-dev -pid-file={}", pid.display());
@@ -316,15 +316,18 @@ fn files_that_belong_to_the_process_go_with_it() {
     assert!(config.data_dir.is_dir());
     assert!(
         TemporaryDataDir::create(&config).is_err(),
-        "a stranger's folder is not taken over"
+        "an existing directory is not reused"
     );
-    assert!(config.data_dir.is_dir(), "and not removed");
+    assert!(
+        config.data_dir.is_dir(),
+        "the existing directory is not removed"
+    );
     drop(made);
     assert!(!pid.exists() && !config.data_dir.exists());
 }
 
 #[test]
-fn a_data_dir_has_one_agent_at_a_time() {
+fn data_dir_lock_is_exclusive() {
     let dir = tempfile::tempdir().unwrap();
     let first = agent_data_dir::lock(dir.path(), "stop it").unwrap();
     let text = agent_data_dir::lock(dir.path(), "stop it")
@@ -336,7 +339,7 @@ fn a_data_dir_has_one_agent_at_a_time() {
 }
 
 #[test]
-fn a_failed_start_leaves_the_pid_file_of_another_agent() {
+fn failed_start_restores_the_previous_pid_file() {
     let dir = tempfile::tempdir().expect("a folder");
     let path = dir.path().join("pid");
     let config = config(&format!("-dev -pid-file={}", path.display()));

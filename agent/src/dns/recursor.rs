@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn truncated_response_has_the_question_alone() {
+    fn truncated_response_contains_only_the_question() {
         let question = question("example.com.");
         let mut answer = Message::from_vec(&question).unwrap().into_response();
         answer.metadata.response_code = ResponseCode::NXDomain;

@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn oversized_group_is_cut_and_never_looks_like_no_data() {
+    fn oversized_group_is_truncated_and_never_looks_like_nodata() {
         let request = request(None);
         let mut content = content(1);
         content.groups[0].answers = vec![content.groups[0].answers[0].clone(); 40];

@@ -313,7 +313,7 @@ async fn node_is_found_with_its_metadata() {
 }
 
 #[tokio::test]
-async fn a_query_counts_for_its_service_also_when_the_cache_answers() {
+async fn cached_answer_counts_toward_service_traffic() {
     let traffic = Traffic::new();
     let fake = FakeNode {
         traffic: Some(traffic.clone()),
@@ -574,7 +574,7 @@ async fn cache_is_not_used_for_stale_state_or_queries_with_options() {
 }
 
 #[tokio::test]
-async fn answer_that_acls_have_cut_is_not_cached() {
+async fn acl_filtered_answer_is_not_cached() {
     for (filtered, wanted) in [(false, true), (true, false)] {
         let fake = FakeNode {
             filtered,

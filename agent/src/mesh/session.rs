@@ -129,7 +129,7 @@ impl Session {
                 "gets the last good certificate instead, or one from the mesh's CA"
             }
             (true, _) => {
-                "gets it without access logs and tracing, and with the permissions of intentions denied"
+                "gets a fallback without access logs and tracing, in which intentions with permissions deny traffic"
             }
             (false, _) => "keeps the version that it has",
         };

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_with_another_reason_is_never_a_verdict() {
+    fn unresponsive_part_with_a_benign_cause_is_not_stuck() {
         #[rustfmt::skip]
         let reasons: [(&str, &[Part], Change); 10] = [
             ("stalled disk", &[RAFT, THREAD], stall),
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_without_another_reason_is_a_verdict() {
+    fn unresponsive_part_without_a_benign_cause_is_stuck() {
         #[rustfmt::skip]
         let faults: [(&str, Part, Change, u32); 6] = [
             ("deadlock of tasks", RAFT, |_, _| {}, 30),
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_response_ends_the_verdict() {
+    fn part_is_no_longer_stuck_once_it_responds() {
         let mut history = History::default();
         let verdicts = (1..=40).map(|second| history.observe(observation(RAFT, |_, _| {}, second)));
         assert_eq!(verdicts.last(), Some(vec![RAFT]));

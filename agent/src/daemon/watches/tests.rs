@@ -123,7 +123,7 @@ async fn handler_is_called_once_for_each_change() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pauses_after_errors_grow_up_to_a_limit() {
+async fn retry_backoff_grows_up_to_a_limit() {
     let net = Redirect::to(None);
     let env = Env {
         random: Arc::new(SeededRandom::new(1)),
@@ -136,14 +136,14 @@ async fn pauses_after_errors_grow_up_to_a_limit() {
     let times = net.refused.lock().unwrap().clone();
     let pauses: Vec<_> = times.windows(2).map(|pair| pair[1] - pair[0]).collect();
     let least = [5, 10, 20, 40, 80, 160, 180].map(Duration::from_secs);
-    assert_ne!(pauses[..7], least, "agents do not all ask again at once");
+    assert_ne!(pauses[..7], least, "retries are jittered");
     for (pause, least) in pauses.iter().zip(least) {
         assert!(least <= *pause && *pause <= least * 2, "{pauses:?}");
     }
 }
 
 #[tokio::test]
-async fn reload_ends_only_watches_that_are_gone() {
+async fn reload_stops_only_removed_watches() {
     let watches = Watches::new(Env::real(), Redirect::to(None));
     let [nodes, services, checks] = ["nodes", "services", "checks"]
         .map(|kind| watch(kind, WatchHandler::Script("true".into())));
@@ -165,7 +165,7 @@ async fn reload_ends_only_watches_that_are_gone() {
 }
 
 #[tokio::test]
-async fn everything_that_a_handler_started_ends_with_the_agent() {
+async fn shutdown_kills_the_child_processes_of_a_handler() {
     let dir = tempfile::tempdir().unwrap();
     let started = dir.path().join("started");
     mknodat(CWD, &started, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).unwrap();

@@ -9,7 +9,7 @@ async fn data(dns: &TestServer, name: &str, kind: RecordType) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn the_address_is_of_the_requested_family_and_never_the_name_itself() {
+async fn address_matches_the_requested_family_and_avoids_self_cname() {
     let dns = TestServer::new("");
     let id = uuid::Uuid::from_u128(7);
     let row = NodeRow {
@@ -48,7 +48,7 @@ async fn the_address_is_of_the_requested_family_and_never_the_name_itself() {
 }
 
 #[tokio::test]
-async fn udp_selects_by_tag_once_an_instance_has_it() {
+async fn udp_lookup_filters_by_tag_if_any_instance_has_it() {
     let dns = TestServer::new("");
     for (node, port, tag, status, wanted) in [
         (

@@ -38,7 +38,7 @@ async fn domain_has_soa_and_ns_records() {
 }
 
 #[tokio::test]
-async fn a_name_has_addresses_or_one_alias() {
+async fn answer_has_either_addresses_or_one_cname() {
     let dns = TestServer::new("");
     let add = |node, address| dns.web(node, address, service("", 80, &[]), CheckStatus::Passing);
     let kinds = async |kind| {
@@ -84,7 +84,7 @@ async fn reverse_lookup_finds_nodes_and_services() {
 }
 
 #[tokio::test]
-async fn a_named_port_is_found_with_the_instances_that_have_it() {
+async fn named_port_lookup_returns_only_instances_with_that_port() {
     let dns = TestServer::new("");
     let port = |name: &str, port, default| ServicePort {
         name: name.to_owned(),
@@ -285,7 +285,7 @@ async fn prepared_query_runs_with_its_own_token() {
 }
 
 #[tokio::test]
-async fn names_of_the_cluster_are_resolved_in_place_of_an_address() {
+async fn host_names_in_the_consul_domain_are_resolved_to_addresses() {
     let dns = TestServer::new("");
     let passing = CheckStatus::Passing;
     let alias = |name: &str, target: &str| Service {

@@ -186,7 +186,7 @@ async fn alias_is_resolved_despite_a_closed_port_and_a_truncated_response() {
 }
 
 #[tokio::test]
-async fn without_servers_recursors_may_find_a_reverse_name_but_not_deny_it() {
+async fn reverse_lookup_without_servers_accepts_recursor_answers_but_not_nxdomain() {
     for (theirs, wanted) in [
         (ResponseCode::NoError, ResponseCode::NoError),
         (ResponseCode::NXDomain, ResponseCode::ServFail),
