@@ -139,7 +139,8 @@ pub(crate) fn run(
     let mut pid_file = PidFile::write(&config)?;
 
     let node_id = text_file::read(config.data_dir.join("node-id")).ok();
-    let node_id = node_id.filter(|_| !node::is_from_image(&Env::real(), &config));
+    let is_from_image = node_id.is_some() && node::is_from_image(&Env::real(), &config);
+    let node_id = if is_from_image { None } else { node_id };
     let banner = banner::print(&config, node_id.as_deref().map(str::trim));
     out.write_all(banner.as_bytes())?;
     out.flush()?;

@@ -86,7 +86,10 @@ impl Api for Node {
 
     async fn datacenters(&self) -> Result<Vec<String>, Error> {
         let found = Node::datacenters(self).await?;
-        Ok(found.into_iter().map(|one| one.name).collect())
+        Ok(found
+            .into_iter()
+            .map(|datacenter| datacenter.name)
+            .collect())
     }
 
     fn read(

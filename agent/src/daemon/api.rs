@@ -73,8 +73,11 @@ pub(super) async fn bind(env: &Env, config: &Config) -> Result<Bound, StartError
 
 /// Returns the default gRPC address of `-dev` mode if it is already in use. Such a conflict must not prevent startup.
 pub(super) fn taken_default_address(config: &Config) -> Option<SocketAddr> {
-    let chosen = config.grpc.addresses.iter();
-    let mut chosen = chosen.filter(|_| config.grpc.is_dev_default);
+    if !config.grpc.is_dev_default {
+        return None;
+    }
+
+    let mut chosen = config.grpc.addresses.iter();
     chosen.find_map(|address| match address {
         HttpAddress::Tcp(address) => {
             let error = TcpListener::bind(address).err()?;

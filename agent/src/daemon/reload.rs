@@ -150,7 +150,7 @@ impl Reloader {
     /// # Errors
     /// The new configuration is invalid. The agent keeps the old one.
     pub(super) fn reload(&self) -> Result<(), Error> {
-        let _one = self
+        let _guard = self
             .inner
             .reloading
             .lock()

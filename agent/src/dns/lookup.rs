@@ -124,7 +124,8 @@ impl<A: Api> Lookup<A> {
                 }
                 let content = builder.service(&name, &instances);
                 // With a record limit, the selection depends on the order of the records.
-                let index = index.filter(|_| self.settings.a_record_limit == 0);
+                let is_unlimited = self.settings.a_record_limit == 0;
+                let index = if is_unlimited { index } else { None };
                 let basis = index.map(|index| Basis { query, index });
                 Content { basis, ..content }
             }
@@ -169,9 +170,9 @@ impl<A: Api> Lookup<A> {
         for entry in gateways {
             let gateway = entry.name.clone();
             let rows = self.read(Query::GatewayServices { gateway }).await?.answer;
-            let is_it =
+            let is_route =
                 |row: &GatewayService| row.kind == API && row.service.to_lowercase() == service;
-            if matches!(rows, Answer::GatewayServices(rows) if rows.iter().any(is_it)) {
+            if matches!(rows, Answer::GatewayServices(rows) if rows.iter().any(is_route)) {
                 instances.extend(self.instances(instances_of(&entry.name, None)).await?.0);
             }
         }
@@ -366,8 +367,10 @@ impl<A: Api> Lookup<A> {
             return None;
         }
         // As in Consul, the maximum age applies only to prepared queries. All other entries are refreshed in the background.
-        let max_age = self.settings.cache_max_age;
-        let max_age = max_age.filter(|_| matches!(query, Query::PreparedQuery { .. }));
+        let max_age = match query {
+            Query::PreparedQuery { .. } => self.settings.cache_max_age,
+            _ => None,
+        };
         Some(CacheControl {
             max_age: max_age.map(|age| u32::try_from(age.as_secs()).unwrap_or(u32::MAX)),
             stale_if_error: None,

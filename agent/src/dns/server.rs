@@ -596,7 +596,8 @@ fn admit<A: Api>(
     if let Some(sample) = &mut sample {
         let subject = service.map_or(Subject::Nothing, Subject::Service);
         sample.describe(Some(from), "DNS".to_owned(), subject);
-        (sample.bytes, sample.is_refused) = (packet.len() as u64, !is_admitted);
+        sample.bytes = packet.len() as u64;
+        sample.is_refused = !is_admitted;
     }
     if is_admitted {
         return Ok(sample);

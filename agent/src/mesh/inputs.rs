@@ -124,7 +124,8 @@ impl Inputs {
                 input.seen.is_none() && matches!(trouble, Some(Trouble::ReaderRefused(_)));
             self.has_troubles |= trouble.is_some();
             input.trouble = trouble;
-            let Some(latest) = latest.filter(|_| !is_stale) else {
+            let latest = if is_stale { None } else { latest };
+            let Some(latest) = latest else {
                 is_missing |= matches!(**topic, Topic::Need(_));
                 continue;
             };

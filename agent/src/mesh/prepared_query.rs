@@ -80,7 +80,11 @@ impl Execution {
             return Err(error);
         }
 
-        let remote = executed.failed_over_to.as_deref().filter(|_| !is_empty);
+        let remote = if is_empty {
+            None
+        } else {
+            executed.failed_over_to.as_deref()
+        };
         self.has_failed_over = remote.is_some();
         Ok(Fact::Instances(Instances::new(
             selection,
@@ -112,7 +116,7 @@ impl prepared::Reader for Recorder<'_> {
 
     async fn datacenters(&self) -> Result<Vec<String>, Error> {
         let all = self.node.datacenters().await?;
-        Ok(all.into_iter().map(|one| one.name).collect())
+        Ok(all.into_iter().map(|datacenter| datacenter.name).collect())
     }
 
     async fn read(

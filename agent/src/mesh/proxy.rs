@@ -325,10 +325,11 @@ impl Proxy {
             .node()
             .has_acls()
             .then(|| expiry.unwrap_or(Duration::MAX).min(acl.token_ttl / 4));
-        let start = self
-            .started
-            .filter(|_| self.built_for.is_none())
-            .map(|at| at + START_TIME_MAX);
+        let start = if self.built_for.is_none() {
+            self.started.map(|at| at + START_TIME_MAX)
+        } else {
+            None
+        };
         let interval = interval.map(|interval| now + interval.max(RECHECK_INTERVAL_MIN));
         interval
             .into_iter()
@@ -345,9 +346,10 @@ impl Proxy {
             Registry::Agent(_) => (self.local().proxy(id).map_err(Error::from)?, None),
             Registry::Catalog(node) => {
                 match self.inputs.seen(&Topic::Registrations(node.clone())) {
-                    Some(Observation::Registrations(all)) => {
-                        (all.iter().find(|one| one.id == *id).cloned(), Some(node))
-                    }
+                    Some(Observation::Registrations(all)) => (
+                        all.iter().find(|service| service.id == *id).cloned(),
+                        Some(node),
+                    ),
                     // This is the only status code that makes a dataplane switch to another server.
                     Some(Observation::NoLeader) => {
                         return Err(Status::resource_exhausted(
@@ -436,7 +438,7 @@ impl Proxy {
         let endpoints = self
             .assignments
             .iter()
-            .map(|(cluster, one)| one.resource(cluster, &self.inputs));
+            .map(|(cluster, assignment)| assignment.resource(cluster, &self.inputs));
         stream.configure(config.resources.into_iter().chain(endpoints));
         self.certificate_expires_at = self.inputs.first_certificate_end();
 
@@ -469,8 +471,8 @@ impl Proxy {
         );
         let resources = built.config.into_iter().flat_map(|config| config.resources);
         resources
-            .filter(|one| one.is_urgent())
-            .for_each(|one| stream.update(one));
+            .filter(|resource| resource.is_urgent())
+            .for_each(|resource| stream.update(resource));
     }
 
     fn update_all_endpoints(&self, stream: &mut Stream) {

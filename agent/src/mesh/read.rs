@@ -213,7 +213,8 @@ impl Blocking {
         if reply.index == min_index {
             sleep(UNCHANGED_PAUSE).await;
         }
-        (self.index, self.visibility) = (reply.index, Visibility::of(&reply));
+        self.visibility = Visibility::of(&reply);
+        self.index = reply.index;
         Ok(reply.answer)
     }
 }
@@ -298,7 +299,10 @@ impl Reader {
                     sleep(DATACENTERS_INTERVAL).await;
                 }
                 let datacenters = Box::pin(node.datacenters()).await?;
-                let mut names: Vec<String> = datacenters.into_iter().map(|one| one.name).collect();
+                let mut names: Vec<String> = datacenters
+                    .into_iter()
+                    .map(|datacenter| datacenter.name)
+                    .collect();
                 names.sort();
                 Ok(Fact::Names(names))
             }
@@ -355,18 +359,18 @@ fn fact_of(need: &Need, answer: Answer) -> Result<Fact, Error> {
         (_, Answer::CaRoots(roots)) => roots_of(&roots).ok_or(ca::Error::Uninitialized)?,
         // Include `CreateIndex`, because the age of a route determines its precedence.
         (Need::Entries(_), Answer::Entries(found)) => {
-            let with_age = found.iter().map(|one| {
-                let mut fields = entries::body(one);
-                fields["CreateIndex"] = one.create_index.into();
+            let with_age = found.iter().map(|entry| {
+                let mut fields = entries::body(entry);
+                fields["CreateIndex"] = entry.create_index.into();
                 fields
             });
             Fact::Entries(with_age.collect())
         }
         (Need::IntentionsTo(_) | Need::IntentionsFrom(_), Answer::Entries(found)) => {
-            Fact::intentions(found.iter().map(|one| entries::body(one)))
+            Fact::intentions(found.iter().map(|entry| entries::body(entry)))
         }
         (_, Answer::Entries(found)) => {
-            Fact::Entries(found.iter().map(|one| entries::body(one)).collect())
+            Fact::Entries(found.iter().map(|entry| entries::body(entry)).collect())
         }
         (_, Answer::Services(found)) => Fact::Names(found.into_keys().collect()),
         (_, Answer::GatewayServices(mut found)) => {

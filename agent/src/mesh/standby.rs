@@ -28,7 +28,10 @@ impl Standby {
     /// Keeps building a proxy's configuration until the proxy is deregistered or its token is refused.
     pub(super) fn keep(&self, mut proxy: Proxy) {
         let is_kept = proxy.is_local() && proxy.is_configured();
-        let Some(runtime) = Handle::try_current().ok().filter(|_| is_kept) else {
+        if !is_kept {
+            return;
+        }
+        let Ok(runtime) = Handle::try_current() else {
             return;
         };
         let id = proxy.id().to_owned();

@@ -36,7 +36,7 @@ impl Recorder {
             since: Some(node.proxies().timestamp()),
             envoy_version: envoy
                 .version()
-                .map(|one| one.to_string())
+                .map(|version| version.to_string())
                 .unwrap_or_default(),
             ..ProxyStatus::default()
         };
@@ -62,7 +62,7 @@ impl Recorder {
         let status = &mut self.stream.status;
         self.rejections
             .retain(|(kind, name, _)| stream.is_rejected(*kind, name));
-        let rejection = self.rejections.last().map(|(.., one)| one.clone());
+        let rejection = self.rejections.last().map(|(.., latest)| latest.clone());
         let current = (proxy.findings(), stream.is_acknowledged(), rejection);
         if self.recorded.as_ref() == Some(&current) {
             return;
@@ -85,7 +85,7 @@ impl Recorder {
         let missing = findings.missing_permissions.iter().take(PERMISSIONS_MAX);
         status.missing_permissions = missing.map(|text| shorten(text)).collect();
         let is_lacking = !status.missing_permissions.is_empty();
-        status.accessor_id = proxy.accessor().filter(|_| is_lacking);
+        status.accessor_id = if is_lacking { proxy.accessor() } else { None };
 
         let since = self.stream.changing_since;
         self.stream.changing_since = (!is_in_sync).then(|| since.unwrap_or_else(Instant::now));

@@ -224,7 +224,8 @@ impl Watch {
             let error = match result {
                 None => continue,
                 Some(Ok(observation)) => {
-                    (pauses, failures) = (PAUSES, 0);
+                    pauses = PAUSES;
+                    failures = 0;
                     self.publish(observation);
                     let hidden = || self.topic.hidden(is_remote).map(Arc::from);
                     self.set_trouble(match reader.visibility() {
@@ -305,7 +306,8 @@ impl Watch {
             if !is_restricted(&result, reader) {
                 return result;
             }
-            (*reader, *uses_registrant) = (self.new_reader(), false);
+            *reader = self.new_reader();
+            *uses_registrant = false;
         }
 
         let own = Box::pin(reader.next(node)).await;
@@ -318,14 +320,18 @@ impl Watch {
         if is_restricted(&result, &second) {
             return own;
         }
-        (*reader, *uses_registrant) = (second, true);
+        *reader = second;
+        *uses_registrant = true;
         result
     }
 
     /// A handle with the token of a subscriber.
     fn reader(&self) -> Option<Node> {
         let mut state = lock(&self.state);
-        let from_reader = state.subscribers.range(state.reader..).map(|(_, one)| one);
+        let from_reader = state
+            .subscribers
+            .range(state.reader..)
+            .map(|(_, subscriber)| subscriber);
         let subscriber = from_reader
             .chain(state.subscribers.values())
             .next()?

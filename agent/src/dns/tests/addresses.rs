@@ -5,7 +5,10 @@ use agent_state::ServiceAddress;
 
 async fn data(dns: &TestServer, name: &str, kind: RecordType) -> Vec<String> {
     let answers = dns.ask(&format!("{name}.consul."), kind).await.answers;
-    answers.iter().map(|one| one.data.to_string()).collect()
+    answers
+        .iter()
+        .map(|record| record.data.to_string())
+        .collect()
 }
 
 #[tokio::test]

@@ -94,12 +94,12 @@ async fn prepared_query_fails_over_to_other_datacenters() {
     };
     query("one", 1, 1);
     query("two", 2, 2);
-    let one = dns.ask("one.query.consul.", RecordType::A).await;
+    let nearest_one = dns.ask("one.query.consul.", RecordType::A).await;
     assert_eq!(
-        one.metadata.response_code,
+        nearest_one.metadata.response_code,
         ResponseCode::NXDomain,
         "only dc3 was queried"
     );
-    let two = dns.ask("two.query.consul.", RecordType::A).await;
-    assert_eq!(addresses(&two), ["10.0.2.1"]);
+    let nearest_two = dns.ask("two.query.consul.", RecordType::A).await;
+    assert_eq!(addresses(&nearest_two), ["10.0.2.1"]);
 }

@@ -63,7 +63,11 @@ fn is_live_server(instance: &ServiceHealth) -> bool {
 
 fn server(instance: &ServiceHealth, wan: bool) -> Server {
     let node = &instance.node;
-    let wan_address = node.tagged_addresses.get("wan").filter(|_| wan);
+    let wan_address = if wan {
+        node.tagged_addresses.get("wan")
+    } else {
+        None
+    };
     let version = instance.service.meta.get("version");
     Server {
         id: node.id.map(|id| id.to_string()).unwrap_or_default(),
