@@ -1,7 +1,8 @@
-//! Decides which votes and appends reach Raft, although disks may have been copied, rolled back or recovered. Pure.
+//! Decides which votes and appends are passed to Raft, so that Raft stays safe when disks were copied, rolled back or recovered.
+//! Does no I/O.
 //!
-//! [`Knowledge::admit`] has all rules, `gate` calls it, and `model` explores it. `docs/internals/identity.md` has the
-//! argument.
+//! [`Knowledge::admit`] implements all rules, `gate` calls it, and `model` model-checks it. `docs/internals/identity.md` has the
+//! safety argument.
 
 use tokio::time::Instant;
 
@@ -10,7 +11,7 @@ use super::codec::WireLogId;
 use super::consensus::SILENCE_MAX;
 use super::epochs::{Epochs, Fork, Incarnation};
 
-/// What a server knows beyond its own log.
+/// The cluster history that a server knows of, in addition to its own log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Knowledge {
     pub(super) epochs: Epochs,
@@ -22,18 +23,18 @@ pub(super) struct Knowledge {
     pub(super) recovery: Option<(u64, RaftId)>,
 }
 
-/// What the rules need of this server's log.
+/// The facts about this server's log that the rules use.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Log {
     pub(super) last: Option<WireLogId>,
-    /// Term of its entry at the index of [`Epochs::last_committed`], if it has one there.
+    /// Term of the log's entry at the index of [`Epochs::last_committed`], if it has an entry there.
     pub(super) term_at_commit: Option<u64>,
 }
 
-/// A message of another server, or a step that this server is about to take.
+/// A message from another server, or a step that this server is about to take.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Message<'a> {
-    /// Another server's epochs, which precede its calls and connections.
+    /// Another server's epochs, which it sends before its RPCs and when it opens a connection.
     Hello {
         from: RaftId,
         /// Whether the sender is in this server's configuration.
@@ -54,9 +55,9 @@ pub(super) enum Message<'a> {
         /// The preceding entry, and the first and last entry of each term.
         ids: &'a [WireLogId],
     },
-    /// This server asks for votes.
+    /// This server is about to request votes.
     Campaign,
-    /// This server stays the leader.
+    /// This server checks whether it may remain the leader.
     Lead { term: u64 },
 }
 
@@ -64,11 +65,11 @@ pub(super) enum Message<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pass {
     Unchanged,
-    /// The candidate counts as having this server's last entry, which can never be committed.
+    /// Treat the candidate's log as up to date, because this server's last entry can never be committed.
     AsUpToDate,
 }
 
-/// Why a message does not reach Raft.
+/// Why a message is not passed to Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("this server is being recovered without the sender")]
@@ -84,10 +85,10 @@ pub(super) enum Refusal {
 /// Why a server must not become the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Ineligible {
-    /// Its log lacks entries up to this one, which are committed.
+    /// The server's log lacks committed entries, up to the given log id.
     #[error("its log lacks entries that are committed, up to index {}", .0.index)]
     Behind(WireLogId),
-    /// This other server was recovered without it.
+    /// The given server went through a quorum recovery that excluded this server.
     #[error("the cluster was recovered without it")]
     Superseded(RaftId),
 }
@@ -126,12 +127,12 @@ enum Rule {
     YieldToLaterLeader,
     /// A leader steps down if its log contradicts the floor.
     YieldToCommit,
-    /// The recovery of another server deposes no leader.
+    /// A leader does not step down because another server was recovered.
     OutlastRecovery,
 }
 
 impl Knowledge {
-    /// Decides on a message, and learns from it.
+    /// Admits or refuses a message, and updates the known history from it.
     pub(super) fn admit(&mut self, log: Log, message: Message<'_>, now: Instant) -> Verdict {
         self.admit_by(|_| true, log, message, now)
     }
@@ -161,7 +162,7 @@ impl Knowledge {
                     && self.had_leader.is_some_and(|at| now - at <= SILENCE_MAX);
                 let follows = on(Rule::FollowRecovery) && is_new_recovery && !has_leader;
                 let merged = self.epochs.merged(epochs).or_else(|fork| match log.last {
-                    // The recovery may have given up only entries that this server has heard of and lacks.
+                    // The recovery may have discarded only entries that this server knows of but does not have in its log.
                     Some(last) if follows => self.epochs.up_to(last).merged(epochs),
                     _ => Err(fork),
                 });
@@ -266,7 +267,7 @@ impl Knowledge {
         }
     }
 
-    /// Checks that this server's log has the last committed entry, or could be continued to it.
+    /// Checks that this server's log has the last committed entry, or can be extended to it without a conflict.
     fn check_log(&self, log: Log) -> Result<(), Ineligible> {
         let differs = |floor: WireLogId| log.term_at_commit.is_some_and(|term| term != floor.term);
         match self.epochs.last_committed() {

@@ -28,17 +28,17 @@ mod queue;
 pub(crate) use queue::yield_while_growing;
 pub use queue::{BatchQueue, Batcher};
 
-/// Most batches of proposals in flight. Two, so that one is collected and checked while the other is synced.
+/// Maximum number of proposal batches in flight. Two, so that one is collected and checked while the other is synced.
 const PROPOSAL_BATCHES_MAX: usize = 2;
 
-/// Most leadership checks in flight. One, because a read may only share a check that starts after the read arrived.
+/// Maximum number of leadership checks in flight. One, because a read may only share a check that starts after the read arrived.
 const READ_INDEX_BATCHES_MAX: usize = 1;
 
 type Answer<T> = oneshot::Sender<Result<T, Error>>;
 
-/// What a proposal relies on until it is applied, even if its caller no longer waits.
+/// The conditions that must hold until a proposal is applied, even if its caller no longer waits.
 pub struct Precondition {
-    /// The term in which the command was decided. In any other term, it is not proposed.
+    /// The term in which the command was prepared. The command is not proposed in any other term.
     pub term: u64,
     /// Released when the command is applied, or can no longer be applied in this term.
     pub locks: Box<dyn Send + Sync>,
@@ -74,7 +74,7 @@ impl ProposalBatcher {
         let (answer, outcome) = oneshot::channel();
         let bytes = command.len();
         self.add((command, (answer, precondition)), bytes);
-        // Dropped without an answer only when the runtime stops. The outcome is then unknown.
+        // The sender is dropped without a response only when the runtime stops. The outcome is then unknown.
         outcome.await.unwrap_or(Err(Error::Unknown))
     }
 }
@@ -113,7 +113,7 @@ impl Batcher for ProposalBatcher {
             Err(fatal) => {
                 let error = stopped(&fatal);
                 for (answer, _precondition) in answers {
-                    // The caller may have been dropped; the same below.
+                    // Ignore send errors, here and below: the caller may have been dropped.
                     let _ = answer.send(Err(error.clone()));
                 }
                 return;

@@ -1,4 +1,4 @@
-//! Runs long work away from the thread that answers heartbeats.
+//! Runs long work off the thread that answers heartbeats.
 
 use std::io;
 

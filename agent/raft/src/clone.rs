@@ -1,4 +1,4 @@
-//! Writes the Raft data of a new cluster that begins with a state: that of a stopped server, or of another system.
+//! Writes the Raft data of a new cluster whose initial state comes from a stopped server or from another system.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,14 +19,15 @@ use super::{PeerNode, Position, RaftId};
 use agent_env::Env;
 use agent_state::{CloneOrigin, Store};
 
-/// Address of the only voter until it leads and records its own. The former one belongs to the original.
+/// Placeholder address of the only voter until it becomes the leader and records its own. The address in the source data belongs
+/// to the original server.
 const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
-/// What a stopped server has, including entries that are not known to be committed.
+/// The state of a stopped server, including entries that are not known to be committed.
 pub struct StoredState {
     /// The server's Raft ID.
     pub raft_id: RaftId,
-    /// Position of its last entry; zero if it has none.
+    /// Position of the server's last entry; zero if it has none.
     pub last: Position,
     /// The voters: two sets in a joint configuration.
     pub voters: Vec<BTreeSet<RaftId>>,
@@ -99,10 +100,12 @@ pub async fn write_voter(
     let mut last = replayed
         .last
         .ok_or_else(|| io::Error::other("it has no log entries"))?;
+
     let known = replayed.known.get(former.raft_id());
     let name = known.map(|node| node.name.clone()).unwrap_or_default();
     let raft_id = write_empty(env, to, cluster)?.raft_id();
-    // The changes of the state get an index of their own.
+
+    // Turning the state into a clone changes it, so that change gets its own index.
     last.index += 1;
     let origin = CloneOrigin {
         cluster,
@@ -111,6 +114,7 @@ pub async fn write_voter(
         unix_ms: env.clock.unix_ms(),
     };
     replayed.store.turn_into_clone(last.index, &origin);
+
     let node = PeerNode {
         node_id,
         name,
@@ -120,7 +124,7 @@ pub async fn write_voter(
     write_state(env, to, raft_id, replayed.store, last, voters).await
 }
 
-/// Creates the `raft/` directory of the only server of `cluster` that has its first state. The `others` are voters without
+/// Creates the `raft/` directory of the one server that holds the initial state of `cluster`. The `others` are voters without
 /// data, which elect this server and then receive the state.
 ///
 /// # Errors
@@ -157,7 +161,7 @@ async fn write_state(
     };
     let (mut log, snapshots) = open(env, to)?;
     replayed.write(last, &mut log, &snapshots).await?;
-    // The first election must be for a later term than that of the last entry. Last, because it waits for a sync.
+    // The first election must use a later term than the last entry. Save the vote last, because it waits for a sync.
     log.save_vote(&Vote::new(last.leader_id.term, raft_id))
         .await
 }

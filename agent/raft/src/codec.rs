@@ -30,13 +30,13 @@ const KIND_MEMBERSHIP: u8 = 2;
 /// Error when decoding a value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The value was written by a newer program, or is not one of these values at all.
+    /// The value was written by a newer release, or is not in this format at all.
     #[error("unknown format version {0}, this binary supports {VERSION}")]
     Version(u8),
     /// The bytes end too early.
     #[error("truncated value")]
     Truncated,
-    /// An entry of a kind that this program does not know.
+    /// An entry of a kind that this binary does not know.
     #[error("unknown kind of log entry {0}")]
     Kind(u8),
     /// Bytes remain after the value.
@@ -95,7 +95,7 @@ pub struct WireMembership {
 /// [`StoredMembership`] on the wire.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WireStoredMembership {
-    /// The entry that set it; `None` for the empty membership of a new server.
+    /// The entry that set the membership; `None` for the empty membership of a new server.
     pub log_id: Option<WireLogId>,
     /// The membership.
     pub membership: WireMembership,
@@ -329,7 +329,7 @@ fn decode_entry_with(bytes: &[u8], to_bytes: impl FnOnce(&[u8]) -> Bytes) -> Res
     Ok(Entry { log_id, payload })
 }
 
-/// [`encode`] of a log id.
+/// Encodes a log id with [`encode`].
 pub fn encode_log_id(id: &LogId) -> Vec<u8> {
     encode(&WireLogId::from(id))
 }
@@ -342,7 +342,7 @@ pub fn decode_log_id(bytes: &[u8]) -> Result<LogId, Error> {
     decode::<WireLogId>(bytes).map(LogId::from)
 }
 
-/// [`encode`] of a vote.
+/// Encodes a vote with [`encode`].
 pub fn encode_vote(vote: &Vote) -> Vec<u8> {
     encode(&WireVote::from(vote))
 }
@@ -355,7 +355,7 @@ pub fn decode_vote(bytes: &[u8]) -> Result<Vote, Error> {
     decode::<WireVote>(bytes).map(Vote::from)
 }
 
-/// [`encode`] of a membership.
+/// Encodes a membership with [`encode`].
 pub fn encode_stored_membership(membership: &StoredMembership) -> Vec<u8> {
     encode(&WireStoredMembership::from(membership))
 }

@@ -1,8 +1,8 @@
 //! Decides when a snapshot is taken, and which entries are purged from the log after it.
 //!
-//! A snapshot costs as much as the state is large. It is therefore taken only once the log has grown to the size of the
-//! last snapshot: snapshots then write at most about as many bytes as the log does, and a start reads at most about
-//! twice the state.
+//! The cost of a snapshot is proportional to the size of the state. A snapshot is therefore taken only once the log has grown to
+//! the size of the last snapshot: snapshots then write at most about as many bytes as the log does, and a start reads at most
+//! about twice the state.
 //!
 //! Both decisions consider the size of the log besides the number of its entries: ten thousand entries can have one
 //! megabyte or four gigabytes.
@@ -23,14 +23,14 @@ use super::{Options, TypeConfig};
 /// Interval between checks.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Fewest entries before a snapshot that stay when the log is purged because of its size. A healthy follower is a few
-/// entries behind, and a new leader must find where its log ends.
+/// Minimum number of entries kept before a snapshot when the log is purged because of its size. A healthy follower is a few
+/// entries behind, and a new leader must be able to find where that follower's log ends.
 const TRAILING_ENTRIES_MIN: u64 = 16;
 
-/// What is known about the log and the newest snapshot.
+/// The current state of the log and of the newest snapshot.
 #[derive(Debug, Clone, Copy)]
 struct Log<'a> {
-    /// Oldest first. The last one is being written and cannot be removed.
+    /// The log files, oldest first. The last one is being written and cannot be removed.
     files: &'a [LogFile],
     /// Index of the last applied entry.
     applied: Option<u64>,
@@ -53,8 +53,8 @@ impl Log<'_> {
 
     /// Whether to take a snapshot.
     ///
-    /// On a full disk, this is as soon as it lets the log free more than the last snapshot took. An attempt that does
-    /// not fit leaves nothing behind.
+    /// On a full disk, a snapshot is due as soon as it would free more log space than the last snapshot occupies. A snapshot that
+    /// does not fit leaves no file behind.
     fn needs_snapshot(&self, options: &Options) -> bool {
         let index = |index: Option<u64>| index.unwrap_or(0);
         let entries = index(self.applied).saturating_sub(index(self.snapshot));
@@ -128,19 +128,22 @@ pub(super) async fn follow(
             purged: index(purged),
             disk_full,
         };
+
         if let Some(upto) = log.purge_upto(&options) {
-            // openraft postpones a purge while it sends these entries to a follower, and forgets it if it loses
-            // leadership meanwhile, as on a full disk. After that, it ignores the same index, but not the next one.
+            // openraft postpones a purge while it sends these entries to a follower, and drops the purge if it loses leadership
+            // meanwhile, as on a full disk. It then ignores a request for the same index, so request the next index.
             let upto = upto + u64::from(disk_full && !leads);
             if raft.trigger().purge_log(upto).await.is_err() {
                 return;
             }
         }
+
         let needs_snapshot = log.needs_snapshot(&options);
         // openraft ignores this while a snapshot is being taken.
         if needs_snapshot && raft.trigger().snapshot().await.is_err() {
             return;
         }
+
         let newer_snapshot = async {
             while needs_snapshot && metrics.changed().await.is_ok() {
                 if metrics.borrow_watched().snapshot != snapshot {
@@ -218,7 +221,7 @@ mod tests {
                 },
                 false,
             ),
-            // What the last snapshot includes does not count, or a long tail would cause one snapshot after the other.
+            // Files that the last snapshot covers do not count, or many trailing entries would cause back-to-back snapshots.
             (
                 Log {
                     snapshot: Some(10),
@@ -300,7 +303,7 @@ mod tests {
                 limit,
                 None,
             ),
-            // All that the snapshot includes, but for the last entries.
+            // On a full disk, everything in the snapshot is purged except the minimum of trailing entries.
             (full, limit, Some(89)),
             (full, None, Some(89)),
         ] {

@@ -1,8 +1,8 @@
 //! Confirms the leadership for linearizable reads without openraft's thread.
 //!
-//! While every entry of the leader's log is applied, a read only needs a quorum that confirms the leader after the read
-//! arrived. The thread of the reads sends these heartbeats itself, on connections of its own. For a follower they are
-//! like all others.
+//! While every entry of the leader's log is applied, a read only needs a quorum that confirms the leader after the read arrived.
+//! The thread that serves reads sends these heartbeats itself, on separate connections. Followers treat them like any other
+//! heartbeat.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -34,9 +34,9 @@ pub(super) struct DirectConfirmation {
     senders: Mutex<Option<Senders>>,
 }
 
-/// One task for each other voter. They end when this is dropped.
+/// One heartbeat task for each other voter. The tasks end when this struct is dropped.
 struct Senders {
-    /// The leader's vote, and the entry with the voters.
+    /// The leader's vote and the log id of the configuration for which the tasks were started.
     started_for: (Vote, Option<LogId>),
     asked: watch::Sender<()>,
 }
@@ -59,8 +59,8 @@ impl DirectConfirmation {
         }
     }
 
-    /// Returns `true` once a quorum has confirmed, after this call began, that this server is the leader, and its state
-    /// machine holds every committed entry. After `false`, openraft has to decide.
+    /// Returns `true` once a quorum has confirmed, after this call began, that this server is the leader, and its state machine
+    /// holds every committed entry. After `false`, the caller must fall back to openraft's read index.
     pub(super) async fn confirm(&self) -> bool {
         let mut roles = self.roles.clone();
         roles.mark_unchanged();
@@ -69,7 +69,7 @@ impl DirectConfirmation {
         let contacts = &self.network.contacts;
         let vote = {
             let metrics = self.metrics.borrow_watched();
-            // The only voter has nobody to ask.
+            // A single voter has no peers to ask.
             let has_others = matches!(quorum(&metrics, contacts), Quorum::At(_));
             if !has_others || !self.lease.needs_only_confirmation(&metrics, last, asked) {
                 return false;
@@ -89,7 +89,7 @@ impl DirectConfirmation {
         }
     }
 
-    /// Has a heartbeat sent to each other voter, as soon as it has answered the one before.
+    /// Requests a heartbeat to each other voter. It is sent as soon as that voter has answered the previous one.
     fn ask(&self, metrics: &RaftMetrics<TypeConfig>) {
         let membership = &metrics.membership_config;
         let now = (metrics.vote, *membership.log_id());

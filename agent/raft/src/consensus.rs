@@ -47,7 +47,7 @@ mod other_servers;
 mod probes;
 mod transfer;
 
-/// Longest silence of a leader, or of its quorum, after which it counts as gone: far above the heartbeat interval and any
+/// Maximum time without contact before a leader, or its quorum, counts as lost. It is far above the heartbeat interval and any
 /// pause of a busy machine. With a quorum, another leader is elected sooner.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(3);
 
@@ -56,18 +56,18 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(3);
 pub struct Options {
     /// Interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// Shortest time that a follower waits after the leader's lease has expired before it starts an election.
+    /// Minimum time that a follower waits after the leader's lease has expired before it starts an election.
     pub election_timeout_min: Duration,
-    /// Longest such time, and the length of the lease.
+    /// Maximum time that a follower waits before it starts an election. Also the length of the lease.
     pub election_timeout_max: Duration,
     /// Number of entries after which a snapshot is taken, if the log is by then at least as large as the last snapshot.
     pub snapshot_threshold: u64,
-    /// Size in bytes of the log files since the last snapshot after which one is taken, however few entries they have.
-    /// If the last snapshot is larger, its size counts.
+    /// Size in bytes of the log files since the last snapshot that triggers a new snapshot, regardless of the number of entries.
+    /// If the last snapshot is larger, its size is the threshold.
     pub snapshot_log_bytes: u64,
     /// Number of entries that stay in the log after a snapshot, for followers that lag behind.
     pub trailing_logs: u64,
-    /// Most bytes of log files that stay for these entries alone; `None` for no limit.
+    /// Maximum size in bytes of the log files that are kept only for `trailing_logs`; `None` for no limit.
     pub trailing_log_bytes: Option<u64>,
     /// Makes this server the only voter after a permanent loss of quorum, if its log matches.
     pub recovery: Option<QuorumRecovery>,
@@ -83,11 +83,10 @@ impl Options {
             election_timeout_min: scaled(200),
             election_timeout_max: scaled(400),
             snapshot_threshold: 16384,
-            // A quarter of a small volume of 1 GB. Reached before the number of entries if these have more than 16 KiB on
-            // average.
+            // A quarter of a small volume of 1 GB. Reached before `snapshot_threshold` if entries average more than 16 KiB.
             snapshot_log_bytes: 256 * 1024 * 1024,
             trailing_logs: 10240,
-            // Several of the largest entries, and more than the default number of entries with up to 6 KiB each.
+            // Enough for several entries of the maximum size, or for all `trailing_logs` entries at up to 6 KiB each.
             trailing_log_bytes: Some(64 * 1024 * 1024),
             recovery: None,
         }
@@ -97,10 +96,10 @@ impl Options {
 /// Error that prevents Raft from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data folder cannot be created.
+    /// The data directory cannot be created.
     #[error("cannot create {path}: {source}")]
     CreateFolder {
-        /// The folder.
+        /// The directory.
         path: std::path::PathBuf,
         /// The operating system's error.
         source: std::io::Error,
@@ -139,7 +138,7 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Whether a file no longer has what was written to it. Data of a newer release is not damaged.
+    /// Whether a file is corrupt. Data written by a newer release does not count as corrupt.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Log(error) => error.is_damage(),
@@ -167,7 +166,8 @@ pub struct Consensus {
     lease: Arc<Lease>,
     contacts: Arc<Contacts>,
     proposals: Arc<ProposalBatcher>,
-    /// For the leader's own tasks. A batch runs on the thread of its first proposal, which must not be one of requests.
+    /// Batches the proposals of the leader's own tasks. A batch runs on the thread of its first proposal, and these proposals
+    /// must not run on a request thread.
     timer_proposals: Arc<ProposalBatcher>,
     confirmations: Arc<ReadIndexBatcher>,
     telemetry: Arc<Telemetry>,
@@ -204,6 +204,7 @@ impl Consensus {
         let request = options.recovery;
         let log =
             recovery::recover(env, folder, &identity, log, &snapshots, &epochs, request).await?;
+
         let log_failed = log.failed();
         let disk_space = log.disk_space();
         let contacts = Arc::new(Contacts::default());
@@ -229,16 +230,18 @@ impl Consensus {
             telemetry: telemetry.clone(),
             timeout: options.election_timeout_max * 2,
         });
+
         let machine = StateMachine::new(shared, snapshots.clone(), epochs.clone());
         let reader = log.reader();
-        // It may have confirmed a leader just before it stopped, so it must neither vote nor campaign until that lease
-        // is over.
+        // A server with data may have confirmed a leader just before it stopped, so it must neither vote nor campaign until that
+        // lease has expired.
         let vote_delay = has_data.then_some(options.election_timeout_max);
         let config = Arc::new(
             config(options, vote_delay.is_none())
                 .validate()
                 .map_err(|e| StartError::Raft(e.to_string()))?,
         );
+
         let factory = Factory(network.clone());
         let started = tokio::time::Instant::now();
         let raft = Raft::new(identity.raft_id(), config, factory, log, machine)
@@ -247,9 +250,10 @@ impl Consensus {
         if snapshots.latest_bytes() > 0 {
             telemetry.record_restore(started.elapsed());
         }
-        // Whoever recovers a server has decided to continue with its disk.
+
+        // A recovered server skips the roll call: the administrator has decided to continue with its disk.
         let needs_roll_call = has_data && !epochs.read(Epochs::is_recovering);
-        // The roll call needs the voters.
+        // Wait for Raft's core to start, because the roll call reads the voters from its metrics.
         let _ = raft.with_raft_state(|_| ()).await;
         let greeter = Arc::new(Greeter::new(
             network.clone(),
@@ -264,6 +268,7 @@ impl Consensus {
             snapshots.clone(),
             vote_delay,
         );
+
         let supervisor = Arc::new(Supervisor {
             raft: raft.clone(),
             network: network.clone(),
@@ -273,6 +278,7 @@ impl Consensus {
             disk_space: disk_space.clone(),
             progress: std::sync::Mutex::default(),
         });
+
         let abstains_until = tokio::time::Instant::now() + vote_delay.unwrap_or_default();
         let scrub = Arc::new(Scrub::new(telemetry.clone()));
         let scrubber = Scrubber {
@@ -293,6 +299,7 @@ impl Consensus {
             disk_space.clone(),
             options,
         );
+
         let (role_changes, roles) = watch::channel(());
         let tasks = [
             tokio::spawn(supervisor.clone().run(abstains_until)),
@@ -314,6 +321,7 @@ impl Consensus {
             network.clone(),
             lease.clone(),
         );
+
         Ok(Self {
             metrics: raft.metrics(),
             roles,
@@ -398,7 +406,7 @@ impl Consensus {
         self.scrub.request();
     }
 
-    /// What is known about this server's files.
+    /// The verification state of this server's files.
     pub fn file_state(&self) -> FileState {
         self.scrub.state()
     }
@@ -435,8 +443,9 @@ impl Consensus {
         }
     }
 
-    /// Address of the leader: from gossip if known there, else from the configuration. `None` unless this process has
-    /// heard from the leader there: a copy remembers the leader of its original, and must not forward to it.
+    /// Address of the leader: from gossip if known there, else from the configuration. `None` unless this process has heard from
+    /// the leader at that address: a server on a copied disk remembers the leader of the original, and must not forward requests
+    /// to it.
     pub fn leader_address(&self) -> Option<std::net::SocketAddr> {
         let leader = self.leader()?;
         let metrics = self.metrics.borrow_watched();
@@ -475,7 +484,7 @@ impl Consensus {
         gossiped.or_else(|| status.peers.get(&id).map(|node| node.addr))
     }
 
-    /// Connects to the server at `address` without a further pause, because there is news that it is back.
+    /// Resets the reconnect backoff for the server at `address`, which is reported to be back.
     pub fn expect_back(&self, address: std::net::SocketAddr) {
         self.network.reconnects.reset(address);
         self.greeter.expect_back(address);
@@ -486,8 +495,8 @@ impl Consensus {
         self.network.replace_connections();
     }
 
-    /// Time since the last message of the leader; `None` if there has never been one. Zero on the leader itself, unless
-    /// a quorum has been silent for long: others may have elected another leader.
+    /// Time since the last message from the leader; `None` if there has never been one. Zero on the leader itself, unless it has
+    /// not heard from a quorum for a long time, in which case the others may have elected another leader.
     pub fn last_contact(&self) -> Option<Duration> {
         let metrics = self.metrics.borrow_watched();
         // Not `leads()`: a leader that waits for disk space is still the leader here.
@@ -497,7 +506,7 @@ impl Consensus {
         let silence = match quorum(&metrics, &self.contacts) {
             Quorum::At(confirmed) => InstantOf::<TypeConfig>::now() - confirmed,
             Quorum::OnlyVoter => Duration::ZERO,
-            // Its voters may have gone right after the election.
+            // No quorum has confirmed this leader yet: the voters may have failed right after the election.
             Quorum::Missing => self.service.last_append()?.elapsed(),
         };
         Some(if silence > SILENCE_MAX {
@@ -524,8 +533,8 @@ impl Consensus {
         current_at.map(|at| at.elapsed())
     }
 
-    /// Whether this server knows a leader that has a quorum. Raft itself goes on naming the last leader when the quorum
-    /// is lost, because nobody can replace it, and the followers that remain still hear from it.
+    /// Whether this server knows a leader that has a quorum. After a loss of quorum, Raft itself keeps reporting the last leader,
+    /// because no new leader can be elected and the remaining followers still receive its heartbeats.
     pub fn has_active_leader(&self) -> bool {
         let silence = self.last_contact();
         silence.is_some_and(|silence| silence <= SILENCE_MAX)
@@ -625,10 +634,11 @@ impl Consensus {
         {
             return Ok(());
         }
+
         let stopped = |fatal| stopped(&fatal);
         let membership_index = status.membership_index;
         let upto = loop {
-            // openraft ignores this while a snapshot is being taken, which may have begun before the configuration.
+            // openraft ignores this trigger while a snapshot is in progress, and that snapshot may predate the configuration.
             self.raft.trigger().snapshot().await.map_err(stopped)?;
             let taken = self.wait_until(|status| match status.snapshot {
                 Some((index, _)) if index >= membership_index => Some(Some(index)),
@@ -638,6 +648,7 @@ impl Consensus {
                 break taken.ok_or(Error::NotLeader)?;
             }
         };
+
         self.raft.trigger().purge_log(upto).await.map_err(stopped)?;
         self.wait_until(|status| {
             (status.purged.is_some_and(|purged| purged >= upto) || !status.is_leader())
@@ -673,12 +684,13 @@ fn config(options: Options, elect: bool) -> Config {
         enable_pre_vote: Some(true),
         // A former leader would campaign at its start, before the roll call has shown whether its disk was rolled back.
         enable_leader_restore: Some(false),
-        // A follower whose disk went back in time gets the entries again. `admission` keeps its vote from doing harm.
+        // A follower whose disk was rolled back receives the entries again. `admission` keeps its vote from doing harm.
         allow_log_reversion: Some(true),
         // When this queue is full, callers wait.
         api_channel_size: Some(2048),
         notification_channel_size: Some(1024),
-        // When this one is full, heartbeats wait too. So it holds the commits of several seconds, for a slow command.
+        // When the state machine's queue is full, heartbeats wait too. It therefore holds several seconds of commits, in case a
+        // command is slow.
         state_machine_channel_size: Some(16384),
         backoff: Some("20ms 40ms 80ms ...500ms".to_owned()),
         ..Config::default()

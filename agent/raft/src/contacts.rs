@@ -1,7 +1,7 @@
 //! Records when each server last confirmed this leader. The lease and linearizable reads depend on it.
 //!
-//! A response counts from the moment at which its own request was sent. openraft has such times too, but not for the
-//! heartbeats that `confirmation` sends.
+//! A confirmation is dated by the time at which its request was sent. openraft tracks such times too, but not for the heartbeats
+//! that `confirmation` sends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -25,7 +25,7 @@ pub(super) enum Quorum {
 }
 
 impl Quorum {
-    /// Whether the leader was confirmed by answers to messages that were not sent before `time`.
+    /// Whether a quorum has confirmed messages that the leader sent at or after `time`.
     pub(super) fn has_confirmed_since(self, time: Instant) -> bool {
         match self {
             Quorum::OnlyVoter => true,
@@ -53,7 +53,7 @@ impl Contacts {
         self.changed.notify_waiters();
     }
 
-    /// Whether `from` has confirmed a message that the leader of `term` did not send before `time`.
+    /// Whether `from` has confirmed a message that the leader of `term` sent at or after `time`.
     pub(super) fn has_confirmed_since(&self, from: RaftId, term: u64, time: Instant) -> bool {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         last.get(&from)

@@ -1,4 +1,4 @@
-//! Tells damage from other errors of the disk.
+//! Distinguishes data corruption from other disk errors.
 
 use std::io;
 use std::path::Path;
@@ -9,8 +9,8 @@ use agent_env::Disk;
 /// report a wrong checksum or structure.
 const MEDIUM_ERRORS: [i32; 3] = [5, 74, 117];
 
-/// Whether an error in opening or reading an existing file shows that its data is lost. A missing permission or a
-/// shortage does not.
+/// Whether an error in opening or reading an existing file shows that its data is lost. Permission errors and resource exhaustion
+/// do not.
 pub(crate) fn is_data_loss(error: &io::Error) -> bool {
     let is_medium_error = error
         .raw_os_error()
@@ -18,7 +18,7 @@ pub(crate) fn is_data_loss(error: &io::Error) -> bool {
     is_medium_error || error.kind() == io::ErrorKind::NotFound
 }
 
-/// Reads a small file from the medium, and not from the page cache.
+/// Reads a small file from the disk, bypassing the page cache.
 pub(crate) fn read_uncached(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     disk.open(path)?.evict_cache();
     disk.read(path)

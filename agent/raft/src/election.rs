@@ -13,24 +13,24 @@ use super::log::DiskWait;
 use super::network::Shared as Network;
 use super::state_machine::StateMachine;
 
-/// Time for which a leader waits for its successor. The others elect a leader sooner, if they can.
+/// Maximum time that a leader waits for a leadership transfer to complete. If the others can elect a leader, they do so sooner.
 const TRANSFER_TIME_MAX: Duration = Duration::from_millis(1500);
 
-/// Time without a commit after which a leader leaves it to others: several timeouts of an append.
+/// Time without a commit after which a leader steps down: several append timeouts.
 const STALL_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Time to save a vote from which the disk counts as slow: an election then takes longer than its timeout.
+/// A disk counts as slow if saving a vote takes this long: an election then takes longer than its timeout.
 const SLOW_VOTE: Duration = Duration::from_millis(50);
 
-/// Longest time that a server with a slow disk gives an election.
+/// Maximum time that a server with a slow disk waits for an election to finish before it starts another.
 pub(super) const ELECTION_TIME_MAX: Duration = Duration::from_secs(4);
 
-/// What each election that has failed adds to the time that the next one gets, and the most that they add.
+/// Backoff added for each failed election, and the maximum backoff.
 const BACKOFF_STEP: Duration = Duration::from_millis(200);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// Counts the terms that this server has entered without hearing from a leader. On a slow network an election, and the
-/// first message of its winner, take longer than the election timeout, so that each would be replaced by the next.
+/// Counts the terms that this server has entered without hearing from a leader. On a slow network, an election and the winner's
+/// first message take longer than the election timeout, so without a backoff each election would be interrupted by the next.
 #[derive(Debug, Default)]
 pub(super) struct ElectionBackoff {
     term: u64,
@@ -38,7 +38,7 @@ pub(super) struct ElectionBackoff {
 }
 
 impl ElectionBackoff {
-    /// Returns how long to start no election, if `term` is new and follows one that elected nobody.
+    /// Returns how long to delay the next election, if `term` is new and the previous term elected no leader.
     pub(super) fn observe(&mut self, term: u64, has_leader: bool) -> Option<Duration> {
         let is_new = std::mem::replace(&mut self.term, term) != term;
         self.failed = if has_leader {
@@ -53,7 +53,7 @@ impl ElectionBackoff {
 /// The facts that decide whether this server may start an election.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Candidacy {
-    /// Whether it has heard of the others since its start, and lacks no entry that they know to be committed.
+    /// Whether this server has completed its roll call, and has every entry that the others know to be committed.
     pub(super) is_eligible: bool,
     /// Whether the log has space for more entries.
     pub(super) has_space: bool,
@@ -65,24 +65,24 @@ pub(super) struct Candidacy {
 
 /// Returns whether a server may start an election.
 ///
-/// A leader with a full disk cannot append anything. The only voter leads all the same, so that it can answer reads.
+/// A leader with a full disk cannot append anything. A single voter campaigns anyway, so that it can answer reads.
 pub(super) fn may_campaign(candidacy: Candidacy) -> bool {
-    // After a server's own vote, an election needs the votes of the others and two more syncs of the winner. Another
-    // election would only replace it.
+    // After this server's own vote, the election still needs the votes of the others and two more syncs on the winner. Starting
+    // another election in that time would only interrupt it.
     let is_electing = candidacy.last_disk_wait.is_some_and(|wait| {
         wait.time >= SLOW_VOTE && wait.ago < (wait.time * 4).min(ELECTION_TIME_MAX)
     });
     candidacy.is_eligible && (candidacy.only_voter || (candidacy.has_space && !is_electing))
 }
 
-/// The facts that decide whether a leader stays in office.
+/// The facts that decide whether a leader must step down.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Leadership {
-    /// Whether it knows of a later leader, or of committed entries that its log contradicts.
+    /// Whether the leader knows of a later leader, or of committed entries that its log contradicts.
     pub(super) is_superseded: bool,
-    /// Time since it began to transfer its leadership.
+    /// Time since the leader began to transfer its leadership.
     pub(super) transfer_time: Option<Duration>,
-    /// Time for which it has committed nothing, although the other voters could do so without it.
+    /// Time for which the leader has committed nothing, although the other voters could commit without it.
     pub(super) stall_time: Option<Duration>,
 }
 

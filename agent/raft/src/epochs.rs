@@ -1,8 +1,8 @@
-//! Epochs: what a server knows about the history of its cluster, in a form that two servers can compare. Pure.
+//! Epochs: a summary of the cluster's history that two servers can compare. Does no I/O.
 //!
-//! Every statement here stays true for as long as the cluster has one history: who led a term, and which indexes were
-//! committed in it. So the lists of two servers can be merged, however incomplete they are, unless the history has
-//! forked. `docs/internals/identity.md` has the argument.
+//! An epoch records which process led a term, and which indexes were committed in it. These facts stay true for as long as the
+//! cluster has one history. The lists of two servers can therefore be merged, however incomplete they are, unless the history has
+//! forked. `docs/internals/identity.md` has the safety argument.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,20 +14,20 @@ use super::codec::WireLogId;
 
 pub(super) mod store;
 
-/// Most terms in a list. Older ones are dropped, and a fork before them is left to the comparison of states.
+/// Maximum number of terms in a list. Older terms are dropped, and only the state comparison can detect a fork in them.
 const EPOCHS_MAX: usize = 256;
 
-/// What a recovery adds to the term: more than the old voters can have used without the recovered server, so that no log
-/// id stands for two entries.
+/// The amount by which a recovery raises the term. It exceeds the number of terms that the old voters can have used without the
+/// recovered server, so that no log id is used for two entries.
 pub(super) const RECOVERY_TERMS: u64 = 1000;
 
-/// Random number that a process draws at its start.
+/// Identifies one run of a server process. It is chosen at random at startup.
 pub(super) type Incarnation = u64;
 
-/// What is known of one term.
+/// The leader and the committed index range of one term, as far as they are known.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Epoch {
-    /// The process that led it, if known.
+    /// The process that led the term, if known.
     leader: Option<Incarnation>,
     /// Lowest and highest index that is known to be committed with this term.
     committed: Option<(u64, u64)>,
@@ -68,7 +68,7 @@ impl Epochs {
         Some(WireLogId { term, index })
     }
 
-    /// The highest term of which anything is known.
+    /// The highest term with a known leader or commit.
     pub(super) fn last_term(&self) -> u64 {
         self.terms.last_key_value().map_or(0, |(term, _)| *term)
     }
@@ -88,7 +88,7 @@ impl Epochs {
         self.recovery_term > self.last_committed().map_or(0, |id| id.term)
     }
 
-    /// The other cluster whose snapshot was restored last.
+    /// The ID of the other cluster whose snapshot was restored last.
     pub(super) fn restored_from(&self) -> Option<Uuid> {
         self.restored_from.map(|(_, cluster)| cluster)
     }
@@ -104,7 +104,7 @@ impl Epochs {
         }
     }
 
-    /// Records who leads `term`. Returns whether that is news.
+    /// Records the leader of `term`. Returns whether this changes the list.
     pub(super) fn record_leader(&mut self, term: u64, leader: Incarnation) -> bool {
         let before = self.terms.entry(term).or_default().leader.replace(leader);
         self.drop_oldest();
@@ -113,11 +113,11 @@ impl Epochs {
 
     /// Records an entry that this server has applied. Returns whether it is the first of its term.
     ///
-    /// What this server has applied is its history: statements that contradict it are dropped.
+    /// Applied entries are authoritative: recorded epochs that contradict them are dropped.
     pub(super) fn record_committed(&mut self, id: WireLogId) -> bool {
         if self.check_entry(id).is_err() {
             self.forget_after(id);
-            // That recovery belongs to the other history. Without its entries, it would count as this server's own.
+            // A recovery in a later term belongs to the dropped history. If kept, it would look like a recovery of this server.
             if self.recovery_term > id.term {
                 self.recovery_term = 0;
             }
@@ -134,8 +134,8 @@ impl Epochs {
         self.restored_from = self.restored_from.max(Some((index, cluster)));
     }
 
-    /// Records a recovery that gives up everything but this server's log, and goes on in `term`. The log ends with `last`,
-    /// and `term_at` has the terms of its entries, unless they are purged.
+    /// Records a recovery that discards all history beyond this server's log and continues in `term`. The log ends with `last`.
+    /// `term_at` returns the term of an entry, unless that entry is purged.
     pub(super) fn record_recovery(
         &mut self,
         last: WireLogId,
@@ -151,10 +151,10 @@ impl Epochs {
         self.recovery_term = term;
     }
 
-    /// Everything that the two lists say.
+    /// Returns the union of the two lists.
     ///
     /// # Errors
-    /// They contradict each other.
+    /// The lists contradict each other.
     pub(super) fn merged(&self, other: &Self) -> Result<Self, Fork> {
         let mut all = self.clone();
         // A recovery and its leaders become part of the history with its first committed entry.
@@ -168,6 +168,7 @@ impl Epochs {
             own.leader = own.leader.or(theirs.leader);
             own.committed = union(own.committed, theirs.committed);
         }
+
         let mut end = None;
         for (_, (first, last)) in ranges(all.terms.iter()) {
             if end.is_some_and(|end| end >= first) {
@@ -175,6 +176,7 @@ impl Epochs {
             }
             end = Some(last);
         }
+
         if !is_pending {
             all.recovery_term = all.recovery_term.max(other.recovery_term);
         }
@@ -183,14 +185,14 @@ impl Epochs {
         Ok(all)
     }
 
-    /// This list without what it says about entries after `last`.
+    /// Returns a copy of this list that is truncated after the entry `last`.
     pub(super) fn up_to(&self, last: WireLogId) -> Self {
         let mut own = self.clone();
         own.forget_after(last);
         own
     }
 
-    /// Whether the two differ in more than the end of the last term, which moves with every write.
+    /// Whether the two lists differ in more than the last committed index of a term, which moves with every write.
     pub(super) fn differs_in_substance(&self, other: &Self) -> bool {
         let outline = |(term, epoch): (&u64, &Epoch)| {
             (*term, epoch.leader, epoch.committed.map(|(first, _)| first))
@@ -201,7 +203,7 @@ impl Epochs {
                 != (other.recovery_term, other.restored_from)
     }
 
-    /// Keeps only what can be true of a log that ends with `last`.
+    /// Drops the terms and index ranges that lie beyond a log that ends with `last`.
     fn forget_after(&mut self, last: WireLogId) {
         self.terms.retain(|term, _| *term <= last.term);
         for (term, epoch) in &mut self.terms {
@@ -225,7 +227,7 @@ fn ranges<'a>(
     terms.filter_map(|(term, epoch)| Some((*term, epoch.committed?)))
 }
 
-/// Two entries of one term have only entries of that term between them.
+/// The smallest range that covers both. This is valid because all entries between two entries of a term have that term.
 fn union(a: Option<(u64, u64)>, b: Option<(u64, u64)>) -> Option<(u64, u64)> {
     match (a, b) {
         (Some(a), Some(b)) => Some((a.0.min(b.0), a.1.max(b.1))),

@@ -23,11 +23,11 @@ const DIVERGENCE_RETENTION: Duration = Duration::from_secs(15);
 /// A server with this cluster's id and another history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Divergence {
-    /// Its Raft id.
+    /// The server's Raft id.
     pub id: RaftId,
-    /// Whether it is another process than the one that this server knows under that id.
+    /// Whether the process differs from the one that this server knows under that Raft id.
     pub is_copy: bool,
-    /// The evidence.
+    /// The evidence of the fork.
     pub fork: Fork,
 }
 
@@ -35,7 +35,7 @@ pub struct Divergence {
 struct Holder {
     incarnation: Incarnation,
     address: SocketAddr,
-    /// Cancelled when another process takes its place, or its history turns out to differ.
+    /// Cancelled when another process replaces this one, or its history turns out to differ.
     replaced: CancellationToken,
 }
 
@@ -50,7 +50,7 @@ struct Unverified {
 struct Others {
     holders: BTreeMap<RaftId, Holder>,
     unverified: BTreeMap<RaftId, Unverified>,
-    /// By Raft id, and whether the process is a copy.
+    /// Keyed by Raft id and by whether the process is a copy.
     divergences: BTreeMap<(RaftId, bool), (Fork, Instant)>,
 }
 
@@ -80,7 +80,7 @@ impl Gate {
         }
     }
 
-    /// Records the process that has answered at `address`, where this server knows `id`.
+    /// Records the process that has answered at `address`, the known address of `id`.
     pub(super) fn set_holder(&self, id: RaftId, address: SocketAddr, incarnation: Incarnation) {
         let holders = &mut self.lock().holders;
         if let Some(known) = holders.get_mut(&id)
@@ -99,7 +99,8 @@ impl Gate {
         }
     }
 
-    /// If this process is the one that answered for `id` at `address`: a token that is cancelled when it no longer is.
+    /// If `incarnation` is the process that answered for `id` at `address`, returns a token that is cancelled when that process
+    /// is replaced.
     pub(super) fn holds(
         &self,
         id: RaftId,
@@ -112,7 +113,7 @@ impl Gate {
         is_same.then(|| holder.replaced.clone())
     }
 
-    /// Decides on a step of this server.
+    /// Applies the admission rules to a step of this server.
     pub(super) fn admit(&self, message: Message<'_>) -> Verdict {
         self.epochs.change(|knowledge| {
             let committed = knowledge.epochs.last_committed();
@@ -124,13 +125,13 @@ impl Gate {
         })
     }
 
-    /// Decides on a message of the holder of `id`, and records a fork.
+    /// Applies the admission rules to a message from the process that holds `id`, and records a fork.
     pub(super) fn admit_from(&self, id: RaftId, message: Message<'_>) -> Verdict {
         let verdict = self.admit(message);
         if let Err(Refusal::Fork(fork)) = verdict {
             let mut others = self.lock();
             others.record(id, false, fork);
-            // Heartbeats name no entry that differs, and would go on for as long as their connection.
+            // Close the server's connections. Heartbeats carry no conflicting entry, so they would otherwise keep being admitted.
             if let Some(holder) = others.holders.get_mut(&id) {
                 std::mem::take(&mut holder.replaced).cancel();
             }
@@ -138,7 +139,7 @@ impl Gate {
         verdict
     }
 
-    /// Compares the history with that of a process which is not known to hold `id`. Learns nothing from it.
+    /// Compares this server's history with that of a process which is not known to hold `id`. Does not merge its epochs.
     pub(super) fn compare(&self, id: RaftId, has_address: bool, hello: &Hello) {
         let merged = self.epochs.read(|own| own.merged(&hello.epochs));
         let mut others = self.lock();
@@ -158,8 +159,8 @@ impl Gate {
         }
     }
 
-    /// Records that the address of `id` was greeted. A process with that id which has not answered there is a copy,
-    /// unless the greeting `started` before that process was seen, and so perhaps before it listened.
+    /// Records that the address of `id` was greeted. A process with that id which has not answered there is a copy. A greeting
+    /// that `started` before the process was first seen proves nothing, because the process may not have been listening yet.
     pub(super) fn record_greeting(&self, id: RaftId, started: Instant) {
         let mut others = self.lock();
         if let Entry::Occupied(entry) = others.unverified.entry(id)
@@ -171,7 +172,7 @@ impl Gate {
         }
     }
 
-    /// Records that the process with `id` at a second address has another history, if it has.
+    /// Records a divergence if the process with `id` at a second address has a different history.
     pub(super) fn compare_copy(&self, id: RaftId, theirs: &Epochs) {
         if let Err(fork) = self.epochs.read(|own| own.merged(theirs)) {
             self.lock().record(id, true, fork);
@@ -185,7 +186,8 @@ impl Gate {
             own.record_leader(term, self.incarnation, Instant::now());
             known
         });
-        // This log now has other entries under that leader's log ids. Only a new hello shows the fork.
+        // Another process has led this term, so the same log ids now name different entries. Close all connections, because only
+        // a new hello reveals the fork.
         if known.is_some_and(|leader| leader != self.incarnation) {
             for holder in self.lock().holders.values_mut() {
                 std::mem::take(&mut holder.replaced).cancel();
@@ -201,7 +203,7 @@ impl Gate {
         })
     }
 
-    /// The servers with another history that this one is in contact with.
+    /// The servers in contact with this one whose history has diverged from its own.
     pub(super) fn divergences(&self) -> Vec<Divergence> {
         let divergences = &mut self.lock().divergences;
         divergences.retain(|_, (_, seen)| seen.elapsed() < DIVERGENCE_RETENTION);

@@ -1,7 +1,7 @@
-//! Greetings: a server asks the process at another server's address who it is, and what it knows about the history.
+//! Greetings: a server asks the process at another server's address for its identity and its epochs.
 //!
-//! It does so at its start, when an address changes, every few seconds, and before it accepts a message from a process
-//! that it does not know. Each greeting has its own connection, so it also shows whether the port can be reached.
+//! A server sends greetings at startup, when an address changes, every few seconds, and before it accepts a message from an
+//! unknown process. Each greeting has its own connection, so it also shows whether the port can be reached.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -31,25 +31,25 @@ use super::{RaftId, TypeConfig};
 /// Time between two greetings of a server.
 const INTERVAL: Duration = Duration::from_secs(3);
 
-/// The same while the last one has failed, or has shown a problem.
+/// Time between two greetings of a server whose last greeting failed or reported a problem.
 const TROUBLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long another server must report that it cannot reach this one before that counts. After a partition it takes a
-/// [`TROUBLE_INTERVAL`] and a timeout to notice that it can again.
+/// How long another server must report that it cannot reach this one before the report counts. After a partition heals, that
+/// server needs a [`TROUBLE_INTERVAL`] and a timeout to notice.
 const UNREACHABLE_TIME_MIN: Duration = Duration::from_secs(3);
 
-/// Time between two checks of the roll call while nobody responds.
+/// Time between two checks of the roll call while no server responds.
 const ROLL_CALL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The answer to a greeting.
+/// The response to a greeting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Greeting {
     pub(super) hello: Hello,
     /// Whether the last greeting in the other direction has failed.
     cannot_reach_you: bool,
-    /// Whether this is a leader whose quorum has been silent for long.
+    /// Whether the responder is a leader that has not heard from a quorum for a long time.
     lost_quorum: bool,
-    /// Whether it accepts no entries, because its disk is full.
+    /// Whether the responder accepts no entries, because its disk is full.
     lacks_space: bool,
 }
 
@@ -59,7 +59,7 @@ struct Contact {
     presence: Presence,
     lost_quorum: bool,
     lacks_space: bool,
-    /// Since when it says that it cannot reach this server.
+    /// Since when the other server has reported that it cannot reach this one.
     blocked_since: Option<Instant>,
 }
 
@@ -78,7 +78,7 @@ pub(super) struct Greeter {
     greeted: Mutex<BTreeMap<(RaftId, SocketAddr), Instant>>,
     /// Notified when a server must be greeted at once.
     news: Notify,
-    /// The servers that have said what they know since the start. `None` once the roll call is complete.
+    /// The servers that have reported their epochs since startup. `None` once the roll call is complete.
     responded: watch::Sender<Option<BTreeSet<RaftId>>>,
     has_join_ended: AtomicBool,
 }
@@ -106,7 +106,7 @@ impl Greeter {
         let started = Instant::now();
         let mut responses = self.responded.subscribe();
         while !self.is_roll_call_complete() && !self.roll_call(started.elapsed()).is_complete() {
-            // Most of the evidence comes without a notification.
+            // Poll, because most inputs of the roll call change without a notification.
             let _ = timeout(ROLL_CALL_INTERVAL, responses.changed()).await;
         }
         self.responded.send_replace(None);
@@ -154,8 +154,8 @@ impl Greeter {
         call
     }
 
-    /// During the roll call, learns from a process that claims to be `id`, whose known address is dead. It has moved,
-    /// and gossip may find that out only after an election.
+    /// During the roll call, merges the epochs of a process that claims to be `id` while the known address of `id` is dead. That
+    /// server has moved, and gossip may report its new address only after an election.
     fn learn_from_moved(&self, id: RaftId, hello: &Hello) {
         let is_gone = self.contact(id).presence == Presence::Absent || self.address(id).is_none();
         if is_gone && !self.is_roll_call_complete() {
@@ -174,14 +174,14 @@ impl Greeter {
 
     fn learn_from_new_process(&self, id: RaftId, hello: &Hello) {
         if self.learn(id, hello).is_ok() {
-            // If this server's disk went back in time, it must still know that after its next restart.
+            // Save the merged epochs, so that a server whose disk was rolled back still has them after its next restart.
             self.network.gate.epochs.change(|own| own.must_save = true);
         }
         self.responded
             .send_if_modified(|all| all.as_mut().is_some_and(|all| all.insert(id)));
     }
 
-    /// Greets every known server, again and again.
+    /// Greets every known server periodically.
     pub(super) async fn run(self: Arc<Self>) {
         let mut greetings = JoinSet::new();
         loop {
@@ -199,16 +199,16 @@ impl Greeter {
         }
     }
 
-    /// Greets the server at `address` at once, because there is news that it is back.
+    /// Greets the server at `address` at once, because it is reported to be back.
     pub(super) fn expect_back(&self, address: SocketAddr) {
         lock(&self.greeted).retain(|(_, greeted), _| *greeted != address);
         self.news.notify_one();
     }
 
-    /// Checks that the sender of a message is the process at the address where this server knows `id`, and that it has
-    /// this server's history. Returns a token that is cancelled when another process takes its place.
+    /// Checks that the sender of a message is the process at the known address of `id`, and that it shares this server's history.
+    /// Returns a token that is cancelled when another process replaces the sender.
     ///
-    /// Gossip decides where a server is, and gives no living member's address away.
+    /// Gossip is the authority on addresses, and it never reassigns the address of an alive member.
     pub(super) async fn verify(
         &self,
         id: RaftId,
@@ -232,11 +232,13 @@ impl Greeter {
         Ok(replaced)
     }
 
-    /// Answers the greeting of a process that claims to be `id`. Asks nobody: that process may be waiting for this one.
+    /// Answers the greeting of a process that claims to be `id`. Sends no request itself, because that process may be waiting for
+    /// this one.
     pub(super) fn answer(&self, id: RaftId, hello: &Hello, space: &DiskSpace) -> Greeting {
         let has_address = self.address(id).is_some();
         self.network.gate.compare(id, has_address, hello);
         self.learn_from_moved(id, hello);
+
         let metrics = self.metrics.borrow_watched();
         let leads = metrics.state == ServerState::Leader;
         let term = metrics.current_term;
@@ -245,10 +247,11 @@ impl Greeter {
         let silence = match confirmed {
             Quorum::At(confirmed) => Some(confirmed.elapsed()),
             Quorum::OnlyVoter => None,
-            // Its voters went right after the election, or a new configuration needs one that has never responded.
+            // The voters failed right after the election, or a new configuration needs a voter that has never responded.
             Quorum::Missing => self.network.gate.leadership_time(term),
         };
         let lost_quorum = leads && silence > Some(SILENCE_MAX);
+
         Greeting {
             hello: self.network.gate.hello(),
             cannot_reach_you: self.contact(id).has_failed(),
@@ -257,7 +260,7 @@ impl Greeter {
         }
     }
 
-    /// Compares the history with that of a second process that has the Raft id `id`.
+    /// Compares this server's history with that of a second process that has the Raft id `id`.
     pub(super) async fn greet_copy(&self, id: RaftId, address: SocketAddr) {
         if let Ok(greeting) = self.network.greet(id, address).await {
             self.network.gate.compare_copy(id, &greeting.hello.epochs);
@@ -309,10 +312,12 @@ impl Greeter {
             }
             Err(_) => Presence::Absent,
         };
+
         // The server has moved meanwhile.
         if self.address(id) != Some(address) {
             return;
         }
+
         let mut contact = Contact {
             presence,
             ..Contact::default()
@@ -337,6 +342,7 @@ impl Greeter {
             contact.blocked_since = cannot_reach_you.then_some(since);
             (contact.lost_quorum, contact.lacks_space) = (lost_quorum, lacks_space);
         }
+
         self.network.gate.record_greeting(id, started);
         lock(&self.contacts).insert(id, contact);
     }
@@ -353,7 +359,7 @@ impl Greeter {
             && timeout(*limit, env.net.is_listening(address)).await == Ok(true)
     }
 
-    /// The other servers, from the configuration and from gossip. None while this server belongs to no cluster.
+    /// The other servers, from the configuration and from gossip. Empty while this server belongs to no cluster.
     fn servers(&self) -> BTreeMap<RaftId, SocketAddr> {
         if self.network.identity.cluster().is_none() {
             return BTreeMap::new();
@@ -378,7 +384,7 @@ impl Greeter {
 
     fn interval(&self, id: RaftId) -> Duration {
         let contact = self.contact(id);
-        // A server that is neither a peer nor reachable may stay in gossip for days.
+        // Only peers are retried faster: an unreachable server that is not a peer may stay in gossip for days.
         let is_missed = contact.has_failed() && self.configured_address(id).is_some();
         if is_missed
             || contact.lost_quorum

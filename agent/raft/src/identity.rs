@@ -1,11 +1,12 @@
 //! The Raft identity of a server, stored in `raft/identity.json`.
 //!
-//! It is created and deleted with its folder, so that an id never returns with an empty log (`docs/reference/guarantees.md`,
-//! safety rule 7), and a folder that belongs to one cluster cannot join another (rule 3). Until the server promises
-//! or joins, each start takes a new id, so that copies of the folder in a machine image become distinct servers.
+//! The identity is created and deleted with its directory, so that a Raft id is never reused with an empty log
+//! (`docs/reference/guarantees.md`, safety rule 7), and a directory that belongs to one cluster cannot join another (rule 3).
+//! Until the server joins a cluster or promises to, each start generates a new id, so that copies of the directory in a machine
+//! image become distinct servers.
 //!
-//! Once the server belongs to a cluster, the file has a checksum in `identity.crc32c`. That is a file of its own, because
-//! releases up to 0.6.0 refuse an identity with a further field.
+//! Once the server belongs to a cluster, the file has a checksum in `identity.crc32c`. The checksum is a separate file because
+//! releases up to 0.6.0 reject an identity with an unknown field.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -32,9 +33,9 @@ const VERSION: u32 = 1;
 #[serde(deny_unknown_fields)]
 struct Content {
     version: u32,
-    /// Random. A string, because many tools lose digits of JSON numbers beyond 2^53.
+    /// The random Raft id, as a string because many tools lose digits of JSON numbers beyond 2^53.
     raft_id: String,
-    /// The cluster that the folder belongs to.
+    /// The cluster that the directory belongs to.
     cluster_id: Option<Uuid>,
     /// The server that is forming the cluster, while `cluster_id` is only a promise.
     promised_to: Option<Uuid>,
@@ -58,7 +59,7 @@ pub enum Error {
     Malformed {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// Why the file is invalid.
         reason: String,
     },
     /// A newer release has written the file.
@@ -68,16 +69,16 @@ pub enum Error {
     Version {
         /// The file.
         path: PathBuf,
-        /// Its version.
+        /// The file's format version.
         version: u64,
     },
     /// There is Raft data but no identity.
     #[error("{0} is missing although there is raft data beside it")]
     Missing(PathBuf),
-    /// The folder belongs to another cluster.
+    /// The directory belongs to another cluster.
     #[error("this server belongs to cluster {own}, not to {other}")]
     OtherCluster {
-        /// The cluster that the folder belongs to.
+        /// The cluster that the directory belongs to.
         own: Uuid,
         /// The cluster that was asked for.
         other: Uuid,
@@ -85,7 +86,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the file no longer has what was written to it. A file of a newer release is not damaged.
+    /// Whether the file is corrupt. A file written by a newer release does not count as corrupt.
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             Self::Malformed { .. } | Self::Missing(_) => true,
@@ -111,7 +112,7 @@ pub struct Identity {
     path: PathBuf,
     raft_id: RaftId,
     content: Mutex<Content>,
-    /// Held while a change is saved. `content` is not, so that readers do not wait for the disk.
+    /// Held while a change is saved. `content` is not locked during the save, so that readers do not wait for the disk.
     changing: Mutex<()>,
     cluster: watch::Sender<Option<Uuid>>,
 }
@@ -122,10 +123,10 @@ impl Identity {
         let path = folder.join(FILE);
         let content = if env.disk.exists(&path) {
             let mut content = load(env, &path, |path| env.disk.read(path))?;
-            // A promised id stays: it may be one of the first voters, and nobody could replace it before an election.
+            // Keep a promised id: it may be one of the initial voters, which cannot be replaced before the first election.
             if !has_raft_data && content.promised_to.is_none() {
-                // The log was deleted, or a crash came before it was written. An id must not return with an empty log;
-                // with a new id the server only has to be added again.
+                // The log was deleted, or a crash came before it was written. An id must not be reused with an empty log; with a
+                // new id the server only has to be added again.
                 if content.cluster_id.is_some() {
                     tracing::warn!(target: "raft", "no raft data beside {}: taking a new raft id", path.display());
                 }
@@ -147,6 +148,7 @@ impl Identity {
             save(env, &path, &content)?;
             content
         };
+
         let raft_id = parse_raft_id(&content, &path)?;
         let cluster =
             watch::Sender::new(content.cluster_id.filter(|_| content.promised_to.is_none()));
@@ -181,7 +183,7 @@ impl Identity {
         content.cluster_id.zip(content.promised_to)
     }
 
-    /// Joins `cluster` for good. Does nothing if the server already belongs to it.
+    /// Joins `cluster` permanently. Does nothing if the server already belongs to it.
     pub fn adopt(&self, cluster: Uuid) -> Result<(), Error> {
         // The common case, checked for each append without the lock.
         if self.cluster() == Some(cluster) {
@@ -245,7 +247,7 @@ impl Identity {
         save(&self.env, &self.path, &content)
     }
 
-    /// Runs one of the changes above on another thread, so that the caller's does not wait for the disk.
+    /// Runs a change of the identity on another thread, so that the caller's thread does not wait for the disk.
     ///
     /// Not cancel safe: the change is made even if the future is dropped.
     pub async fn in_background(
@@ -293,7 +295,7 @@ pub fn stored_cluster(env: &Env, folder: &Path) -> Option<Uuid> {
         .cluster_id
 }
 
-/// As [`stored_cluster`], but only if the file is not damaged and the cluster is more than a promise.
+/// Like [`stored_cluster`], but only if the file is not damaged and the server has joined the cluster, not just promised to.
 pub fn verified_cluster(env: &Env, folder: &Path) -> Option<Uuid> {
     let content = load(env, &folder.join(FILE), |path| env.disk.read(path)).ok()?;
     content.cluster_id.filter(|_| content.promised_to.is_none())
@@ -350,7 +352,7 @@ fn checksum(content: &Content) -> String {
 }
 
 fn save(env: &Env, path: &Path, content: &Content) -> Result<(), Error> {
-    // The old checksum goes first, so that no crash leaves it beside the new identity.
+    // Remove the old checksum first, so that a crash cannot leave it beside the new identity.
     let checksum_path = path.with_extension(CHECKSUM);
     if env.disk.exists(&checksum_path) {
         let directory = path.parent().unwrap_or(path);

@@ -28,7 +28,7 @@ pub struct Position {
 /// Position and hash of an entry: enough to compare the logs of two servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EntryDigest {
-    /// Where the entry is.
+    /// Term and index of the entry.
     pub position: Position,
     /// Hash of the encoded entry.
     pub digest: u64,
@@ -41,7 +41,7 @@ pub struct RaftState {
     pub term: u64,
     /// Whether the server is the leader of that term.
     pub leads: bool,
-    /// Last index of its own log that it knows to be committed; 0 for none.
+    /// Last index of the server's own log that it knows to be committed; 0 for none.
     pub committed: u64,
     /// On a leader: last index that it knows to be on a quorum; 0 for none.
     pub replicated: u64,

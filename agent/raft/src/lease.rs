@@ -8,7 +8,7 @@
 //!   (`Service`, and `enable_elect` in `Consensus::start`).
 //! - A leader that transfers leadership, campaigns or votes allows an election at once. openraft does all three on its
 //!   own, so the lease is waived where these messages leave the server (`network`, `Service`).
-//! - A leader that is being removed has no lease: a single remaining voter needs nobody's vote.
+//! - A leader that is being removed has no lease: a single remaining voter can elect itself without other votes.
 //! - A new leader may not have applied every acknowledged write. It has no lease until it has applied an entry of its
 //!   own term.
 //!
@@ -31,9 +31,9 @@ use super::types::LogId;
 #[derive(Debug)]
 pub(super) struct Lease {
     length: Duration,
-    /// The last term in which this server has given up its lease; 0 for none.
+    /// The last term in which this server has waived its lease; 0 for none.
     waived: AtomicU64,
-    /// When that was.
+    /// When the lease of that term was waived.
     waived_at: Mutex<Option<Instant>>,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct Lease {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ActiveLease {
     term: u64,
-    /// When the message was sent that a quorum has confirmed.
+    /// Send time of the message that a quorum has confirmed.
     confirmed: InstantOf<TypeConfig>,
 }
 
@@ -59,7 +59,7 @@ impl Lease {
         self.length * 4 / 5
     }
 
-    /// Gives up the lease of this term for good.
+    /// Waives the lease for the rest of `term`.
     pub(super) fn waive(&self, term: u64) {
         let mut at = self
             .waived_at
@@ -70,12 +70,12 @@ impl Lease {
         }
     }
 
-    /// Gives up the leases of all terms before `term`, in which this server campaigns or votes.
+    /// Waives the leases of all terms before `term`, in which this server campaigns or votes.
     pub(super) fn waive_before(&self, term: u64) {
         self.waive(term.saturating_sub(1));
     }
 
-    /// When the lease of this term was given up, if it was.
+    /// When the lease of `term` was waived, if it was.
     pub(super) fn waived_at(&self, term: u64) -> Option<Instant> {
         let at = self
             .waived_at
@@ -112,15 +112,15 @@ impl Lease {
         })
     }
 
-    /// Whether a confirmation by a quorum is all that a linearizable read at `now` needs, and may be asked for without
-    /// openraft (see `confirmation`). `last` is the last entry of the log.
+    /// Whether a linearizable read at `now` needs only a confirmation by a quorum, which may be requested without openraft (see
+    /// `confirmation`). `last` is the last entry of the log.
     pub(super) fn needs_only_confirmation(
         &self,
         metrics: &RaftMetrics<TypeConfig>,
         last: Option<LogId>,
         now: InstantOf<TypeConfig>,
     ) -> bool {
-        // Heartbeats for reads must not keep a leader in office whose openraft hangs, as it does on a full disk.
+        // Heartbeats for reads must not keep a leader in place while its openraft task is blocked, as it is on a full disk.
         let acknowledged = metrics.last_quorum_acked;
         let is_working = acknowledged.is_some_and(|at| now < *at + self.usable());
         leads_with_own_entry(metrics)

@@ -6,18 +6,18 @@
 //! - A truncation is a record. The truncated entries stay on disk and are ignored.
 //! - A purge is a record too. Segments are removed only after it is durable, oldest first. Each segment header repeats
 //!   vote, commit index, last purged and last entry, so nothing is lost with earlier segments.
-//! - A vote waits for its sync, and an append's callback for its own. Commits, truncations and purges are written with
-//!   the next batch.
+//! - Saving a vote waits for its sync, and an append's callback runs after its sync. Commits, truncations and purges are written
+//!   with the next batch.
 //!
 //! After a crash, some sectors of the last batch may be missing. The batch was not acknowledged, so the log is cut off
 //! at its first invalid record; valid records before it are kept. Batch numbers distinguish such a torn write from
 //! damage (`log/replay.rs`). A crash never shortens a segment, so a short one is damaged too. A flag in the header of a
 //! complete segment shows that the next one must exist. Damage is an error that names the file.
 //!
-//! A failed sync is final: every later call fails, because the kernel may have dropped the data that it could not
-//! write, and a second sync would then succeed all the same. A failed write is final too, except in a shortage of
-//! disk space, descriptors or memory: nothing has been synced then, and the same bytes are written at the same offset
-//! when it is over (`log/space.rs`).
+//! A failed sync is fatal: every later call fails, because the kernel may have dropped the data that it could not write, and a
+//! second sync would then wrongly succeed. A failed write is fatal too, unless disk space, file descriptors or memory ran out. In
+//! that case nothing has been synced, and the same bytes are written at the same offset once the resource is available again
+//! (`log/space.rs`).
 
 use std::io;
 use std::ops::{Bound, RangeBounds, RangeInclusive};
@@ -72,9 +72,9 @@ const READ_BYTES: usize = 1024 * 1024;
 pub struct Options {
     /// Size of a segment file in bytes, from 1 KiB to 1 GiB. Default 16 MiB.
     ///
-    /// Space is freed in segments: once all entries of one are purged.
+    /// Space is freed one segment at a time, once all entries of that segment are purged.
     pub segment_bytes: u64,
-    /// Most files of purged segments that are kept, to be written again. Default 16.
+    /// Maximum number of purged segment files that are kept for reuse. Default 16.
     pub spare_segments: usize,
     /// Approximate size in bytes of the newest entries that are kept in memory. Default 2 MiB. Older entries are read
     /// from disk.
@@ -130,7 +130,7 @@ pub struct LogReader {
     shared: Arc<Shared>,
 }
 
-/// A file of the log, as far as it matters for its removal.
+/// The last index and the size of a log file, which decide when it can be removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LogFile {
     /// Index of the last entry in this file and earlier ones.
@@ -148,7 +148,7 @@ impl Drop for Handle {
     fn drop(&mut self) {
         self.shared.close();
         let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
-        // The folder may be opened again at once, so the writer must have stopped.
+        // The directory may be opened again at once, so the writer must have stopped.
         if let Some(thread) = thread.take()
             && thread.join().is_err()
         {
@@ -328,7 +328,7 @@ impl LogStore {
 
     /// Writes queued records and an end marker, and stops the writer. Every later call fails.
     ///
-    /// On return, the folder can be opened again.
+    /// On return, the directory can be opened again.
     pub async fn close(&self) {
         let mut finished = self.shared().finished();
         self.shared().close();
@@ -336,7 +336,7 @@ impl LogStore {
         let _ = finished.wait_for(|finished| *finished).await;
     }
 
-    /// Files that take up disk space only to save time.
+    /// The spare segment files, which are kept only to make writes faster.
     pub(crate) fn spares(&self) -> Arc<Spares> {
         self.shared().spares().clone()
     }
@@ -464,7 +464,7 @@ impl LogReader {
         self.shared.index().term(index)
     }
 
-    /// The current or last time that openraft has waited for the disk.
+    /// openraft's current or most recent wait for the disk.
     pub(crate) fn last_disk_wait(&self) -> Option<DiskWait> {
         self.shared.disk_waits().last()
     }
@@ -552,8 +552,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
             result => result?,
         };
 
-        // After a follower's log has gone back, openraft may purge what a stream still reads. It copes with no entries,
-        // but would send later ones as if they followed `start`.
+        // After a follower's log was rolled back, openraft may purge entries that a replication stream still reads. openraft
+        // handles an empty result, but would send later entries as if they began at `start`.
         let has_start = entries.first().is_some_and(|of| of.log_id.index == start);
         Ok(if has_start { entries } else { Vec::new() })
     }

@@ -59,17 +59,17 @@ pub(super) mod method {
     pub(crate) const TRANSFER: u8 = 3;
 }
 
-/// Most append requests in flight to one server.
+/// Maximum number of append requests in flight to one server.
 const PIPELINE: usize = 64;
 
-/// Longest time that a new commit index waits for a write that it can travel with. Consul's followers wait 50 ms and
+/// Maximum time that a new commit index is held back to be sent together with the next entries. Consul's followers wait 50 ms and
 /// more.
 const COMMIT_DELAY: Duration = Duration::from_millis(2);
 
 /// Size in bytes of the read buffer for append responses: a few dozen of them.
 const ANSWER_BUFFER: usize = 1024;
 
-/// Least capacity in bytes that the buffer for append requests keeps between them.
+/// Minimum capacity in bytes that the buffer for append requests keeps between requests.
 const KEPT_FRAME_BYTES: usize = 64 << 10;
 
 /// Time limit for one section of a snapshot, and for the final response.
@@ -87,9 +87,9 @@ pub(super) struct Shared {
     pub(super) addresses: AddressBook,
     pub(super) versions: Arc<Versions>,
     pub(super) votes: Pool,
-    /// Pauses between attempts to open other connections than those for votes.
+    /// Reconnect backoff for all connections except those for votes.
     pub(super) reconnects: Reconnects,
-    /// Cancelled when the other connections than those for votes must be replaced.
+    /// Cancelled when all connections except those for votes must be replaced.
     pub(super) replaced: ArcSwap<CancellationToken>,
     pub(super) contacts: Arc<Contacts>,
     pub(super) lease: Arc<Lease>,
@@ -118,7 +118,7 @@ impl Shared {
         Ok(greeting)
     }
 
-    /// Opens a connection, and returns it with the answer of the other server once that has accepted it.
+    /// Opens a connection, and returns it with the other server's response once that server has accepted it.
     async fn open<A: DeserializeOwned>(
         &self,
         target: RaftId,
@@ -177,7 +177,8 @@ impl RaftNetworkFactory<TypeConfig> for Factory {
 
     async fn new_heartbeat_client(&mut self, target: RaftId, node: &PeerNode) -> Peer {
         Peer {
-            // Half a lease. The next heartbeat waits for this one, and needs the other half on a new connection.
+            // Half a lease. The next heartbeat waits for this one, and needs the other half of the lease to open a new
+            // connection.
             response_timeout: self.0.timeout / 4,
             ..Peer::new(self.0.clone(), target, node)
         }
@@ -188,7 +189,7 @@ impl RaftNetworkFactory<TypeConfig> for Factory {
 pub(super) struct Peer {
     server: OtherServer,
     name: String,
-    /// Index up to which it has confirmed this leader's log.
+    /// Index up to which the other server has confirmed this leader's log.
     matched: Option<u64>,
     append: Option<AppendConnection>,
     /// Time limit for the response to an append.
@@ -279,8 +280,8 @@ impl OtherServer {
 
     /// Opens a connection and waits until the other server accepts it.
     ///
-    /// All connections to a server share one pause after a failure. Heartbeats may take every attempt, so the wait for one
-    /// is limited: until replication fails, openraft does not purge the entries that it wants to send.
+    /// All connections to a server share one reconnect backoff. Heartbeats may use up every attempt, so the wait for an attempt
+    /// has a timeout: openraft does not purge the entries that it wants to send until replication fails.
     async fn open(&self, purpose: Purpose) -> RpcResult<Negotiated> {
         let attempt = self.shared.reconnects.start_when_due(|| self.address());
         let attempt = tokio::time::timeout(self.shared.timeout, attempt).await;
@@ -306,7 +307,7 @@ impl OtherServer {
     }
 
     async fn open_append(&self) -> RpcResult<AppendConnection> {
-        // Read first: the settings may change while the connection is opened.
+        // Load the token first: the settings may change while the connection is opened.
         let replaced = self.shared.replaced.load_full();
         let connection = self.open(Purpose::Append).await?;
         let (read, write) = tokio::io::split(connection.stream);
@@ -389,7 +390,7 @@ impl Peer {
         let option = RPCOption::new(self.server.shared.timeout);
         let sent = self.stream_append(futures::stream::iter([request]), option);
         if let Ok(answers) = sent.await {
-            // To its end, or the connection is not used again.
+            // Drain the stream, or the connection is not reused.
             answers.count().await;
         }
     }
@@ -410,7 +411,7 @@ impl Peer {
         }
     }
 
-    /// Closes the connection for appends. The next one opens it again.
+    /// Closes the connection for appends. The next append opens a new one.
     pub(super) fn disconnect(&mut self) {
         self.append = None;
     }
@@ -460,15 +461,15 @@ where
 
 /// An append request that waits for its response.
 struct SentAppend {
-    /// Term of the leader that sent it.
+    /// Term of the leader that sent the request.
     term: u64,
-    /// A time not after it was sent.
+    /// The send time, taken just before the request is written.
     at: InstantOf<TypeConfig>,
 }
 
 /// Why requests are no longer written to a connection.
 enum WriterEnd {
-    /// There are no more, and the connection can be used again.
+    /// There are no more requests, and the connection can be reused.
     Finished(WriteHalf<agent_env::BoxStream>),
     /// The entries that the follower needs are damaged.
     Unreadable,
@@ -499,7 +500,7 @@ where
         if sent.send(SentAppend { term, at }).await.is_err() {
             break;
         }
-        // One write wakes the other side once.
+        // Write the frame in one call, so that the receiver wakes only once.
         write.write_all(&frame).await?;
         write.write_all(&rest).await?;
         write.flush().await?;
@@ -530,7 +531,7 @@ impl<'s> AppendResponses<'s> {
                         replaced: self.replaced,
                     });
                 }
-                // Until replication fails, openraft does not purge the entries that it wants to send.
+                // Report a failure, because openraft does not purge the entries that it wants to send until replication fails.
                 Ok(Ok(WriterEnd::Unreadable)) => {
                     return Some((Err(refused("the entries to send are damaged")), None));
                 }
@@ -591,7 +592,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 write,
                 replaced,
             } = self.append_connection().await?;
-            // openraft opens the next stream at once, with what is left to send.
+            // When the connection is replaced, end this stream. openraft opens the next one at once and sends the remaining
+            // entries.
             let must_end = CancellationToken::clone(&replaced).cancelled_owned();
             let input = input.take_until(must_end.boxed());
             let (announce, sent) = mpsc::channel(PIPELINE);
@@ -620,12 +622,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         _: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        // Followers do not hold their leader's lease against its own campaign.
+        // Waive the lease, because followers grant a vote to their own leader even while its lease is valid.
         self.server
             .shared
             .lease
             .waive_before(request.vote.leader_id.term);
-        // The response waits for a sync.
+        // Use the long timeout, because the voter syncs its vote before it responds.
         self.server
             .request_vote(method::VOTE, request, ELECTION_TIME_MAX)
             .await
@@ -655,7 +657,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         tokio::select! {
             closed = cancel => Err(closed.into()),
             sent = self.server.send_snapshot(&vote, &snapshot.snapshot) => Ok(SnapshotResponse::new(sent?.into())),
-            // openraft sends it again at once.
+            // openraft resends the snapshot at once.
             () = replaced.cancelled() => {
                 let why = io::Error::other("the settings of connections have changed");
                 Err(broken(why).into())

@@ -1,6 +1,6 @@
-//! Evidence that this server and its followers make progress, and of how old its state is. Pure.
+//! Tracks whether this server and its followers make progress, and how stale this server's state is. Does no I/O.
 //!
-//! Heartbeats show neither: they go on while entries are refused, while a disk stalls, and before a new server has any
+//! Heartbeats show neither, because they continue while entries are refused, while a disk stalls, and before a new server has any
 //! state.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,25 +14,25 @@ use super::RaftId;
 /// A step that every write takes on a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// Its entry is written to the log and synced.
+    /// The entry is written to the log and synced.
     Sync,
-    /// A quorum has it.
+    /// A quorum has stored the entry.
     Commit,
-    /// It is applied to the state.
+    /// The entry is applied to the state.
     Apply,
 }
 
-/// Entries have been waiting for a step, which has completed for none of them.
+/// A stage that has pending entries and has completed none of them for some time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stall {
-    /// The first step that they wait for.
+    /// The first stage that is stalled.
     pub stage: Stage,
-    /// For how long.
+    /// Duration of the stall.
     pub time: Duration,
 }
 
 impl fmt::Display for Stage {
-    /// What a stall in this stage means.
+    /// Describes a stall in this stage.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Stage::Sync => "the disk is stalled: the Raft log cannot be synced",
@@ -47,11 +47,11 @@ impl fmt::Display for Stage {
 pub(super) struct Sample {
     /// A number that changes whenever the stage completes something.
     pub(super) completed: u64,
-    /// Whether anything waits for it.
+    /// Whether the stage has pending work.
     pub(super) has_work: bool,
 }
 
-/// A value of [`Sample::completed`], and since when work has been waiting at it.
+/// A value of [`Sample::completed`], and the time since which work has been pending without a change of that value.
 type Waiting = (u64, Instant);
 
 impl Sample {
@@ -121,12 +121,12 @@ impl Freshness {
         self.awaited = earlier.or(Some((index, now)));
     }
 
-    /// Records that this server has led a quorum at `at`.
+    /// Records that a quorum confirmed this server as the leader at `at`.
     pub(super) fn record_leading(&mut self, at: Instant) {
         self.current_at = self.current_at.max(Some(at));
     }
 
-    /// `None` until this process has caught up for the first time.
+    /// The last time at which the state was current. `None` until this process has caught up for the first time.
     pub(super) fn current_at(&mut self, applied: Option<u64>) -> Option<Instant> {
         let reached = self.awaited.take_if(|(index, _)| Some(*index) <= applied);
         self.current_at = self.current_at.max(reached.map(|(_, at)| at));

@@ -1,9 +1,10 @@
 //! Manual recovery from a permanent loss of quorum with `raft/peers.json`, as Consul documents it.
 //!
-//! The operator stops all servers, puts the file into each server's `raft/` folder and starts them again. Each server
-//! then treats its whole log as committed and uses the servers in the file as its configuration.
+//! The operator stops all servers, puts the file into each server's `raft/` directory and starts them again. Each server then
+//! treats its whole log as committed and uses the servers in the file as its configuration.
 //!
-//! Where the disk cannot be reached, the agent's configuration can ask for the same on one server: [`QuorumRecovery`].
+//! If the operator cannot access the disk, the agent's configuration can request the same recovery on one server:
+//! [`QuorumRecovery`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -56,14 +57,14 @@ const READ_ENTRIES: u64 = 1024;
 
 /// A request to make this server the only voter, for one exact state of its log.
 ///
-/// It matches one Raft folder and one last log entry. The server that applies it becomes leader and appends an entry,
-/// so the request no longer matches afterwards. It is therefore applied once, however long it stays in the
-/// configuration, and never by another server.
+/// The request matches one Raft directory and one last log entry. The server that applies it becomes leader and appends an entry,
+/// so the request no longer matches afterwards. It is therefore applied once, however long it stays in the configuration, and
+/// never by another server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QuorumRecovery {
-    /// Cluster of the folder. The server stays in it.
+    /// Cluster ID of the Raft directory. The server stays in this cluster.
     pub cluster: Uuid,
-    /// Raft id of the folder, as `info` shows it.
+    /// Raft id of the directory, as `info` shows it.
     pub raft_id: RaftId,
     /// Term of the last log entry.
     pub last_log_term: u64,
@@ -73,16 +74,16 @@ pub struct QuorumRecovery {
     pub address: SocketAddr,
 }
 
-/// A server that a recovery gives up.
+/// A server that a recovery removes as lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostServer {
     /// Node ID.
     pub id: Uuid,
-    /// Last known address of its server port.
+    /// Last known server RPC address.
     pub address: SocketAddr,
 }
 
-/// Error of a recovery. Nothing has been changed then.
+/// Error of a recovery. After an error, nothing has been changed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file operation failed.
@@ -137,17 +138,20 @@ pub(super) async fn recover(
     if !ran_before {
         write_atomic(&*env.disk, &info, INFO_TEXT.as_bytes()).map_err(disk("write", &info))?;
     }
+
     if !env.disk.exists(&path) {
         if let Some(request) = request.filter(|request| request.is_for(identity)) {
             recover_only_voter(request, &mut log, snapshots, epochs).await?;
         }
         return Ok(log);
     }
+
     if !ran_before {
         tracing::warn!(target: "consul", "ignoring {}: this server has never run before", path.display());
         move_aside(env, &path, "ignored")?;
         return Ok(log);
     }
+
     tracing::info!(target: "consul", "found peers.json file, recovering Raft configuration...");
     let bytes = env.disk.read(&path).map_err(disk("read", &path))?;
     let malformed = |reason: String| Error::Malformed {
@@ -156,6 +160,7 @@ pub(super) async fn recover(
     };
     let condition = log_condition(&bytes);
     let listed = parse(bytes).map_err(malformed)?;
+
     let end = log_end(&mut log).await?;
     if let Some(wanted) = condition.filter(|wanted| *wanted != end) {
         tracing::warn!(
@@ -166,6 +171,7 @@ pub(super) async fn recover(
         move_aside(env, &path, "ignored")?;
         return Ok(log);
     }
+
     let mut replayed = Replayed::read(&mut log, snapshots)
         .await
         .map_err(Error::Storage)?;
@@ -176,12 +182,14 @@ pub(super) async fn recover(
         ));
     };
     replayed.membership = StoredMembership::new(Some(last), membership);
+
     let begun = begin_recovery(identity.raft_id(), last, &mut log, epochs);
     begun.await.map_err(Error::Storage)?;
     replayed
         .write(last, &mut log, snapshots)
         .await
         .map_err(Error::Storage)?;
+
     move_aside(env, &path, "applied")?;
     tracing::info!(target: "consul", "applied peers.json and renamed it");
     Ok(log)
@@ -217,7 +225,7 @@ pub(super) fn is_requested(env: &Env, directory: &Path) -> bool {
     env.disk.exists(&directory.join(FILE))
 }
 
-/// The servers that a file of [`write_peers`] gives up. Empty without such a file.
+/// The lost servers listed in a file written by [`write_peers`]. Empty if there is no such file.
 pub fn given_up_servers(env: &Env, directory: &Path) -> Vec<LostServer> {
     let read = || {
         let bytes = env.disk.read(&directory.join(FILE)).ok()?;
@@ -227,10 +235,10 @@ pub fn given_up_servers(env: &Env, directory: &Path) -> Vec<LostServer> {
     read().unwrap_or_default()
 }
 
-/// Renames a file of [`write_peers`], so that it has no effect. Returns whether there was one.
+/// Renames a file written by [`write_peers`], so that it has no effect. Returns whether there was one.
 ///
 /// # Errors
-/// It cannot be renamed.
+/// The file cannot be renamed.
 pub fn withdraw_peers(env: &Env, directory: &Path) -> Result<bool, Error> {
     let path = directory.join(FILE);
     let is_conditional = |bytes: Vec<u8>| log_condition(&bytes).is_some();
@@ -276,6 +284,7 @@ async fn recover_only_voter(
         );
         return Ok(());
     }
+
     let mut replayed = Replayed::read(log, snapshots)
         .await
         .map_err(Error::Storage)?;
@@ -284,6 +293,7 @@ async fn recover_only_voter(
         tracing::warn!(target: "consul", "quorum_recovery: this server was never in the configuration: not applied");
         return Ok(());
     };
+
     let addr = request.address;
     let nodes = BTreeMap::from([(request.raft_id, PeerNode { addr, ..node })]);
     let membership = Membership::new(vec![BTreeSet::from([request.raft_id])], nodes)
@@ -299,8 +309,8 @@ async fn recover_only_voter(
     Ok(())
 }
 
-/// Sets this server's future apart from that of the voters that are given up: it goes on in a term that they cannot have
-/// reached, and forgets what they have committed after the entry `last`.
+/// Separates this server's history from that of the lost voters: it continues in a term that they cannot have reached, and
+/// forgets any commits after the entry `last`.
 async fn begin_recovery(
     own: RaftId,
     last: LogId,
@@ -362,7 +372,8 @@ fn parse(bytes: Vec<u8>) -> Result<Vec<PeerEntry>, String> {
     Ok(listed)
 }
 
-/// Reads one server. Names of fields match in any spelling: with `NonVoter` ignored, the server would vote.
+/// Reads one server. Field names match regardless of case, `_` and `-`: if `NonVoter` were ignored, the server would become a
+/// voter.
 fn read_entry(entry: Value) -> serde_json::Result<PeerEntry> {
     #[derive(Deserialize)]
     struct Server {
@@ -460,6 +471,7 @@ impl Replayed {
             replayed.last = meta.last_log_id;
             replayed.set_membership(meta.last_membership);
         }
+
         let state = log.get_log_state().await?;
         let mut next = replayed.last.map_or(0, |id| id.index + 1);
         let end = state.last_log_id.map_or(0, |id| id.index + 1);

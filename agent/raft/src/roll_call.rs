@@ -1,24 +1,25 @@
-//! Decides when a server that starts with data has heard enough of the others to take part in Raft. Pure.
+//! The roll call: decides when a server that starts with data has heard from enough other servers to take part in Raft. Does no
+//! I/O.
 //!
-//! Its disk may have been rolled back, and only another server can tell it so. Until then it neither votes, nor stands
-//! for election, nor accepts entries. `docs/internals/identity.md` has the argument.
+//! The server's disk may have been rolled back, which only another server can reveal. Until the roll call is complete, the server
+//! does not vote, campaign or accept entries. `docs/internals/identity.md` has the safety argument.
 
 use std::time::Duration;
 
-/// Time within which a running server calls one that it misses: it greets it, and connects again, at least once a
-/// second. A server that has moved, or was added after this disk was written, is found in no other way.
+/// Time that a starting server waits to be contacted. Running servers greet and reconnect to a missing peer at least once a
+/// second. This is the only way to find a server that has moved, or that was added after this disk was written.
 const LISTEN_TIME: Duration = Duration::from_millis(1500);
 
-/// Longest wait. It leaves time for an election within the ten seconds of safety rule 13.
+/// Maximum duration of the roll call. It leaves time for an election within the ten seconds of safety rule 13.
 const WAIT_MAX: Duration = Duration::from_secs(6);
 
-/// What is known of another server.
+/// The result of greeting another server.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Presence {
-    /// No greeting has ended yet.
+    /// No greeting has finished yet.
     #[default]
     Unknown,
-    /// It has said what it knows about the history.
+    /// The server has reported its epochs.
     Responded,
     /// Its address refuses connections, is silent, or belongs to another server.
     Absent,
@@ -29,20 +30,21 @@ pub(super) enum Presence {
 /// The evidence that a starting server has collected.
 #[derive(Debug, Clone, Default)]
 pub(super) struct RollCall {
-    /// The other voters of its configuration.
+    /// The other voters in the starting server's configuration.
     pub(super) voters: Vec<Presence>,
     /// The other servers that gossip knows.
     pub(super) members: Vec<Presence>,
-    /// Whether it has tried every remembered member and every address of `retry_join`.
+    /// Whether the starting server has tried every remembered member and every address of `retry_join`.
     pub(super) has_join_ended: bool,
-    /// Time since its start.
+    /// Time since the server started.
     pub(super) elapsed: Duration,
 }
 
 impl RollCall {
     /// Whether the server may take part in Raft.
     pub(super) fn is_complete(&self) -> bool {
-        // The disk of an only voter may be from the time of the bootstrap, and name none of today's voters.
+        // The disk of a single voter may date from the bootstrap and list none of the current voters, so wait for the servers in
+        // gossip.
         let expected = if self.voters.is_empty() {
             &self.members
         } else if self.voters.iter().all(|one| *one == Presence::Responded) {

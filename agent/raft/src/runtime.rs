@@ -1,7 +1,7 @@
-//! What openraft needs of an asynchronous runtime, from tokio.
+//! Implements openraft's async runtime traits with tokio.
 //!
-//! openraft's own crate for tokio switches on tokio's multi-threaded scheduler. No server uses it, but it brings the C library's
-//! mathematics into the memory of each.
+//! openraft's own tokio crate enables tokio's multi-threaded scheduler. No server uses that scheduler, but it would load libm
+//! into the memory of every server.
 
 use std::future::Future;
 use std::ops::{Add, AddAssign, RangeInclusive, Sub, SubAssign};
@@ -76,7 +76,7 @@ impl AsyncRuntime for TokioRuntime {
     }
 }
 
-/// A time of tokio's clock, which tests can stop.
+/// An instant of tokio's clock, which tests can pause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Instant(time::Instant);
 

@@ -30,7 +30,7 @@ use super::telemetry::Telemetry;
 use agent_env::{Env, Shortage};
 use agent_types::repair::{Repair, RepairKind};
 
-/// Time between two periodic passes. The start counts as one, because it reads every file.
+/// Time between two periodic passes. Startup counts as a pass, because it reads every file.
 const INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Average speed of a periodic pass: a gigabyte takes about four minutes.
@@ -42,13 +42,13 @@ const STEP_BYTES: u64 = 4 << 20;
 /// Maximum number of repairs within [`INTERVAL`]. More damage means that the disk cannot be trusted with new files either.
 const REPAIRS_MAX: usize = 3;
 
-/// Minimum time between two repairs for a follower, on a disk that keeps failing.
+/// On a disk that keeps failing, the minimum time between two repairs that a failed read for a follower triggers.
 const FAILING_DISK_PAUSE: Duration = Duration::from_secs(60);
 
 /// Interval at which a repair checks whether Raft has taken the snapshot, or purged the log.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The state of a server's files. Sent between servers, so append only.
+/// The state of a server's files. This type is sent between servers, so only append variants.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileState {
     /// The last pass found no damage.
@@ -68,7 +68,7 @@ pub enum FileState {
 pub(super) struct Scrub {
     /// Number of requests so far.
     requests: watch::Sender<u64>,
-    /// Number of requests that have been served, and the present state.
+    /// Number of requests that have been served, and the current state.
     progress: watch::Sender<(u64, FileState)>,
     last_repair: watch::Sender<Option<Repair>>,
     telemetry: Arc<Telemetry>,
@@ -132,9 +132,10 @@ enum DataFile {
 struct Findings(Vec<(DataFile, String)>);
 
 impl Findings {
-    /// Notes the error of reading a file as damage. Returns an error that says nothing about the file's content.
+    /// Records a read error as damage. Errors that say nothing about the file's content are returned instead.
     ///
-    /// A file that the agent may not read is replaced only for a follower, which would otherwise never catch up.
+    /// A permission error counts as damage only if a follower needs the file, because that follower would otherwise never catch
+    /// up.
     fn add(&mut self, file: DataFile, error: io::Error, cause: Cause) -> io::Result<()> {
         let is_denied = error.kind() == io::ErrorKind::PermissionDenied;
         if Shortage::of(&error).is_some() || (is_denied && cause == Cause::Check) {
@@ -157,7 +158,7 @@ impl Findings {
 /// Why a pass runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Cause {
-    /// It is due, or was requested.
+    /// The periodic pass is due, or a pass was requested.
     Check,
     /// A file could not be read for a follower.
     Follower,
@@ -282,7 +283,8 @@ impl Scrubber {
         Ok(())
     }
 
-    /// Repairs the damage. After too many repairs, it does so only for a follower, which would otherwise never catch up.
+    /// Repairs the damage. After too many recent repairs, it repairs only files that a follower needs, because that follower
+    /// would otherwise never catch up.
     async fn handle(
         &self,
         findings: Findings,
@@ -364,7 +366,7 @@ impl Scrubber {
     /// Returns when a snapshot has been saved since the call.
     async fn take_snapshot(&self) -> io::Result<()> {
         let before = self.snapshots.newest_name();
-        // openraft ignores this while it takes a snapshot, which then serves as well.
+        // openraft ignores this trigger while a snapshot is in progress. That snapshot is just as good.
         let triggered = self.raft.trigger().snapshot().await;
         triggered.map_err(io::Error::other)?;
         while self.snapshots.newest_name() == before {

@@ -34,11 +34,11 @@ use crate::transport::{
 };
 use agent_state::{KeyTable, StoreDecoder};
 
-/// Most append requests that wait for openraft; more stay in the socket's buffer.
+/// Maximum number of append requests queued for openraft; more stay in the socket's buffer.
 const APPEND_QUEUE: usize = 16;
 
-/// Longest wait for Raft's responses after the last request of a connection. While Raft waits for the disk, a leader gives
-/// up one connection after the other, and they would use up the limit for its address.
+/// Maximum wait for Raft's responses after the last request of a connection. While Raft waits for the disk, a leader abandons one
+/// connection after another, and these would use up the connection limit for its address.
 const LAST_RESPONSES_WAIT: Duration = Duration::from_millis(500);
 
 /// How long new entries wait for disk space before their connection is closed. The leader then retries and sends little
@@ -68,7 +68,7 @@ pub struct Service {
 struct Sender {
     route: Route,
     incarnation: Incarnation,
-    /// Cancelled when another process takes its place, or its history turns out to differ.
+    /// Cancelled when another process replaces the sender, or its history turns out to differ.
     replaced: CancellationToken,
 }
 
@@ -196,7 +196,7 @@ impl Service {
         self.adopt(route)
     }
 
-    /// Joins the cluster of a message for good.
+    /// Permanently joins the cluster that a message names.
     fn adopt(&self, route: Route) -> Result<(), Rejection> {
         self.identity.adopt(route.cluster).map_err(|error| {
             tracing::error!(target: "raft", "refused a raft message of server {}: {error}", route.from);
@@ -210,6 +210,7 @@ impl Service {
         let Some(leader) = self.handshake(&mut read, &mut write).await? else {
             return Ok(());
         };
+
         let network = self.network.clone();
         let metrics = self.raft.metrics();
         let (queue, requests) = mpsc::channel(APPEND_QUEUE);
@@ -240,11 +241,12 @@ impl Service {
                 if !leader.may_append(&network.gate, term, own_term, &ids) {
                     break;
                 }
-                // openraft takes the commit index even of a request that it refuses, also beyond a log that was rolled back.
+                // openraft adopts the commit index even from a request that it refuses, and even beyond the end of a rolled-back
+                // log.
                 if term < own_term {
                     request.leader_commit = None;
                 }
-                // A leader knows what is committed only once an entry of its own term is.
+                // A leader's commit index is current only once an entry of its own term is committed.
                 if let Some(commit) = request.leader_commit
                     && commit.leader_id.term == term
                 {
@@ -262,6 +264,7 @@ impl Service {
             }
             Ok(())
         }));
+
         let requests = futures::stream::unfold(requests, |mut requests| async {
             requests.recv().await.map(|request| (request, requests))
         });
@@ -272,6 +275,7 @@ impl Service {
             tokio::time::sleep(LAST_RESPONSES_WAIT).await;
         };
         let mut results = std::pin::pin!(results.take_until(abandoned));
+
         let mut answers = Vec::new();
         while let Some(ready) = results.next().await {
             answers.clear();
@@ -345,6 +349,7 @@ impl Service {
             id: String::new(),
             extra: cluster.map_or_else(Vec::new, |id| id.as_bytes().to_vec()),
         };
+
         let threads = self.snapshots.wants_threads();
         let snapshots = self.snapshots.clone();
         let started =
@@ -353,6 +358,7 @@ impl Service {
             Ok(incoming) => incoming,
             Err(why) => return Ok(Err(why)),
         };
+
         loop {
             let frame = next_frame(read).await?;
             let step = run_blocking(threads, move || incoming.take(&frame)).await;
@@ -386,11 +392,13 @@ impl Service {
             tracing::error!(target: "raft", "refused a snapshot that contradicts this server's log");
             return Admission::Refused("the snapshot contradicts this server's log".to_owned());
         }
+
         let own_term = self.raft.metrics().borrow_watched().vote.leader_id.term;
         let ids = head.meta.last_log_id.as_slice();
         if !leader.may_append(&self.network.gate, head.vote.term, own_term, ids) {
             return Admission::Refused("the sender does not lead this server's history".to_owned());
         }
+
         let snapshot = Snapshot {
             meta: head.meta,
             content: Content::Received(Box::new(received)),
@@ -463,7 +471,7 @@ impl Service {
                     tokio::time::sleep_until(from).await;
                 }
                 let gate = &self.network.gate;
-                // openraft would respond to this before it responds to the vote, and the candidate would start again.
+                // openraft would answer this pre-vote before the pending vote, and the candidate would start another election.
                 if method == method::PRE_VOTE && gate.log.is_waiting_for_disk() {
                     return Err(refused(&"this server is saving a vote"));
                 }
@@ -489,8 +497,8 @@ impl Service {
                     self.network
                         .lease
                         .waive_before(response.vote.leader_id.term);
-                    // A promise ends only now that the vote is stored. A member without data restarts with a new Raft
-                    // id, and there may be no leader yet that could replace the old one.
+                    // Turn the promise into membership only now that the vote is stored. A member without data restarts with a
+                    // new Raft id, and there may be no leader yet that could replace the old id.
                     self.adopt(sender.route)?;
                 }
                 Ok(answer(&Admission::Admitted(WireVoteResponse::from(

@@ -16,7 +16,7 @@ mod wait_list;
 /// The published version of the store, with the queries that wait for a change.
 pub struct SharedStore {
     store: ArcSwap<Store>,
-    /// The version right after the last `Noop`, until it is released. Servers compare their state by it.
+    /// The version right after the last `Noop`, until it is released. Servers use it to compare their state.
     checkpoint: watch::Sender<Option<Arc<Store>>>,
     /// The highest [`Store::last_restore`] that was published.
     last_restore: watch::Sender<u64>,
@@ -53,7 +53,7 @@ impl SharedStore {
         versions.find(|store| store.last_index() == index)
     }
 
-    /// Log index of the checkpoint: of the last `Noop`, unless that is released.
+    /// Log index of the checkpoint, which is that of the last `Noop`; `None` once the checkpoint is released.
     pub fn checkpoint_index(&self) -> Option<u64> {
         let checkpoint = self.checkpoint.borrow();
         checkpoint.as_ref().map(|store| store.last_index())
@@ -71,7 +71,7 @@ impl SharedStore {
         }
     }
 
-    /// Takes the checkpoint out, if it is the one at this log index.
+    /// Removes and returns the checkpoint, if it is the one at this log index.
     pub fn release_checkpoint(&self, index: u64) -> Option<Arc<Store>> {
         let mut released = None;
         self.checkpoint.send_if_modified(|checkpoint| {
@@ -81,8 +81,8 @@ impl SharedStore {
         released
     }
 
-    /// Log index of the last restore that this server has applied since its start; 0 for none. Changes after the restored state
-    /// is published.
+    /// Watches the log index of the last restore that this server has applied since its start; 0 for none. The value changes
+    /// after the restored state is published.
     pub fn watch_restores(&self) -> watch::Receiver<u64> {
         self.last_restore.subscribe()
     }
@@ -139,8 +139,8 @@ impl SharedStore {
         self.wait(query, beyond, true)
     }
 
-    /// As [`SharedStore::changed`], but not one of [`SharedStore::waiting`]: for tasks of this program, and for a query that
-    /// waits for something else, too, and counts there.
+    /// Like [`SharedStore::changed`], but not counted in [`SharedStore::waiting`]. For internal tasks, and for a query that also
+    /// waits elsewhere and is counted there.
     pub fn changed_uncounted(&self, query: &Query, beyond: u64) -> impl Future<Output = ()> + Send {
         self.wait(query, beyond, false)
     }
@@ -155,7 +155,7 @@ impl SharedStore {
                 let (waker, mut woken) = mpsc::unbounded_channel::<Vec<Arc<WaitList>>>();
                 runtime.spawn(async move {
                     while let Some(wait_lists) = woken.recv().await {
-                        // Each waiter holds its wait list.
+                        // Each waiter holds a reference to its wait list, so the reference counts estimate the number of waiters.
                         agent_env::expect_burst(wait_lists.iter().map(Arc::strong_count).sum());
                         notify(wait_lists);
                     }
@@ -225,11 +225,11 @@ fn notify(wait_lists: Vec<Arc<WaitList>>) {
     }
 }
 
-/// Keeps the indexes of a query on a large prefix until a key changes there, also while no query waits.
+/// Caches the indexes of a query on a large prefix until a key under that prefix changes, even while no query waits.
 pub struct IndexCache(Option<(Arc<SharedStore>, Ticket, Arc<WaitList>)>);
 
 impl IndexCache {
-    /// The indexes of its query in a published version of the store. Continues on the pool if they take long.
+    /// The query's indexes in a published version of the store. Moves to the thread pool if computing them is slow.
     pub async fn get(&self, store: &Store, query: &Query) -> Indexes {
         let Some((_, _, wait_list)) = &self.0 else {
             return store.indexes(query);
@@ -254,9 +254,9 @@ struct Waiter<'a> {
     shared: &'a SharedStore,
     ticket: Ticket,
     wait_list: Arc<WaitList>,
-    /// [`SharedStore::replaced`] when it joined.
+    /// Value of [`SharedStore::replaced`] when the waiter joined.
     replaced: u64,
-    /// Whether it is one of [`Waiters::waiting`].
+    /// Whether the waiter is counted in [`Waiters::waiting`].
     counts: bool,
 }
 
@@ -268,7 +268,7 @@ impl Drop for Waiter<'_> {
     }
 }
 
-/// The queries that wait.
+/// The waiting blocking queries.
 #[derive(Default)]
 struct Waiters {
     lists: WaitLists<WaitList>,

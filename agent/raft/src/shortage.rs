@@ -1,4 +1,4 @@
-//! Waits out shortages of disk space, descriptors and memory where an error would stop Raft.
+//! Retries operations that fail for lack of disk space, file descriptors or memory, where an error would stop Raft.
 
 use std::io;
 use std::time::Duration;
@@ -10,14 +10,14 @@ use agent_env::Shortage;
 /// Interval between attempts.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The pauses between the attempts of one operation.
+/// Paces the retries of one operation.
 pub(super) struct Retries {
     operation: &'static str,
     has_warned: bool,
 }
 
 impl Retries {
-    /// `operation` follows "cannot" in the log.
+    /// `operation` completes the log message "cannot ...".
     pub(super) fn of(operation: &'static str) -> Self {
         Self {
             operation,
@@ -36,14 +36,14 @@ impl Retries {
     }
 }
 
-/// The shortage that kept a temporary file from being written. A sync that lacks space counts too, as it happens on
-/// file systems that allocate late: the next attempt writes a new file, so nothing depends on the failed one.
+/// The exhausted resource that kept a temporary file from being written. A sync that runs out of space counts too, as happens on
+/// file systems with delayed allocation. Retrying is safe, because the next attempt writes a new file.
 pub(super) fn of_temporary_file(error: &io::Error) -> Option<Shortage> {
     Shortage::of(error).or_else(|| is_disk_full(error).then_some(Shortage::DiskSpace))
 }
 
-/// The shortage that kept a directory from being opened for a sync. Opening takes no disk space, so a lack of that is
-/// an error of the sync itself.
+/// The exhausted resource that kept a directory from being opened for a sync. Opening needs no disk space, so an out-of-space
+/// error comes from the sync itself and must not be retried.
 pub(super) fn of_directory_sync(error: &io::Error) -> Option<Shortage> {
     Shortage::of(error).filter(|shortage| *shortage != Shortage::DiskSpace)
 }
@@ -56,7 +56,7 @@ pub(super) fn is_disk_full(error: &io::Error) -> bool {
     )
 }
 
-/// As [`Staged::publish`], but waits out a shortage.
+/// Like [`Staged::publish`], but retries while a resource is exhausted.
 pub(super) async fn publish(mut staged: Staged, threads: bool) -> io::Result<SnapshotFile> {
     let mut retries = Retries::of("complete a snapshot");
     loop {
@@ -72,7 +72,7 @@ pub(super) async fn publish(mut staged: Staged, threads: bool) -> io::Result<Sna
     }
 }
 
-/// As [`SnapshotStore::latest`], but waits out a shortage.
+/// Like [`SnapshotStore::latest`], but retries while a resource is exhausted.
 pub(super) async fn latest(snapshots: &SnapshotStore) -> io::Result<Option<SnapshotFile>> {
     let mut retries = Retries::of("open the newest snapshot");
     loop {

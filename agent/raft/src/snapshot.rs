@@ -8,9 +8,9 @@
 //! u32 length (not 0), u32 CRC32C, bytes         one section; repeated
 //! u32 0, u64 number of sections, u32 CRC32C     trailer, with the checksum of everything before it
 //! ```
-//! A file is written under a temporary name, synced and renamed, and then the folder is synced. So a file with the name
-//! of a snapshot is complete, and a crash cannot damage it. Damage is an error: an older snapshot cannot replace the
-//! newest one, because the log up to the latter may be purged.
+//! A file is written under a temporary name, synced and renamed, and then the directory is synced. So a file with the name of a
+//! snapshot is complete, and a crash cannot damage it. Damage is an error: an older snapshot cannot replace the newest one,
+//! because the log may be purged up to the newest one.
 //!
 //! All functions here block.
 
@@ -51,7 +51,7 @@ const SECTION_PREFIX_BYTES: u64 = 8;
 /// Bytes of the trailer.
 const TRAILER_BYTES: usize = 16;
 
-/// Longest section in bytes. A reader holds one section in memory.
+/// Maximum size of a section in bytes. A reader holds one section in memory.
 pub const SECTION_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Metadata of a snapshot.
@@ -116,7 +116,7 @@ impl Name {
     }
 }
 
-/// The snapshots of one server. Clones share the same folder.
+/// The snapshots of one server. Clones share the same directory.
 #[derive(Clone)]
 pub struct SnapshotStore {
     inner: Arc<Inner>,
@@ -133,7 +133,7 @@ struct Inner {
     read_failure: Arc<Notify>,
     /// The newest snapshot that was found or saved, even if its file has since disappeared.
     newest: Mutex<Option<Name>>,
-    /// Files that are removed when a snapshot lacks room.
+    /// The log's spare files, which are removed when a snapshot runs out of disk space.
     removable: OnceLock<Arc<Spares>>,
     /// Held while files are renamed or removed, so that two saves do not remove each other's files.
     names: Mutex<()>,
@@ -181,20 +181,20 @@ impl SnapshotStore {
             last.map_or(1, |last| last.saturating_add(1)),
             Ordering::Relaxed,
         );
-        // A killed process may have renamed a file without syncing the folder.
+        // A killed process may have renamed a file without syncing the directory.
         inner.sync_folder()?;
         Ok(Self {
             inner: Arc::new(inner),
         })
     }
 
-    /// Allows to remove the spare files of the log when a snapshot lacks room.
+    /// Allows the store to remove the log's spare files when a snapshot runs out of disk space.
     pub(crate) fn may_remove(&self, spares: Arc<Spares>) {
-        // There is one log.
+        // Set only once, so ignore the error.
         let _ = self.inner.removable.set(spares);
     }
 
-    /// Removes what may be removed. Returns whether there was anything.
+    /// Removes the log's spare files. Returns whether there were any.
     fn make_room(&self) -> io::Result<bool> {
         let removable = self.inner.removable.get();
         removable.map_or(Ok(false), |spares| spares.remove_all())
@@ -244,7 +244,7 @@ impl SnapshotStore {
         self.inner.latest_bytes.load(Ordering::Relaxed)
     }
 
-    /// Ends [`Self::read_failure`].
+    /// Wakes [`Self::read_failure`].
     pub(crate) fn record_read_failure(&self) {
         self.inner.read_failure.notify_one();
     }
@@ -259,8 +259,8 @@ impl SnapshotStore {
         *self.inner.lock_newest()
     }
 
-    /// Opens the newest snapshot so that it is read from the medium. Unlike with [`Self::latest`], the reader's errors do
-    /// not end [`Self::read_failure`].
+    /// Opens the newest snapshot and evicts it from the page cache, so that it is read from the disk. Unlike with
+    /// [`Self::latest`], read errors do not wake [`Self::read_failure`].
     pub(crate) fn reopen_newest(&self) -> Result<Option<SnapshotFile>, Error> {
         let (path, file) = {
             let _names = self.inner.lock_names();
@@ -286,7 +286,7 @@ impl SnapshotStore {
     /// The newest snapshot. Its header is verified here, and its sections while they are read.
     ///
     /// # Errors
-    /// A file operation failed, or the newest snapshot is missing, is damaged or was written by a newer program.
+    /// A file operation failed, or the newest snapshot is missing, is damaged or was written by a newer release.
     pub fn latest(&self) -> Result<Option<SnapshotFile>, Error> {
         let newest = {
             // The file must not be removed before it is open.
@@ -312,7 +312,7 @@ impl SnapshotStore {
 
 impl Inner {
     fn lock_names(&self) -> std::sync::MutexGuard<'_, ()> {
-        // Guards no data, so a panic leaves nothing half done.
+        // Ignore poisoning: this lock guards no data.
         self.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -388,7 +388,7 @@ pub struct SnapshotFile {
     meta: Arc<Meta>,
     body_start: u64,
     len: u64,
-    /// That of its store.
+    /// Notifies the owning store when a read fails.
     read_failure: Arc<Notify>,
 }
 

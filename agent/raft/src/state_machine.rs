@@ -19,13 +19,13 @@ use super::types::{LogId, SnapshotMeta, StoredMembership};
 use crate::SharedStore;
 use agent_state::{DecodeError, DecodedKeys, KeyTable, Outcome, Stamped, Store, StoreDecoder};
 
-/// Most entries applied before the new state is published and the writers are answered.
+/// Maximum number of entries applied before the new state is published and the writers are answered.
 const BATCH: usize = 256;
 
-/// Size in bytes up to which a snapshot is loaded by one thread. A second one takes some memory, even after it has ended.
+/// Size in bytes up to which a snapshot is loaded by one thread. A second thread costs some memory, even after it has ended.
 const ONE_THREAD_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Sections of a snapshot that are decoded before the keys of the first one are in their table.
+/// Maximum number of decoded snapshot sections that wait for their keys to be added to the key table.
 const DECODED_SECTIONS_MAX: usize = 2;
 
 /// A snapshot: its metadata, and where its content is.
@@ -44,7 +44,7 @@ pub(super) enum Content {
     Unreadable,
 }
 
-/// See [`Content::Received`].
+/// A snapshot that was received and verified. See [`Content::Received`].
 pub(super) struct Received {
     pub(super) staged: Staged,
     pub(super) store: Store,
@@ -81,7 +81,7 @@ impl StateMachine {
     }
 }
 
-/// Applies one entry. Returns its outcome and who waits for it.
+/// Applies one entry. Returns its responder, if any, and its outcome.
 async fn apply_one(
     store: &mut Store,
     applied: &mut Applied,
@@ -150,7 +150,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
         let mut batches = entries.ready_chunks(BATCH);
-        // An error stops Raft, so no snapshot is built while this is ahead of the published store.
+        // An error stops Raft, so no snapshot is built while `applied` is ahead of the published store.
         let applied = &mut self.applied;
         while let Some(batch) = batches.next().await {
             let before = self.shared.load();
@@ -162,7 +162,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             for (position, entry) in batch.into_iter().enumerate() {
                 let entry = entry?;
                 let id = entry.0.log_id;
-                // The epochs only keep both ends of a term.
+                // The epochs only need the first and last entry of each term.
                 if position == last || applied.last.is_none_or(|of| of.leader_id != id.leader_id) {
                     self.epochs.record_applied(applied.last, id);
                 }
@@ -171,6 +171,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     self.epochs.record_restore(id.index, cluster);
                 }
             }
+
             self.shared.publish(&mut store);
             // After the state is published, so that a writer reads its own write.
             for (responder, outcome) in answers {
@@ -210,6 +211,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             ),
             Content::Unreadable => return Err(io::ErrorKind::InvalidData.into()),
         };
+
         if let Some(staged) = staged {
             self.snapshots.simulate_sync_delay().await;
             shortage::publish(staged, threads).await?;
@@ -221,9 +223,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if let Some(last) = meta.last_log_id {
             self.epochs.record_applied(None, last);
         }
+
         let before = self.shared.load();
         self.shared.replace(&mut store);
-        // Freeing a large state takes long too.
+        // Free the old state on another thread, because freeing a large state is slow.
         run_blocking(threads, move || drop(before)).await
     }
 
@@ -247,7 +250,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 }
 
 impl StateMachine {
-    /// A snapshot that cannot be sent, so that openraft asks again later.
+    /// Returns a placeholder snapshot that cannot be sent, so that openraft asks again later.
     fn unreadable_snapshot(&self) -> SnapshotOf<TypeConfig, Snapshot> {
         self.snapshots.record_read_failure();
         let meta = SnapshotMeta {
@@ -270,7 +273,7 @@ fn wire_meta(meta: &Meta) -> WireSnapshotMeta {
     }
 }
 
-/// Loads the store from a snapshot and verifies every checksum. With `threads`, a large one is loaded by two.
+/// Loads the store from a snapshot and verifies every checksum. With `threads`, a large snapshot is loaded by two threads.
 pub(super) fn load(file: &SnapshotFile, threads: bool) -> io::Result<Store> {
     let invalid = |error: DecodeError| {
         let why = format!("snapshot {}: {error}", file.path().display());
@@ -282,6 +285,7 @@ pub(super) fn load(file: &SnapshotFile, threads: bool) -> io::Result<Store> {
         let section = section.map_err(io::Error::from)?;
         decoder.decode(&section).map_err(invalid)
     });
+
     if threads && file.size_bytes() > ONE_THREAD_BYTES_MAX {
         let has_thread = std::thread::scope(|scope| {
             let (sender, receiver) = mpsc::sync_channel(DECODED_SECTIONS_MAX);
@@ -293,7 +297,7 @@ pub(super) fn load(file: &SnapshotFile, threads: bool) -> io::Result<Store> {
             for keys in decoded {
                 sender.send(keys?).map_err(io::Error::other)?;
             }
-            // Without its sender, the thread ends, and the scope after it.
+            // Dropping the sender ends the thread, and then the scope.
             io::Result::Ok(true)
         })?;
         if !has_thread {
@@ -317,7 +321,7 @@ pub(super) fn save(
     Ok(stage(snapshots, meta, store, stop)?.publish()?)
 }
 
-/// As [`save`], without the last step.
+/// Like [`save`], but does not publish the snapshot.
 fn stage(
     snapshots: &SnapshotStore,
     meta: &SnapshotMeta,
@@ -340,7 +344,8 @@ fn stage(
 
 /// Writes a snapshot of a frozen state while writes continue. Stops soon after it is dropped.
 pub(super) struct Builder {
-    /// Moves to the thread that saves it and is freed there: freeing data that has been replaced meanwhile takes long.
+    /// The state to save. It is moved to the saving thread and freed there, because freeing data that has been replaced meanwhile
+    /// is slow.
     store: Option<Arc<Store>>,
     applied: Applied,
     snapshots: Arc<SnapshotStore>,
@@ -374,7 +379,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             });
             match saved.await? {
                 Ok(staged) => break shortage::publish(staged, threads).await?,
-                // A snapshot can wait, so a shortage does not stop the server. Each attempt writes a new file.
+                // A snapshot can wait, so resource exhaustion does not stop the server. Each attempt writes a new file.
                 Err((error, store)) => match shortage::of_temporary_file(&error) {
                     Some(shortage) => {
                         self.store = Some(store);
@@ -437,7 +442,7 @@ mod tests {
         assert!(load(&file, false).unwrap() == store);
         assert!(load(&file, true).unwrap() == store);
 
-        // Near the end, when the other thread has work.
+        // Damage the file near its end, when the second thread is already working.
         let content = disk.open(file.path()).unwrap();
         content
             .write_all_at(b"damaged", file.size_bytes() - 300_000)

@@ -15,7 +15,7 @@ use super::state_machine::StateMachine;
 use super::types::LogId;
 use super::{PeerNode, RaftId, TypeConfig};
 
-/// Longest silence of a voter that counts as responding: several heartbeats.
+/// A voter counts as responding if its last response is at most this old: several heartbeats.
 const RESPONSE_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// The Raft role of a server.
@@ -50,7 +50,7 @@ impl fmt::Display for Role {
 pub struct Status {
     /// Raft id of this server.
     pub id: RaftId,
-    /// Its role.
+    /// Role of this server.
     pub role: Role,
     /// Current term.
     pub term: u64,
@@ -76,10 +76,10 @@ pub struct Status {
     pub purged: Option<u64>,
     /// Servers in the configuration.
     pub peers: BTreeMap<RaftId, PeerNode>,
-    /// The voters among them.
+    /// The voters among `peers`.
     pub voters: BTreeSet<RaftId>,
-    /// Those that count already and will go on counting: while the configuration is a joint one, the voters of both sets. A
-    /// server that is being added does not yet make up for another one that fails.
+    /// The voters that are neither being added nor removed: in a joint configuration, those in both sets. A server that is being
+    /// added does not yet make up for another one that fails.
     pub steady_voters: BTreeSet<RaftId>,
     /// Whether the configuration is committed.
     pub membership_committed: bool,
@@ -91,7 +91,7 @@ pub struct Status {
     pub membership_index: u64,
     /// On the leader: last index known to be on each other server.
     pub matched: BTreeMap<RaftId, u64>,
-    /// On the leader: term of the entry at that index.
+    /// On the leader: term of the entry at each server's index in `matched`.
     pub matched_terms: BTreeMap<RaftId, u64>,
     /// On the leader: time since the last request that each other server has answered.
     pub contacts: BTreeMap<RaftId, Duration>,
@@ -253,8 +253,8 @@ impl Status {
             .collect()
     }
 
-    /// On the leader: the matching peer that is most likely dead. A busy or newly added server is silent too, so gossip
-    /// and then the length of the silence decide among silent peers.
+    /// On the leader: the matching peer that is most likely dead. A busy or newly added server is silent too, so silent peers are
+    /// ranked by their gossip status and then by the time since their last response.
     pub fn stalest_peer(
         &self,
         matches: impl Fn(&PeerNode) -> bool,

@@ -24,7 +24,7 @@ pub(super) struct Storage {
     pub(super) snapshots: Arc<SnapshotStore>,
     pub(super) identity: Arc<Identity>,
     pub(super) epochs: Arc<EpochStore>,
-    /// Whether there is a vote, an entry or a snapshot, which other servers may know of.
+    /// Whether there is a vote, an entry or a snapshot. Other servers may then rely on this server's data.
     pub(super) has_data: bool,
 }
 
@@ -48,7 +48,7 @@ impl Storage {
             ..log::Options::default()
         };
         if !env.disk.wants_threads() {
-            // The disk is in memory.
+            // The disk is simulated in memory, so keep few spare files.
             options.spare_segments = 1;
         }
         let log = FoundLog::read(env.disk.clone(), &directory.join(LOG), options)?;

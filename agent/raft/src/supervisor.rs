@@ -1,5 +1,5 @@
-//! Does for openraft what it does not do by itself: decides whether this server may stand for election, makes a leader
-//! step down that cannot lead, and records progress.
+//! Supplements openraft: decides whether this server may start an election, makes a leader step down when it cannot do its job,
+//! and records progress.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -28,7 +28,7 @@ use super::types::{LogId, Vote};
 /// Time between two checks: less than the shortest election timeout.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Time for which a leader that could not commit leaves the election to the others.
+/// Time for which a leader that stepped down because it could not commit does not campaign.
 const ABSTENTION: Duration = Duration::from_secs(2);
 
 /// Supervises openraft on this server.
@@ -60,14 +60,16 @@ impl Supervisor {
                 tracing::warn!(target: "raft", "stepping down as the leader: {reason}");
                 self.step_down(term);
             }
+
             let (term, has_leader) = self.term();
             if let Some(pause) = backoff.observe(term, has_leader) {
-                // Or all servers would start the next election at once.
+                // Add jitter, or all servers would start the next election at once.
                 let jitter = self.network.env.random.below(pause.as_millis() as u64);
                 abstains_until = abstains_until.max(now + pause + Duration::from_millis(jitter));
             }
+
             let may_campaign = now >= abstains_until && election::may_campaign(self.candidacy());
-            // This also makes openraft publish its metrics, so those who wait for a status notice a stall.
+            // This also makes openraft publish its metrics, so tasks that wait on the status notice a stall.
             self.raft.runtime_config().elect(may_campaign);
             if let Ok(Err(_closed)) = timeout(CHECK_INTERVAL, disk_space.changed()).await {
                 sleep(CHECK_INTERVAL).await;
@@ -98,6 +100,7 @@ impl Supervisor {
         let last = self.log.last();
         let synced = self.log.sync_progress();
         let known = self.network.gate.epochs.read(Epochs::last_committed);
+
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let index = |id: Option<LogId>| id.map(|id| id.index);
@@ -106,7 +109,7 @@ impl Supervisor {
             has_work: completed < wanted,
         };
         let committed = index(metrics.local_committed);
-        // What was committed in a later term is no work for this server's leader.
+        // Ignore commits of a later term: this server's leader cannot deliver them, so they are not pending work.
         let known = known.filter(|id| id.term <= metrics.current_term);
         let samples = [
             synced,
@@ -116,6 +119,7 @@ impl Supervisor {
                 committed.max(known.map(|id| id.index)),
             ),
         ];
+
         let peers: Vec<_> = metrics
             .replication
             .iter()
@@ -123,6 +127,7 @@ impl Supervisor {
             .filter(|(id, _)| **id != metrics.id)
             .map(|(id, matched)| (*id, sample(index(*matched), committed)))
             .collect();
+
         let led_at = match quorum(&metrics, &self.network.contacts) {
             _ if !leads_with_own_entry(&metrics) => None,
             Quorum::OnlyVoter => Some(now),
@@ -131,10 +136,12 @@ impl Supervisor {
         };
         self.network.telemetry.sample_contacts(&metrics);
         drop(metrics);
+
         if let Some(at) = led_at {
             self.network.freshness().record_leading(at);
             self.network.telemetry.record_last_quorum(at, now);
         }
+
         let mut progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
         progress.observe(samples, now);
         progress.observe_peers(&peers, now);
@@ -164,7 +171,7 @@ impl Supervisor {
         }
     }
 
-    /// The term that this server leads, and why it must not.
+    /// If this server is the leader and must step down: its term and the reason.
     fn reason_to_step_down(&self, now: Instant) -> Option<(u64, StepDown)> {
         let metrics = self.raft.metrics();
         let term = {

@@ -35,7 +35,7 @@ pub(super) struct Telemetry {
 struct Roles {
     /// Term of the last election; `None` before the first observation.
     campaign_term: Option<u64>,
-    /// The first voter that was asked for a pre-vote in that term. Each further round asks it again.
+    /// The first voter that was asked for a pre-vote in that term. Another request to this voter marks a new round.
     first_asked: Option<RaftId>,
     /// The last term that this server has won, and when.
     led: Option<(u64, Instant)>,
@@ -97,7 +97,7 @@ impl Telemetry {
         )
     }
 
-    /// Counts each round of pre-votes as an election. Without a quorum, a server gets no further than that.
+    /// Counts each round of pre-votes as an election, because a server without a quorum never gets past the pre-vote.
     pub(super) fn record_pre_vote(&self, term: u64, voter: RaftId) {
         let mut roles = self.roles();
         if roles.campaign_term < Some(term) || roles.first_asked == Some(voter) {
@@ -112,7 +112,7 @@ impl Telemetry {
         let mut roles = self.roles();
         let term = vote.leader_id.term;
 
-        // The first vote comes from the disk.
+        // The first observed vote was loaded from the disk, so it is not counted as an election.
         let counted = roles.campaign_term.get_or_insert(term);
         if vote.leader_id.voted_for == own && *counted < term {
             *counted = term;
@@ -131,8 +131,8 @@ impl Telemetry {
         roles.follows = follows;
     }
 
-    /// Counts an election for every [`SILENCE_MAX`] in which a leader has no quorum. Consul's leader steps down and
-    /// campaigns then, and openraft's does not.
+    /// Counts an election for every [`SILENCE_MAX`] in which a leader has no quorum. This mimics Consul, whose leader steps down
+    /// and campaigns in that case; openraft's leader does not.
     pub(super) fn record_last_quorum(&self, confirmed: Instant, now: Instant) {
         let counted = &mut self.roles().counted_without_quorum;
         if now > counted.unwrap_or(confirmed).max(confirmed) + SILENCE_MAX {
@@ -141,7 +141,7 @@ impl Telemetry {
         }
     }
 
-    /// On the leader, samples the silence of each other voter. Without any response, it counts from the election.
+    /// On the leader, samples the time since each other voter's last response, or since the election if it has not responded.
     pub(super) fn sample_contacts(&self, raft: &RaftMetrics<TypeConfig>) {
         let led = self
             .roles()

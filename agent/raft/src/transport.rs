@@ -80,7 +80,7 @@ pub enum Error {
     /// Too many calls wait for responses of this server. This one was not sent.
     #[error("too many concurrent calls to {0}")]
     Busy(SocketAddr),
-    /// The other side speaks no version of this protocol that this one speaks. Nothing was sent.
+    /// The two sides have no protocol version in common. Nothing was sent.
     #[error("protocol version {found}, this node speaks {own}: run the same version everywhere")]
     Version {
         /// Versions of the other side.

@@ -10,14 +10,14 @@ use uuid::Uuid;
 use crate::runtime::TokioRuntime;
 use agent_state::Outcome;
 
-/// Raft's own id of a server: random, made with and kept inside each `raft/` folder.
+/// The Raft id of a server: a random number that is generated with each `raft/` directory and stored in it.
 ///
-/// Never the Consul node id, a pod name or an ordinal, which outlive that folder: an id that comes back with an
-/// empty log can elect itself from history (`docs/reference/guarantees.md`, safety rule 7).
+/// It is never the Consul node id, a pod name or an ordinal, because those outlive the directory. A server that returns with the
+/// same id and an empty log could elect itself from an old configuration (`docs/reference/guarantees.md`, safety rule 7).
 pub type RaftId = u64;
 
 openraft::declare_raft_types!(
-    /// Ties openraft's generics together.
+    /// The type parameters of openraft.
     pub TypeConfig:
         D = Payload,
         R = Outcome,

@@ -58,7 +58,7 @@ impl Route {
     }
 }
 
-/// What a server says about itself before anything else.
+/// A server's incarnation and epochs, which it sends at the start of every call and connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hello {
     pub(super) incarnation: Incarnation,
@@ -183,9 +183,9 @@ impl From<VoteRequest<TypeConfig>> for WireVoteRequest {
 }
 
 impl WireVoteRequest {
-    /// The request for a server whose vote is `own`.
+    /// Converts to openraft's request, for a voter whose own vote is `own`.
     ///
-    /// A transfer ends only the lease of the leader that began it. The wire does not name that leader, but its successor
+    /// A transfer ends only the lease of the leader that began it. The wire format does not name that leader, but its successor
     /// always campaigns in the next term.
     pub(super) fn for_voter(self, own: Vote) -> VoteRequest<TypeConfig> {
         let is_next_term = self.vote.term.checked_sub(1) == Some(own.leader_id.term);
@@ -277,7 +277,7 @@ pub(super) fn put_append(
 }
 
 /// Encodes an append request into `out`: the header and each entry, all preceded by their length (`u32`). The last entry
-/// goes on with `more` bytes.
+/// continues with `more` bytes that the caller sends separately.
 fn encode_append(request: &AppendEntriesRequest<TypeConfig>, more: usize, out: &mut Vec<u8>) {
     let head = encode(&AppendHead {
         vote: (&request.vote).into(),
@@ -297,8 +297,8 @@ fn encode_append(request: &AppendEntriesRequest<TypeConfig>, more: usize, out: &
     }
 }
 
-/// Decodes an append request. The entries share the memory of `bytes`, except for a large one among others: the state
-/// would keep all of them for as long as it has its value.
+/// Decodes an append request. The entries share the memory of `bytes`, except that a large entry among several is copied.
+/// Otherwise the state would keep the whole frame alive for as long as it holds that value.
 pub(super) fn decode_append(mut bytes: Bytes) -> Result<AppendEntriesRequest<TypeConfig>, Error> {
     let head: AppendHead = decode(&take(&mut bytes)?)?;
     let mut entries = Vec::new();
@@ -361,7 +361,7 @@ mod tests {
         }
     }
 
-    /// Servers of that release send and expect these bytes.
+    /// Servers of release 0.1.0 send and expect these bytes.
     #[test]
     fn messages_have_the_form_of_release_0_1_0() {
         let mut wire = Vec::new();

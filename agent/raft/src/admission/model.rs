@@ -22,13 +22,13 @@ mod steps;
 mod tests;
 mod world;
 
-/// Returns the number of states, or the shortest way to a violation.
+/// Returns the number of states, or the shortest sequence of steps that leads to a violation.
 fn explore(bounds: Bounds, without: Option<Rule>) -> Result<usize, (Violation, Vec<Step>)> {
     let rules = &mut Rules::new(without);
     let mut progress = Progress::default();
     let mut queue = VecDeque::from([(State::first(rules, bounds), None)]);
     let mut seen = HashSet::with_hasher(FastHash::default());
-    // For each state: the number of the one before it, and the step between them.
+    // For each state: the number of its predecessor, and the step between them.
     let mut origins: Vec<(Option<usize>, Step)> = Vec::new();
     while let Some((state, number)) = queue.pop_front() {
         for step in state.steps() {

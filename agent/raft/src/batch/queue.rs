@@ -1,8 +1,7 @@
 //! A queue that collects requests while earlier batches are in flight.
 //!
-//! There is no timer: a request that is alone is sent at once, and several wait only for requests that have arrived in the
-//! sockets already. A batch that takes longer than [`STALL_TIMEOUT`] has probably lost its peer, and no longer holds back
-//! the next one.
+//! There is no timer: a single request is sent at once, and a larger batch waits only for requests that have already arrived in
+//! the sockets. A batch that takes longer than [`STALL_TIMEOUT`] has probably lost its peer, and no longer delays the next batch.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -11,14 +10,14 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-/// Time after which a batch no longer holds back the next one. Longer than the leader's lease, after which Raft refuses
-/// at once.
+/// Time after which a batch no longer delays the next batch. It exceeds the leader's lease, after which Raft refuses requests at
+/// once.
 const STALL_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Approximate size limit of a batch in bytes: what the log writes at once.
+/// Approximate size limit of a batch in bytes. It equals the size of one write of the log.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// Most turns that other tasks get to add to a batch. More did not raise the rate of writes.
+/// Maximum number of yields that let other tasks add to a batch. A higher number did not raise write throughput.
 const GATHER_TURNS_MAX: usize = 4;
 
 /// Processes requests in batches.
@@ -26,10 +25,10 @@ pub trait Batcher: Send + Sync + Sized + 'static {
     /// A request with the channel for its result.
     type Request: Send;
 
-    /// The requests that wait.
+    /// The queue of pending requests.
     fn queue(&self) -> &BatchQueue<Self::Request>;
 
-    /// Whether nobody waits for the result any more. Such a request is dropped if its batch has not started.
+    /// Whether the caller no longer waits for the result. Such a request is dropped if its batch has not started.
     fn is_abandoned(request: &Self::Request) -> bool;
 
     /// Processes a batch and answers every request in it.
@@ -44,7 +43,7 @@ pub trait Batcher: Send + Sync + Sized + 'static {
     }
 }
 
-/// Lets other tasks have their turn for as long as they add to a queue. An item that is alone does not wait.
+/// Yields to other tasks for as long as they add to a queue. Does not yield if the queue has only one item.
 pub(crate) async fn yield_while_growing(length: impl Fn() -> usize) {
     let mut before = 1;
     for _ in 0..GATHER_TURNS_MAX {
@@ -53,7 +52,7 @@ pub(crate) async fn yield_while_growing(length: impl Fn() -> usize) {
             break;
         }
         before = waiting;
-        // The runtime looks at the sockets before it comes back here.
+        // The runtime polls the sockets before it resumes this task.
         tokio::task::yield_now().await;
     }
 }
@@ -120,8 +119,8 @@ impl<T> BatchQueue<T> {
         start
     }
 
-    /// As [`BatchQueue::next`], after other tasks have had their turn for as long as they add requests. A batch costs all
-    /// servers as much as ten or more of its requests.
+    /// Like [`BatchQueue::next`], but first yields for as long as other tasks add requests. The fixed cost of a batch, on all
+    /// servers, equals that of ten or more requests.
     async fn gather(&self) -> Option<Vec<T>> {
         yield_while_growing(|| self.lock().waiting.len()).await;
         self.next()
@@ -201,7 +200,7 @@ mod tests {
         let queue = BatchQueue::new(1);
         let batcher = Arc::new(Recorder { queue, batches });
         let mut waiting = Vec::new();
-        // The first batch starts in a task of its own, after these.
+        // The first batch starts in a separate task, after all three requests are queued.
         for (name, is_waiting) in [('a', true), ('b', false), ('c', true)] {
             let (answer, receiver) = oneshot::channel();
             batcher.add((name, answer), 1);
@@ -217,7 +216,7 @@ mod tests {
 
     #[tokio::test]
     async fn batch_waits_a_few_turns_for_more_requests_unless_it_has_only_one() {
-        // Requests at first, turns in which another one arrives, and requests in the batch.
+        // Initial requests, yields during which another request arrives, and expected batch size.
         for (first, more, expected) in [
             (1, 9, 1),
             (2, 0, 2),

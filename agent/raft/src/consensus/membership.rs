@@ -59,7 +59,7 @@ impl Consensus {
         self.change_locked(change, &guard).await
     }
 
-    /// Changes the voters through a joint configuration, so that a majority of the former ones has to agree.
+    /// Changes the voters through a joint configuration, so that a majority of the former voters has to agree.
     ///
     /// openraft would change one voter with a single entry, and so let one of two voters remove the other on its own.
     async fn change_voters(
@@ -92,7 +92,7 @@ impl Consensus {
         self.leave_joint(&guard).await
     }
 
-    /// Replaces a joint configuration by its incoming voters. openraft does that for a change that adds nobody.
+    /// Replaces a joint configuration by its incoming voters. openraft does that for an empty change.
     async fn leave_joint(&self, guard: &MutexGuard<'_, ()>) -> Result<(), Error> {
         let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
         self.change_locked(nobody, guard).await
@@ -100,7 +100,7 @@ impl Consensus {
 
     fn check_may_change(&self) -> Result<(), Error> {
         self.check_disk_space()?;
-        // For a moment after a leader has removed itself, openraft takes its changes although it no longer leads.
+        // For a moment after a leader has removed itself, openraft accepts its changes although it is no longer the leader.
         let status = self.status();
         if !status.peers.contains_key(&status.id) {
             return Err(Error::NotLeader);

@@ -27,9 +27,9 @@ const SECOND: Duration = Duration::from_secs(1);
 /// How server 2 behaves. Server 3 refuses pre-votes for the leader of term 1, and never responds to anything else.
 #[derive(Clone, Copy, Default)]
 struct Script {
-    /// Time for the response to any request.
+    /// Delay of the response to any request.
     latency: Duration,
-    /// Further time for the response to entries.
+    /// Additional delay of the response to a request with entries.
     sync_time: Duration,
     has_lost_log: bool,
 }
@@ -300,7 +300,7 @@ async fn entries_after_concurrent_snapshots_are_kept_and_applied() {
         .unwrap();
 }
 
-/// The other voters need its vote, and have shorter logs.
+/// The other voters have shorter logs, and need the vote of the voter that is being removed.
 #[tokio::test(start_paused = true)]
 async fn voter_campaigns_until_its_removal_is_committed() {
     let server = Fixture::follower().await;

@@ -1,4 +1,4 @@
-//! What this server has learnt from greeting the others: their histories, and who reaches whom.
+//! The results of greeting the other servers: their histories, and which servers can reach each other.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,12 +13,12 @@ use crate::epochs::Epochs;
 use crate::gate::Divergence;
 
 impl Consensus {
-    /// The servers with another history that this one is in contact with.
+    /// The servers in contact with this one whose history has diverged from its own.
     pub fn divergences(&self) -> Vec<Divergence> {
         self.network.gate.divergences()
     }
 
-    /// Compares the history with that of a second process with the Raft id `id`, for [`Self::divergences`].
+    /// Compares this server's history with that of a second process with the Raft id `id`, for [`Self::divergences`].
     pub async fn greet_copy(&self, id: RaftId, address: SocketAddr) {
         self.greeter.greet_copy(id, address).await;
     }
@@ -28,7 +28,7 @@ impl Consensus {
         self.network.greet(id, address).await.is_ok()
     }
 
-    /// Why this server would not ask for votes now, if so.
+    /// The reason why this server would not start an election now, if there is one.
     pub fn ineligible(&self) -> Option<Ineligible> {
         match self.network.gate.admit(Message::Campaign) {
             Err(Refusal::Ineligible(why)) => Some(why),
@@ -48,7 +48,7 @@ impl Consensus {
         last.map_or(0, |id| id.index)
     }
 
-    /// Whether the leader that this server follows says that it has lost its quorum.
+    /// Whether this server's leader reports that it has lost its quorum.
     pub fn leader_has_lost_quorum(&self) -> bool {
         self.leader()
             .is_some_and(|leader| self.greeter.has_lost_quorum(leader))
@@ -59,12 +59,12 @@ impl Consensus {
         self.greeter.blocked()
     }
 
-    /// The other cluster whose snapshot this one restored last.
+    /// The ID of the other cluster whose snapshot this cluster restored last.
     pub fn restored_from(&self) -> Option<Uuid> {
         self.network.gate.epochs.read(Epochs::restored_from)
     }
 
-    /// Watches for changes of the history, among them those of [`Self::restored_from`].
+    /// Watches for changes of the history, including changes of [`Self::restored_from`].
     pub fn watch_history(&self) -> watch::Receiver<()> {
         self.network.gate.epochs.watch()
     }

@@ -87,7 +87,7 @@ async fn start_empty(disk: Arc<dyn Disk>, options: Options) -> Consensus {
     started.await.unwrap()
 }
 
-/// Starts a server and forms a cluster of it alone.
+/// Starts a server and forms a single-server cluster.
 async fn start(disk: Arc<dyn Disk>, options: Options) -> Consensus {
     let consensus = start_empty(disk, options).await;
     let own = consensus.identity().raft_id();
@@ -107,7 +107,7 @@ async fn log_with_few_but_large_entries_is_compacted() {
         ..Options::with_multiplier(5)
     };
     let consensus = start(Arc::new(MemoryDisk::new()), options).await;
-    // More than the first file of the log takes, which has 1 MiB.
+    // Write more than fits into the first log file, which has 1 MiB.
     for _ in 0..40 {
         let write = KvWrite {
             value: vec![b'x'; 40_000].into(),
@@ -135,7 +135,7 @@ async fn learner_is_added_while_an_older_snapshot_is_being_taken() {
     let consensus = start(disk.clone(), Options::with_multiplier(5)).await;
     let own = consensus.identity().raft_id();
 
-    // This snapshot has the state of now, and is saved once there is space.
+    // This snapshot captures the current state, and is saved once there is space.
     disk.full.store(true, Ordering::Relaxed);
     consensus.raft.trigger().snapshot().await.unwrap();
     disk.refused.notified().await;

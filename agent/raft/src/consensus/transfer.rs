@@ -1,4 +1,4 @@
-//! Transfers leadership, and only to a voter that has just shown that it can take over.
+//! Transfers leadership to a voter that has just responded and is caught up.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use crate::status::Status;
 use crate::{RaftId, TypeConfig};
 
 impl Consensus {
-    /// Transfers leadership to one of `candidates`, of several the first. Returns that server when this one is no longer
-    /// the leader.
+    /// Transfers leadership to the first of `candidates` that can take over. Returns that server when this one is no longer the
+    /// leader.
     ///
     /// # Errors
-    /// None of them responds and has the committed entries, or it has not taken over after `limit`.
+    /// No candidate responds and has the committed entries, or the chosen one has not taken over within `limit`.
     pub async fn transfer_leader(
         &self,
         candidates: &[RaftId],
@@ -25,7 +25,7 @@ impl Consensus {
         let to = self.find_successor(candidates).await?;
         let name = self.status().name_of(to);
         tracing::info!(target: "consul", "transferring leadership: to={name}");
-        // This starts the time limit of the transfer, also if openraft never sends its request.
+        // Waiving the lease starts the transfer's time limit, even if openraft never sends its request.
         self.lease.waive(self.term());
         let started = self.raft.trigger().transfer_leader(to).await;
         started.map_err(|fatal| stopped(&fatal))?;
@@ -35,8 +35,8 @@ impl Consensus {
         })
     }
 
-    /// Waits for a candidate that responds to a new heartbeat. A leader in transfer takes no writes, so an earlier
-    /// response is not enough.
+    /// Waits for a candidate that responds to a new heartbeat. A leader accepts no writes during a transfer, so an earlier
+    /// response is not evidence enough.
     async fn find_successor(&self, candidates: &[RaftId]) -> Result<RaftId, Error> {
         let asked = InstantOf::<TypeConfig>::now();
         let before = self.status();
@@ -44,6 +44,7 @@ impl Consensus {
             self.contacts.has_confirmed_since(*id, before.term, asked)
                 && status.has_entries_and_space(*id, before.commit_index)
         };
+
         let found = async {
             let sent = self.raft.trigger().heartbeat().await;
             sent.map_err(|fatal| stopped(&fatal))?;
@@ -56,6 +57,7 @@ impl Consensus {
             };
             self.wait_until(choose).await
         };
+
         timeout(self.network.timeout, found)
             .await
             .unwrap_or_else(|_| {

@@ -1,6 +1,6 @@
 //! The epochs of this server, shared by its tasks and kept in `raft/epochs.json`.
 //!
-//! Only a repair waits for the file. One that lags behind says less, but nothing false.
+//! Only a repair waits for the file to be written. An outdated file is incomplete, but never wrong.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ const FILE: &str = "epochs.json";
 /// Version of the file's format.
 const VERSION: u32 = 1;
 
-/// Pause after a failed write, and the time without a commit after which the last one is saved.
+/// Delay after a failed write. Also the idle time after which the last commit is saved.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
@@ -46,7 +46,7 @@ pub struct Error {
 }
 
 impl Error {
-    /// Whether the file no longer has what was written to it. A file of a newer release is not damaged.
+    /// Whether the file is corrupt. A file written by a newer release does not count as corrupt.
     pub(crate) fn is_damage(&self) -> bool {
         self.source.kind() == io::ErrorKind::InvalidData || is_data_loss(&self.source)
     }
@@ -70,7 +70,7 @@ pub(crate) struct EpochStore {
 }
 
 impl EpochStore {
-    /// Reads the file in `folder`. Without Raft data, a file is that of an earlier log, and is ignored.
+    /// Reads the file in `folder`. Without Raft data, an existing file belongs to an earlier log and is ignored.
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
         folder: &Path,
@@ -103,7 +103,7 @@ impl EpochStore {
         self.change(|knowledge| view(&knowledge.epochs))
     }
 
-    /// Runs `edit` under the lock, and has the file written if it sets [`Knowledge::must_save`].
+    /// Runs `edit` under the lock, and schedules a write of the file if `edit` sets [`Knowledge::must_save`].
     pub(crate) fn change<T>(&self, edit: impl FnOnce(&mut Knowledge) -> T) -> T {
         let mut own = self
             .knowledge
@@ -134,7 +134,7 @@ impl EpochStore {
         });
     }
 
-    /// Checks that a restart could read the file. A start does not need it, so it may be missing. Blocks.
+    /// Checks that a restart could read the file. The file is optional, so it may be missing. Blocks.
     pub(crate) fn verify(&self) -> Result<(), Error> {
         if !self.disk.exists(&self.path) {
             return Ok(());
@@ -159,8 +159,8 @@ impl EpochStore {
         write_atomic(&*self.disk, &self.path, &serde_json::to_vec(&content)?)
     }
 
-    /// Writes the file after every change that `changes` reports, and when commits have ended: the log records a commit
-    /// only with the next entry.
+    /// Writes the file after every change that `changes` reports, and when commits pause, because the log persists a commit index
+    /// only together with the next entry.
     pub(crate) async fn keep_saved(self: Arc<Self>, mut changes: watch::Receiver<()>) {
         let mut saved = self.read(Epochs::last_committed);
         loop {
@@ -176,7 +176,7 @@ impl EpochStore {
             match written.flatten() {
                 Ok(()) => saved = committed,
                 Err(error) => {
-                    // The log reports a full or broken disk.
+                    // Debug level is enough, because the Raft log reports a full or broken disk.
                     tracing::debug!(target: "raft", "cannot write {}, will retry: {error}", self.path.display());
                     sleep(PAUSE).await;
                     changes.mark_changed();

@@ -1,12 +1,13 @@
-//! Allocates segment files ahead of need and fills them with zeros, so that a commit only overwrites.
+//! Preallocates segment files and fills them with zeros, so that a commit only overwrites existing blocks.
 //!
 //! Syncing a write within an existing file takes about two thirds of the time of syncing a growing file, because the
 //! file system has no metadata to write. Files whose entries are purged are reused for the same reason (see `spares`).
-//! Large batches would wait for a disk that writes everything twice: for them, the space of new files is only reserved.
+//! Filling makes the disk write everything twice, which would slow down large batches. For those, the space of new files is only
+//! reserved.
 //!
-//! Correctness depends on one thing only: a file has its full length before it gets the name of a segment, so a shorter
-//! one is damaged (see `replay`). Old contents are never read as records (see `record`), reserved space reads as zeros,
-//! also after a crash, and a segment may start in a new file at any time.
+//! Correctness depends on one thing only: a file has its full length before it is renamed to a segment, so a shorter segment is
+//! damaged (see `replay`). Old contents are never read as records (see `record`), reserved space reads as zeros, also after a
+//! crash, and a segment may start in a new file at any time.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,16 +29,16 @@ const FILL_BYTES: usize = 256 * 1024;
 /// Files up to this size are filled at once; a thread fills longer ones.
 pub(super) const INLINE_FILL_BYTES: u64 = 1024 * 1024;
 
-/// Most bytes of zeros that are written without a sync. A single sync of a whole segment would delay those of the log.
+/// Maximum bytes of zeros that are written between syncs. A single sync of a whole segment would delay the log's own syncs.
 const UNSYNCED_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Average size of batches from which on segments are not filled with zeros.
+/// Average batch size above which segments are not filled with zeros.
 const LARGE_BATCH_BYTES: u64 = 64 * 1024;
 
-/// Interval between attempts to allocate a segment in a shortage.
+/// Interval between attempts to allocate a segment while a resource is exhausted.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How the space of a segment is allocated ahead of need.
+/// How the space of a segment is preallocated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Allocation {
     /// Zeros are written: best for small batches.
@@ -47,7 +48,7 @@ pub(super) enum Allocation {
 }
 
 impl Allocation {
-    /// The best one for a log that was last written in `batches` batches with `bytes` bytes together.
+    /// The best allocation for a log whose last `batches` batches had `bytes` bytes in total.
     pub(super) fn after(batches: u64, bytes: u64) -> Self {
         if bytes > batches * LARGE_BATCH_BYTES {
             Self::Reserved
@@ -66,14 +67,14 @@ pub(super) struct SegmentAllocator {
     preparing: Option<JoinHandle<io::Result<()>>>,
     /// Disconnected once the preparation has its space, or has reported that there is none.
     reserving: Option<mpsc::Receiver<()>>,
-    /// Whether the allocation failed for another reason than a shortage. It is then repeated only when the file is
+    /// Whether the allocation failed for a reason other than resource exhaustion. It is then retried only when the file is
     /// needed.
     gave_up: bool,
-    /// Whether a name has changed since the folder was synced.
+    /// Whether a file was renamed or removed since the directory was synced.
     has_unsynced_name: bool,
-    /// A new segment that waits for that sync.
+    /// A new segment that waits for the directory sync.
     created: Option<Segment>,
-    /// The file of a purged segment that waits for that sync.
+    /// The file of a purged segment that waits for the directory sync.
     recycled: Option<PathBuf>,
     stop: Arc<AtomicBool>,
     space: SpaceReporter,
@@ -110,7 +111,7 @@ impl SegmentAllocator {
         Ok(allocator)
     }
 
-    /// Ensures that a file is ready or being created. In a shortage, it retries until that is over and reports to
+    /// Ensures that a file is ready or being created. While a resource is exhausted, it keeps retrying and reports to
     /// [`SpaceReporter`]. Other errors are harmless: the file is created again when it is needed.
     pub(super) fn prepare(&mut self, allocation: Allocation) {
         self.collect();
@@ -144,7 +145,7 @@ impl SegmentAllocator {
     /// Blocks until the file that is being prepared has its space, or the shortage is reported.
     pub(super) fn wait_for_reservation(&mut self) {
         if let Some(reserving) = self.reserving.take() {
-            // Nothing is ever sent.
+            // The channel carries no messages: this returns when the sender is dropped.
             let _ = reserving.recv();
         }
     }
@@ -166,8 +167,8 @@ impl SegmentAllocator {
 
     /// Creates the segment that `header` describes. Contents and name are durable on return.
     ///
-    /// After a shortage, the segment may exist already. The next call must have the same header, and nothing may be
-    /// written to the segment before it meanwhile.
+    /// After a resource exhaustion error, the segment may exist already. The next call must pass the same header, and nothing may
+    /// be written to the preceding segment in between.
     pub(super) fn create(&mut self, header: &Header) -> Result<Segment, Error> {
         let segment = match self.created.take() {
             Some(created) => created,
@@ -192,7 +193,7 @@ impl SegmentAllocator {
         Ok(segment)
     }
 
-    /// Writes the header to a spare or a new file, and gives that the name of its segment.
+    /// Writes the header to a spare or a new file, and renames the file to the segment's name.
     fn create_file(&self, header: &Header, spare: Option<&Path>) -> Result<Segment, Error> {
         let path = segment::path(&self.folder, header.number);
         let failed = |source| Error::CreateSegment {
@@ -204,7 +205,7 @@ impl SegmentAllocator {
             None => {
                 let temporary = self.next_path();
                 let file = self.disk.create(&temporary).map_err(failed)?;
-                // Long fills are left to a thread; commits are a little slower until it has finished one.
+                // Large files are only filled by the background thread; commits are a little slower until it has prepared one.
                 if header.limit <= INLINE_FILL_BYTES || !self.disk.wants_threads() {
                     fill(&*file, header.limit, &self.stop).map_err(failed)?;
                 } else {
@@ -225,7 +226,7 @@ impl SegmentAllocator {
         Ok(Segment::new(path, file, header.nonce, header.number))
     }
 
-    /// Keeps the file of a purged segment as a spare one, or removes it. After an error, it is unchanged.
+    /// Keeps the file of a purged segment as a spare, or removes it. After an error, the file is unchanged.
     ///
     /// [`SegmentAllocator::sync_names`] must succeed before the next one is recycled, or a crash could leave a gap.
     pub(super) fn recycle(&mut self, segment: &Segment) -> Result<(), Error> {
@@ -239,7 +240,7 @@ impl SegmentAllocator {
         }
 
         let len = segment.file.len().map_err(failed)?;
-        // A preparation that waits for room gets this file's.
+        // If the preparation of the next file is waiting for disk space, remove this file to free some.
         let is_wanted = self.preparing.is_some() && self.space.is_lacking();
         if !is_wanted && len == self.segment_bytes && !self.spares.are_enough() {
             let spare = spares::recycled(&segment.path);
@@ -265,7 +266,8 @@ impl SegmentAllocator {
         Ok(())
     }
 
-    /// Makes changed names durable. Only then is a recycled file reused: it must not reappear under its old name.
+    /// Syncs the directory after renames and removals. A recycled file is reused only after this sync, so that it cannot reappear
+    /// under its old name after a crash.
     pub(super) fn sync_names(&mut self) -> Result<(), Error> {
         if self.has_unsynced_name {
             sync_folder(&*self.disk, &self.folder)?;
@@ -287,7 +289,7 @@ impl SegmentAllocator {
 }
 
 impl Drop for SegmentAllocator {
-    /// Waits for the thread, which must not touch the folder after it is opened again.
+    /// Waits for the background thread, which must not touch the directory after the log is reopened.
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(handle) = self.preparing.take()
@@ -322,7 +324,8 @@ impl Preparation {
                 self.space.set_next(None);
                 return result;
             }
-            // The incomplete file would take up the last free space. Without inodes or descriptors there is none.
+            // Remove the incomplete file, which would use up the last free space. It does not exist if inodes or descriptors ran
+            // out.
             let _ = self.disk.remove_file(&self.temporary);
             self.space.set_next(lacking);
             self.reserving = None;
@@ -347,7 +350,7 @@ impl Preparation {
     }
 }
 
-/// Fills a new file with zeros. The caller syncs the last ones.
+/// Fills a new file with zeros. The caller must do the final sync.
 fn fill(file: &dyn File, bytes: u64, stop: &AtomicBool) -> io::Result<()> {
     let zeros = vec![0; FILL_BYTES];
     let mut offset = 0;
@@ -373,7 +376,7 @@ fn remove(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
         })
 }
 
-/// Makes the names in `folder` durable.
+/// Syncs the directory `folder`, so that its file names are durable.
 pub(super) fn sync_folder(disk: &dyn Disk, folder: &Path) -> Result<(), Error> {
     disk.sync_dir(folder).map_err(|source| Error::SyncFolder {
         path: folder.to_owned(),

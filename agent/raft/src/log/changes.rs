@@ -46,7 +46,7 @@ impl LogReader {
         let start = if reset { begin } else { cursor.end.max(begin) };
         let mut entries = Vec::new();
         while start + (entries.len() as u64) < end {
-            // Also of a log that is closed: its last entries may have counted for a commit.
+            // Read even if the log is closed: its last entries may have counted towards a commit.
             let from = start + entries.len() as u64;
             let chunk = read::entries(&self.shared, from, end, super::READ_BYTES)?;
             if chunk.is_empty() {

@@ -1,16 +1,16 @@
-//! Records when openraft waits for the disk. It handles no message meanwhile.
+//! Records when openraft waits for the disk. openraft handles no messages during such a wait.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A time for which openraft has waited for the disk.
+/// A period in which openraft waited for the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DiskWait {
-    /// Its length so far.
+    /// Duration of the wait so far.
     pub(crate) time: Duration,
-    /// Time since its end; zero before.
+    /// Time since the wait ended; zero while it lasts.
     pub(crate) ago: Duration,
     pub(crate) has_ended: bool,
 }

@@ -7,29 +7,30 @@ use crate::damage::is_data_loss;
 
 /// Error of the log. Every error is fatal for a server: it must stop, not retry.
 ///
-/// The log waits out a shortage of disk space, descriptors or memory. That is an error only if the log is closed meanwhile.
+/// The log retries when disk space, file descriptors or memory run out. That becomes an error only if the log is closed
+/// meanwhile.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The log's folder could not be created.
+    /// The log's directory could not be created.
     #[error("cannot create directory {}: {source}", .path.display())]
     CreateFolder {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The operating system's error.
         source: io::Error,
     },
-    /// The log's folder could not be read.
+    /// The log's directory could not be read.
     #[error("cannot list directory {}: {source}", .path.display())]
     ListFolder {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The operating system's error.
         source: io::Error,
     },
-    /// A folder could not be synced, so file names in it may not be durable.
+    /// A directory could not be synced, so file names in it may not be durable.
     #[error("cannot sync directory {}: {source}", .path.display())]
     SyncFolder {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The operating system's error.
         source: io::Error,
@@ -96,7 +97,7 @@ pub enum Error {
         /// What is wrong.
         reason: String,
     },
-    /// A record has its checksum, so it is not damaged, but it cannot be decoded. Nothing was changed.
+    /// A record has a valid checksum, so it is not damaged, but it cannot be decoded. Nothing was changed.
     #[error("corrupt log: {} at offset {offset}: valid checksum, but {source}", .path.display())]
     Undecodable {
         /// The segment's file.
@@ -125,12 +126,12 @@ pub enum Error {
         /// The missing file.
         path: PathBuf,
     },
-    /// The log was written by a newer program.
+    /// The log was written by a newer release.
     #[error("log segment {} has format version {found}, this binary supports {}", .path.display(), super::segment::VERSION)]
     Version {
         /// The segment's file.
         path: PathBuf,
-        /// Its version.
+        /// The segment's format version.
         found: u16,
     },
     /// An appended entry does not follow the last one. Nothing was written.
@@ -185,7 +186,7 @@ impl Error {
         }
     }
 
-    /// Whether a file no longer has what was written to it. Data of a newer release is not damaged.
+    /// Whether a file is corrupt. Data written by a newer release does not count as corrupt.
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             Self::Corrupt { .. } | Self::Shortened { .. } | Self::MissingSegment { .. } => true,
@@ -227,7 +228,7 @@ impl From<Error> for io::Error {
     }
 }
 
-/// An error that several callers receive, as an I/O error.
+/// Converts an error that several callers share into an I/O error.
 pub(super) fn shared(error: &Arc<Error>) -> io::Error {
     io::Error::new(error.kind(), error.clone())
 }

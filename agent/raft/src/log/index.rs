@@ -31,7 +31,8 @@ impl EntryLocation {
     }
 }
 
-/// Most entries for which space is reserved in advance. openraft asks for many more than it wants bytes for.
+/// Maximum number of entries for which a read preallocates memory. openraft requests far more entries than fit into its byte
+/// limit.
 const RESERVED_ENTRIES_MAX: u64 = 64;
 
 /// How to read a range of entries: first the ones on disk, then the cached ones.
@@ -45,7 +46,7 @@ pub(super) struct ReadPlan {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Version {
     changes: u64,
-    /// How many of them were truncations.
+    /// Number of the changes that were truncations.
     pub(super) truncations: u64,
 }
 
@@ -241,7 +242,7 @@ impl Index {
         }
     }
 
-    /// Where the entries of `start..end` are: at least one, then up to about `max_bytes`.
+    /// Locates the entries of `start..end`: at least one, then up to about `max_bytes`.
     pub(super) fn plan(&self, start: u64, end: u64, max_bytes: usize) -> ReadPlan {
         let mut plan = ReadPlan::default();
         let cache_start = self.end() - self.cache.len() as u64;

@@ -7,7 +7,7 @@ use super::shared::Shared;
 use crate::codec::WireLogId;
 use crate::types::Entry;
 
-/// Most bytes per read from disk.
+/// Maximum number of bytes per disk read.
 const SPAN_BYTES: u64 = 1024 * 1024;
 
 /// Reads the entries of `start..end`: at least one, then up to about `max_bytes`.

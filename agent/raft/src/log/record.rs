@@ -162,7 +162,7 @@ impl Record {
         padded(HEADER_BYTES + body)
     }
 
-    /// Appends the record to `out`. [`seal`] then adds what depends on its position.
+    /// Appends the record to `out`. [`seal`] then adds the checksum and the end-of-batch flag.
     pub(super) fn encode(&self, batch: u64, out: &mut Vec<u8>) {
         let start = out.len();
         out.resize(start + HEADER_BYTES, 0);

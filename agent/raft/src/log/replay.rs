@@ -10,7 +10,7 @@ use super::record::{ALIGN, Record};
 use super::segment::{self, HEADER_BYTES, Header, Previous, Segment, Window};
 use agent_env::Disk;
 
-/// A segment, and what decides when it can be removed.
+/// A segment with its highest entry index, which decides when it can be removed.
 pub(super) struct SegmentUse {
     pub(super) segment: Arc<Segment>,
     /// Highest index of an entry in it, including truncated entries.
@@ -49,6 +49,7 @@ pub(super) fn read(
             path: segment::path(folder, gap[0] + 1),
         });
     }
+
     let Some((first, later)) = numbers.split_first() else {
         return Ok(None);
     };
@@ -170,7 +171,7 @@ impl Replay {
             complete: true,
         };
         while let Some((header, body)) = window.record(end.offset)? {
-            // After a torn batch there can only be the marker of the next start.
+            // A torn batch can only be followed by the marker that the next start writes.
             let follows = if end.complete {
                 header.batch > end.batch
             } else {
@@ -179,6 +180,7 @@ impl Replay {
             if !follows {
                 break;
             }
+
             let offset = end.offset;
             let bad = |e| Error::undecodable(&segment.path, offset, e);
             let record = Record::decode(&header, body).map_err(bad)?;
@@ -192,6 +194,7 @@ impl Replay {
                 location.term = entry.log_id.leader_id.term;
                 max_index = max_index.max(Some(entry.log_id.index));
             }
+
             self.index
                 .replay(record, location)
                 .map_err(|reason| Error::corrupt(&segment.path, offset, reason))?;
@@ -218,7 +221,8 @@ impl Replay {
         };
         let mut greatest = end.batch;
         let mut window = Window::new(&self.current)?;
-        // Old contents of a recycled file have lower batch numbers, which avoids nearly all checksums.
+        // Old contents of a recycled file have lower batch numbers, so nearly all of them are skipped without computing a
+        // checksum.
         let mut offset = end.offset;
         while let Some(claim) = window.next_claim(offset, end.batch)? {
             if let Some((header, _)) = window.record(claim)? {

@@ -100,7 +100,7 @@ pub(super) struct Header {
 pub(super) struct Previous {
     /// Offset after its last record.
     pub(super) end: u64,
-    /// Highest batch number that may have been used up to there.
+    /// Highest batch number that may have been used up to this point.
     pub(super) batch: u64,
 }
 
@@ -138,6 +138,7 @@ impl Header {
             last: state.last.map(WireLogId::from),
             purged: state.purged.map(WireLogId::from),
         };
+
         let mut bytes = Vec::with_capacity(HEADER_BYTES as usize);
         bytes.extend_from_slice(&MAGIC);
         bytes.extend_from_slice(&u16::from(VERSION).to_le_bytes());
@@ -148,6 +149,7 @@ impl Header {
         if *has_successor {
             bytes[FLAGS_OFFSET] |= SUCCESSOR;
         }
+
         bytes = postcard::to_extend(&wire, bytes).expect("plain data always has a postcard form");
         let body =
             u32::try_from(bytes.len() - PREFIX_BYTES).expect("numbers only, below 200 bytes");
@@ -172,6 +174,7 @@ impl Header {
                 found: version,
             });
         }
+
         let le = |at: usize| {
             u32::from_le_bytes([prefix[at], prefix[at + 1], prefix[at + 2], prefix[at + 3]])
         };
@@ -182,6 +185,7 @@ impl Header {
         if checksum(used) != le(16) {
             return Err(bad("wrong checksum"));
         }
+
         let (wire, _) = postcard::take_from_bytes::<WireHeader>(&used[PREFIX_BYTES..])
             .map_err(|e| bad(&e.to_string()))?;
         Ok(Self {
@@ -255,7 +259,7 @@ impl Segment {
         self.durable_end.store(offset, Ordering::Release);
     }
 
-    /// Checks that the file was not cut short. `header` is its own.
+    /// Checks that the file was not truncated. `header` is this segment's header.
     pub(super) fn check_length(&self, header: &Header) -> Result<(), Error> {
         let len = self.len()?;
         if header.has_full_length && len < header.limit {
@@ -306,7 +310,7 @@ impl Segment {
         self.replace_header(header)
     }
 
-    /// Writes the header again. It is one sector, so a crash leaves the old or the new one.
+    /// Rewrites the header. It fits in one sector, so a crash leaves either the old or the new header.
     pub(super) fn replace_header(&self, header: &Header) -> Result<(), Error> {
         self.write(&header.encode(), 0)?;
         self.sync()

@@ -16,8 +16,8 @@ use super::space::SpaceReporter;
 use super::spares::Spares;
 use super::writer::{Completion, QueueItem};
 
-/// Bytes of entries that may wait for the disk before appends wait too. Large enough for any working disk, and a limit
-/// on memory for a broken one.
+/// Maximum bytes of queued entries before appends block. Large enough for any working disk; it bounds memory use when the disk is
+/// broken.
 const QUEUED_BYTES: usize = 64 * 1024 * 1024;
 
 /// Lock order: `queue` before `index` before `files`.
@@ -27,9 +27,9 @@ pub(super) struct Shared {
     files: Mutex<BTreeMap<u32, Arc<Segment>>>,
     /// Highest number of a segment that is known to be damaged; 0 for none.
     damaged: AtomicU32,
-    /// The first index of the last read for a follower that has failed, until that follower's stream has noticed.
+    /// Start index of the last failed read for a follower. Cleared when that follower's replication stream notices it.
     pub(super) failed_read: Mutex<Option<u64>>,
-    /// Notified with each such read.
+    /// Notified on each failed read for a follower.
     pub(super) read_failure: Notify,
     metrics: Mutex<Metrics>,
     /// Wakes the writer.
@@ -160,7 +160,7 @@ impl Shared {
         }
     }
 
-    /// Whether the writer must not pause.
+    /// Whether the writer has urgent records or must close the log.
     pub(super) fn has_work(&self) -> bool {
         let queue = lock(&self.queue);
         queue.urgent || queue.closing
@@ -303,7 +303,7 @@ impl Queue {
     }
 
     fn push(&mut self, record: Record) {
-        // A later commit index replaces the one before.
+        // A new commit index replaces a commit index at the end of the queue.
         if let (Record::Committed(_), Some(QueueItem::Record(last @ Record::Committed(_)))) =
             (&record, self.items.back_mut())
         {
@@ -316,6 +316,6 @@ impl Queue {
 }
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // A panic elsewhere has been reported, and no code panics in the middle of a change.
+    // Ignore poisoning: the panic has been reported, and no code panics in the middle of a change.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,7 +4,7 @@
 //! fails, the log still has half a segment that is already allocated: enough for votes and accepted entries, and time
 //! to transfer leadership. Only after that do writes fail.
 //!
-//! A shortage of descriptors or memory keeps a segment from being created too, and is handled in the same way.
+//! Running out of file descriptors or memory also prevents a segment from being created, and is handled in the same way.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Why the log should be given no more entries; `None` while there is space.
+    /// Why the log cannot accept more entries; `None` while there is space.
     pub fn lacking(&self) -> Option<&ShortageError> {
         self.current.as_ref().or(self.next.as_ref())
     }
@@ -82,8 +82,8 @@ impl SpaceReporter {
 }
 
 impl Error {
-    /// The shortage that caused the error before anything was synced, so that the operation can be repeated. A failed
-    /// sync cannot.
+    /// The exhausted resource, if that caused the error before anything was synced, so that the operation can be retried. A
+    /// failed sync must not be retried.
     pub(super) fn shortage(&self) -> Option<Shortage> {
         match self {
             Self::CreateSegment { source, .. }

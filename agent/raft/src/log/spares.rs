@@ -1,8 +1,8 @@
-//! Files that wait to become segments.
+//! Spare files that are kept for reuse as segments.
 //!
-//! Overwriting a file that was written before takes about half the time of writing a new one, because the file system
-//! has no metadata to sync. So the files of purged segments are written again. They take no more space than the log took
-//! before the purge, and a snapshot that lacks room has them removed.
+//! Overwriting an existing file takes about half the time of writing a new one, because the file system has no metadata to sync.
+//! So the files of purged segments are reused. They take no more space than the log took before the purge, and they are removed
+//! when a snapshot runs out of disk space.
 
 use std::ffi::OsStr;
 use std::io;
@@ -51,7 +51,7 @@ impl Spares {
         self.lock().push(path);
     }
 
-    /// Takes a file. Its name is the caller's to change.
+    /// Takes a spare file. The caller must rename it.
     pub(super) fn take(&self) -> Option<PathBuf> {
         self.lock().pop()
     }
@@ -76,17 +76,17 @@ impl Spares {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<PathBuf>> {
-        // A panic leaves no change half done.
+        // Ignore poisoning: a panic cannot leave the list half changed.
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Path of a file that was made ahead of need.
+/// Path of the preallocated spare file.
 pub(super) fn prepared(folder: &Path) -> PathBuf {
     folder.join("spare")
 }
 
-/// Path of the file of the purged segment `segment`.
+/// Path under which the file of the purged segment `segment` is kept as a spare.
 pub(super) fn recycled(segment: &Path) -> PathBuf {
     segment.with_extension("spare")
 }

@@ -1,4 +1,4 @@
-//! Rereads the files of an open log, and gives up those that are damaged.
+//! Rereads the files of an open log, and retires damaged segments.
 
 use std::path::Path;
 
@@ -15,8 +15,8 @@ impl LogReader {
         self.shared.file_numbers()
     }
 
-    /// Reads a segment from the medium, as a restart would find it in `directory`. Returns the number of bytes read.
-    /// Blocks.
+    /// Reads a segment in `directory` from the disk, bypassing the page cache, as a restart would. Returns the number of bytes
+    /// read. Blocks.
     pub(crate) fn verify_segment(
         &self,
         disk: &dyn Disk,
@@ -32,7 +32,7 @@ impl LogReader {
             verify_records(disk, directory, number, end).map(|()| end)
         };
 
-        // The writer takes no lock when it recycles a segment or rewrites its header.
+        // Retry once, because the writer takes no lock when it recycles a segment or rewrites its header.
         attempt().or_else(|_| attempt())
     }
 
@@ -42,7 +42,7 @@ impl LogReader {
         self.shared.read_failure.notify_one();
     }
 
-    /// Whether such a read has just failed. Returns true once for each.
+    /// Whether a follower's read from `start` has just failed. Returns `true` once per failure.
     pub(crate) fn take_failed_read(&self, start: u64) -> bool {
         let mut failed = lock(&self.shared.failed_read);
         failed.take_if(|index| *index == start).is_some()
@@ -53,11 +53,11 @@ impl LogReader {
         self.shared.read_failure.notified().await;
     }
 
-    /// Makes the writer leave this segment. It and the earlier ones are deleted once their entries are purged, and are
-    /// not reused.
+    /// Marks this segment as damaged, so that the writer moves on to a new one. This segment and all earlier ones are deleted,
+    /// not reused, once their entries are purged.
     pub(crate) fn give_up_segment(&self, number: u32) {
         self.shared.mark_damaged(number);
-        // A record wakes the writer. If the log has failed, the server stops anyway.
+        // Submit a marker to wake the writer. An error can be ignored: if the log has failed, the server stops anyway.
         let _ = self
             .shared
             .submit(|_| Ok(vec![Record::Mark]), None, Urgency::Now);

@@ -23,13 +23,13 @@ use crate::buffer;
 use crate::types::{LogId, TypeConfig};
 use agent_env::{Disk, Shortage};
 
-/// Most bytes in one write, to limit memory. A single longer record is still written.
+/// Maximum bytes in one write, to limit memory. A single longer record is still written.
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
 
-/// Least capacity that the write buffer keeps between batches.
+/// Minimum capacity that the write buffer keeps between batches.
 const KEPT_BUFFER_BYTES: usize = 256 * 1024;
 
-/// Interval between attempts to write in a shortage.
+/// Interval between write attempts while a resource is exhausted.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Notifies a caller once the records queued before it are durable.
@@ -73,18 +73,18 @@ pub(super) struct Writer {
     batch: u64,
     /// Number of batches written to the current segment since the log was opened.
     segment_batches: u64,
-    /// Their total size in bytes.
+    /// Total size of these batches in bytes.
     segment_batch_bytes: u64,
     /// State of the log after the written records.
     state: LogState,
-    /// The last purged entry for which a synced record says so.
+    /// The last entry whose purge record is synced.
     durably_purged: Option<LogId>,
     /// Items taken from the queue that are not written yet.
     work: VecDeque<QueueItem>,
     buffer: Vec<u8>,
     /// The batch in the buffer, if the disk was full: it is written again at the same offset.
     unwritten: Option<Batch>,
-    /// Whether the last attempt met a shortage.
+    /// Whether the last write attempt failed because a resource was exhausted.
     blocked: bool,
 }
 
@@ -108,8 +108,7 @@ impl Writer {
         options: Options,
         found: Option<LogEnd>,
     ) -> Result<Self, Error> {
-        // A killed process may have left file names that are not durable. They must be before anything is written to
-        // the files.
+        // A killed process may have left file names that are not durable. Sync them before anything is written to the files.
         sync_folder(&*disk, &folder)?;
         let mut allocator = SegmentAllocator::open(
             disk.clone(),
@@ -123,6 +122,7 @@ impl Writer {
             Some(found) => found,
             None => LogEnd::first(&mut allocator, &options)?,
         };
+
         let mut segments = found.segments;
         let current = segments.pop_back().ok_or(Error::Closed)?;
         let mut writer = Self {
@@ -144,10 +144,11 @@ impl Writer {
             unwritten: None,
             blocked: false,
         };
+
         writer.publish_files();
         if !fresh {
-            // Records that a killed process wrote without a sync count from here on, so they must be durable before a
-            // new segment refers to the end of this one.
+            // Records that a killed process wrote without a sync are now part of the log, so they must be durable before a new
+            // segment refers to the end of this one.
             writer.current.segment.sync()?;
             if !writer.header.has_full_length {
                 writer.current.segment.upgrade(&mut writer.header)?;
@@ -175,7 +176,7 @@ impl Writer {
                     self.wait_out(shortage, &error).await;
                 }
             }
-            // Writes go first: a segment takes as long as a few of them.
+            // Pending writes take priority over recycling, because recycling one segment takes as long as a few writes.
             if let Err(error) = self.recycle_purged(Shared::has_work) {
                 return self.fail(error);
             }
@@ -186,14 +187,15 @@ impl Writer {
                 let allocation = Allocation::after(self.segment_batches, self.segment_batch_bytes);
                 self.allocator.prepare(allocation);
             }
-            // On a full disk, the rest of the segment is needed for the record of the purge that makes room.
+            // On a full disk, the rest of the segment is needed for the purge record that frees space.
             if self.end > self.header.limit / 4 * 3 {
                 self.allocator.wait_for_reservation();
             }
         }
     }
 
-    /// Pauses in a shortage. Nothing has been synced or acknowledged, so the same batch can be written again.
+    /// Reports the exhausted resource and sleeps before a retry. Nothing has been synced or acknowledged, so the same batch can
+    /// be written again.
     async fn wait_out(&mut self, shortage: Shortage, error: &Error) {
         self.blocked = true;
         self.shared
@@ -218,7 +220,7 @@ impl Writer {
         if let Err(error) = self.recycle_purged(|_| false) {
             return self.fail(error);
         }
-        // Dropped first: the folder may be opened again as soon as the log is closed.
+        // Drop the allocator first: the directory may be opened again as soon as the log is closed.
         drop(self.allocator);
         self.shared.finish();
     }
@@ -226,7 +228,7 @@ impl Writer {
     fn fail(mut self, error: Error) {
         tracing::error!(target: "raft", %error, "log store failed, stopping");
         if let Some(unwritten) = self.unwritten.take() {
-            // Failed together with the queue.
+            // The callers of the unwritten batch fail together with the queued ones.
             self.work
                 .extend(unwritten.done.into_iter().map(QueueItem::Completion));
         }
@@ -248,6 +250,7 @@ impl Writer {
                 self.encode_batch()
             }
         };
+
         if batch.records > 0 {
             let started = tokio::time::Instant::now();
             let segment = &self.current.segment;
@@ -278,6 +281,7 @@ impl Writer {
                     metrics.slowest_sync = metrics.slowest_sync.max(took);
                 });
         }
+
         buffer::empty(&mut self.buffer, KEPT_BUFFER_BYTES);
         for done in batch.done {
             done.complete(Ok(()));
@@ -314,7 +318,7 @@ impl Writer {
             match item {
                 QueueItem::Completion(done) => batch.done.push(done),
                 QueueItem::Record(record) => {
-                    // Finished only now, because the last record of a batch is marked as such.
+                    // Seal the previous record only now that it is known not to be the last of the batch.
                     self.seal(last, false);
                     last = self.buffer.len();
                     self.encode(&record, &mut batch);
@@ -391,8 +395,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Recycles the segments whose entries are all purged, oldest first, until `has_to_stop` after one of them. In a
-    /// shortage, the rest is left for the next call.
+    /// Recycles the segments whose entries are all purged, oldest first. Stops early if `has_to_stop` returns true after a
+    /// segment. If a resource is exhausted, the rest is left for the next call.
     fn recycle_purged(&mut self, has_to_stop: impl Fn(&Shared) -> bool) -> Result<(), Error> {
         match self.try_recycle_purged(has_to_stop) {
             Err(error) if error.shortage().is_some() => Ok(()),
@@ -413,7 +417,7 @@ impl Writer {
             } else {
                 self.allocator.recycle(&oldest.segment)?;
             }
-            // Closed first, which frees a descriptor for the sync.
+            // Close the file first, which frees a descriptor for the directory sync.
             self.older.pop_front();
             self.allocator.sync_names()?;
             if has_to_stop(&self.shared) {

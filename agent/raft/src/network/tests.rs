@@ -150,7 +150,7 @@ async fn leader_connects_to_a_dead_server_less_than_ten_times_a_second() {
     }
 }
 
-/// openraft purges no entries that it is sending, and learns only from a failure that it is not.
+/// openraft does not purge entries while it is sending them, and only a failure tells it that sending has stopped.
 #[tokio::test(start_paused = true)]
 async fn every_stream_to_a_dead_server_fails_although_they_share_the_attempts() {
     let server = peer(Arc::new(FakeNet::new(Server::Down, Duration::ZERO))).server;

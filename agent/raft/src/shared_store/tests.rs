@@ -123,7 +123,7 @@ fn write_wakes_only_its_key_and_prefixes() {
     }
     assert_eq!(shared.waiting(), queries.len());
 
-    // Wakers count: a waiter that is not concerned must not even be polled.
+    // Check the wakers too: an unaffected waiter must not even be woken.
     let woken: Vec<_> = waiters
         .iter_mut()
         .map(|waiter| {
@@ -273,9 +273,9 @@ fn waiter_that_joins_during_a_publication_is_woken() {
             let mut seen = 0;
             while seen < ROUNDS {
                 let query = &queries[usize::try_from(seen).unwrap() % queries.len()];
-                // The writer goes on as soon as it knows that this was heard, so that the two meet in every round.
+                // The writer continues as soon as it sees this value, so that writer and waiter race in every round.
                 heard.store(seen, Ordering::SeqCst);
-                // At another moment of the publication each time.
+                // Vary the delay, to join at a different point of the publication in each round.
                 for _ in 0..seen % 400 {
                     std::hint::spin_loop();
                 }

@@ -1,4 +1,4 @@
-//! What the blocking queries on one topic share.
+//! State shared by the blocking queries on one topic.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -6,7 +6,7 @@ use tokio::sync::Notify;
 
 use agent_state::{Indexes, Query, Store};
 
-/// Wakes the queries on a topic. For a large prefix it also keeps the indexes, which take a pass over all its keys.
+/// Wakes the queries on a topic. For a large prefix it also caches the indexes, because computing them scans all its keys.
 #[derive(Default)]
 pub(super) struct WaitList {
     pub(super) changed: Notify,
@@ -17,7 +17,7 @@ pub(super) struct WaitList {
 struct Memo {
     /// The log index from which the topic has not changed in any published version.
     unchanged_since: Option<u64>,
-    /// The indexes in those versions that have this [`Store::reaped_index`].
+    /// A [`Store::reaped_index`], and the cached indexes, which are valid for unchanged versions with that reaped index.
     known: Option<(u64, Indexes)>,
 }
 
@@ -55,7 +55,7 @@ impl WaitList {
             return indexes;
         }
 
-        // The indexes of an empty prefix also change with other keys, but it is never slow.
+        // The indexes of a prefix without keys also change with other keys, but such a prefix is never slow and so never cached.
         let indexes = store.indexes(query);
         if store.has_slow_index(query) {
             let mut memo = self.memo();
@@ -73,7 +73,7 @@ impl WaitList {
     }
 
     fn memo(&self) -> MutexGuard<'_, Memo> {
-        // Each change is one assignment.
+        // Ignore poisoning: each change is a single assignment.
         self.memo.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -8,26 +8,26 @@ use agent_env::Shortage;
 /// Error when saving or reading a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The folder of snapshots could not be created.
+    /// The snapshot directory could not be created.
     #[error("cannot create directory {}: {source}", .path.display())]
     CreateFolder {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The operating system's error.
         source: io::Error,
     },
-    /// The folder of snapshots could not be read.
+    /// The snapshot directory could not be read.
     #[error("cannot list directory {}: {source}", .path.display())]
     ListFolder {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The operating system's error.
         source: io::Error,
     },
-    /// The folder could not be synced, so file names in it may not be durable.
+    /// The directory could not be synced, so file names in it may not be durable.
     #[error("cannot sync directory {}: {source}", .path.display())]
     SyncFolder {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The operating system's error.
         source: io::Error,
@@ -71,7 +71,7 @@ pub enum Error {
     /// A finished snapshot could not be renamed. Earlier snapshots are unchanged.
     #[error("cannot rename snapshot {}: {source}", .path.display())]
     Rename {
-        /// Its final name.
+        /// The snapshot's final path.
         path: PathBuf,
         /// The operating system's error.
         source: io::Error,
@@ -90,7 +90,7 @@ pub enum Error {
         super::SECTION_BYTES_MAX
     )]
     SectionTooLong {
-        /// Its length.
+        /// The section's length.
         bytes: usize,
     },
     /// The snapshot is damaged.
@@ -103,7 +103,7 @@ pub enum Error {
         /// What is wrong.
         reason: String,
     },
-    /// The header has its checksum, so it is not damaged, but it cannot be decoded.
+    /// The header has a valid checksum, so it is not damaged, but it cannot be decoded.
     #[error("corrupt snapshot: {} at offset 0: snapshot header: valid checksum, but {source}", .path.display())]
     Undecodable {
         /// The file.
@@ -111,12 +111,12 @@ pub enum Error {
         /// What is wrong.
         source: postcard::Error,
     },
-    /// The snapshot was written by a newer program.
+    /// The snapshot was written by a newer release.
     #[error("snapshot {} has format version {found}, this binary supports {}", .path.display(), super::VERSION)]
     Version {
         /// The file.
         path: PathBuf,
-        /// Its version.
+        /// The file's format version.
         found: u16,
     },
 }
@@ -130,7 +130,7 @@ impl Error {
         }
     }
 
-    /// Whether a file no longer has what was written to it. Data of a newer release is not damaged.
+    /// Whether a file is corrupt. Data written by a newer release does not count as corrupt.
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             Self::Corrupt { .. } => true,
@@ -141,7 +141,7 @@ impl Error {
         }
     }
 
-    /// The shortage that caused the error, so that the operation can be repeated. A failed sync cannot.
+    /// The exhausted resource, if that caused the error, so that the operation can be retried. A failed sync must not be retried.
     pub(crate) fn shortage(&self) -> Option<Shortage> {
         match self {
             Self::Sync { .. } => None,

@@ -6,7 +6,7 @@ use super::{
 };
 use agent_env::File;
 
-/// Longest accepted body of a header, in bytes.
+/// Maximum size of a header's body, in bytes.
 const META_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Iterates over the sections of a snapshot. Ends after the first error.
@@ -47,12 +47,14 @@ impl SnapshotReader {
             let header = self.read(len)?;
             self.crc = crc32c::crc32c(&header);
         }
+
         let start = self.offset;
         let len = le_u32(&self.read(4)?, 0);
         self.crc = crc32c::crc32c_append(self.crc, &len.to_le_bytes());
         if len == 0 {
             return self.trailer(start).map(|()| None);
         }
+
         let max_len = self
             .snapshot
             .len
@@ -61,6 +63,7 @@ impl SnapshotReader {
             .ok()
             .filter(|len| *len <= SECTION_BYTES_MAX && *len as u64 <= max_len)
             .ok_or_else(|| self.corrupt(start, "invalid section length"))?;
+
         let expected = self.read(4)?;
         let content = self.read(len)?;
         if crc32c::crc32c(&content) != le_u32(&expected, 0) {
@@ -113,6 +116,7 @@ pub(super) fn check(path: &Path, file: &dyn File) -> Result<(Meta, u64, u64), Er
         offset: 0,
         source,
     })?;
+
     let mut header = read_exactly(path, file, 0, PREFIX_BYTES)?;
     if header[..8] != MAGIC {
         return Err(bad("not a snapshot"));
@@ -124,6 +128,7 @@ pub(super) fn check(path: &Path, file: &dyn File) -> Result<(Meta, u64, u64), Er
             found: version,
         });
     }
+
     let body = u64::from(le_u32(&header, 12));
     let body_start = PREFIX_BYTES as u64 + body;
     if body > META_BYTES_MAX || body_start + TRAILER_BYTES as u64 > len {
@@ -135,6 +140,7 @@ pub(super) fn check(path: &Path, file: &dyn File) -> Result<(Meta, u64, u64), Er
     if header_checksum(&header) != expected {
         return Err(bad("wrong checksum"));
     }
+
     let meta = postcard::from_bytes(&header[PREFIX_BYTES..]);
     let meta = meta.map_err(|source| Error::Undecodable {
         path: path.to_owned(),

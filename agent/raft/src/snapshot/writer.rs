@@ -12,8 +12,8 @@ use agent_env::File;
 /// Number of bytes that are buffered before they are written.
 const BUFFER_BYTES: usize = 256 * 1024;
 
-/// Most bytes that are written without a sync. A single sync of a large snapshot would keep the disk busy for so long
-/// that syncs of the log, and so all writes, would stall.
+/// Maximum bytes that are written between syncs. A single sync of a large snapshot would keep the disk busy for so long that
+/// syncs of the log, and so all writes, would stall.
 const UNSYNCED_BYTES_MAX: u64 = 1024 * 1024;
 
 /// A snapshot that is being saved. If it is dropped unfinished, its file is removed.
@@ -168,7 +168,8 @@ impl Staged {
         self.try_publish()
     }
 
-    /// As [`Staged::publish`]. After a shortage, another call continues where this one stopped.
+    /// Like [`Staged::publish`], but can be retried after a resource exhaustion error. The retry continues where this call
+    /// stopped.
     pub(crate) fn try_publish(&mut self) -> Result<SnapshotFile, Error> {
         let writer = &mut self.0;
         let store = &writer.store.inner;

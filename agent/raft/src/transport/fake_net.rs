@@ -18,16 +18,16 @@ use agent_env::{BoxStream, Datagrams, Listener, Net};
 /// The cluster of the server.
 pub(crate) const CLUSTER: Uuid = Uuid::from_u128(1);
 
-/// What a server does with connections.
+/// How the fake server treats connections.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Server {
-    /// Accepts them, and never responds to a call.
+    /// Accepts connections, and never responds to a call.
     Silent,
     /// Does not listen.
     Down,
-    /// Closes them after the preamble, as one that refuses the caller's certificate.
+    /// Closes connections after the preamble, like a server that refuses the caller's certificate.
     Refusing,
-    /// Admits the leader to a connection for appends, and never responds to one.
+    /// Admits the leader to a connection for appends, and never responds to an append.
     Admitting,
     /// Accepts connections of these versions, and closes others.
     Speaking(VersionRange),

@@ -61,7 +61,7 @@ pub fn put_frame(out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>)) -> io::Resu
     put_frame_start(out, 0, body)
 }
 
-/// As [`put_frame`], for a frame that goes on with `more` bytes which the caller sends after `out`.
+/// Like [`put_frame`], for a frame that continues with `more` bytes, which the caller sends after `out`.
 pub fn put_frame_start(
     out: &mut Vec<u8>,
     more: usize,
@@ -129,7 +129,7 @@ mod tests {
         );
     }
 
-    /// The frames that are read encode to the bytes that were read.
+    /// Re-encoding the decoded frames yields the bytes that were read.
     #[test]
     fn any_input_decodes_to_frames_or_an_error() {
         let mut seed = Vec::new();

@@ -28,7 +28,7 @@ pub struct Negotiated {
 /// Connects to `address` within `timeout`, with the highest version that the server speaks.
 ///
 /// # Errors
-/// Nothing but the start of the connection was sent.
+/// After an error, only the preamble may have been sent.
 pub async fn open(
     net: &dyn Net,
     address: SocketAddr,
@@ -49,7 +49,7 @@ pub async fn open(
                 continue;
             }
             let cluster = Uuid::from_u128(stream.read_u128().await?);
-            // Raft's messages name their cluster, and the receiver reports a wrong one.
+            // Raft connections need no check here: Raft messages name their cluster, and the receiver reports a mismatch.
             if matches!(purpose, Purpose::Call | Purpose::Certify) {
                 check_cluster(cluster, versions.expected_cluster(address))?;
             }
@@ -85,7 +85,7 @@ pub(super) struct OtherCluster {
     expected: Uuid,
 }
 
-/// Checks the cluster that a server names: nil while it belongs to none.
+/// Checks the cluster ID that a server reports. The ID is nil while the server belongs to no cluster.
 fn check_cluster(found: Uuid, expected: Option<Uuid>) -> io::Result<()> {
     match expected {
         Some(expected) if !found.is_nil() && found != expected => {

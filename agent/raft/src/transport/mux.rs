@@ -29,23 +29,24 @@ use super::{
 use crate::batch::yield_while_growing;
 use agent_env::{BoxStream, Net};
 
-/// Most calls that wait for the connection's writer. Further callers wait until there is space.
+/// Maximum number of calls queued for the connection's writer. Further callers wait until there is space.
 const QUEUE: usize = 1024;
 
-/// Most calls of one connection that wait for responses, including blocking queries. Further calls fail at once.
+/// Maximum number of pending calls on one connection, including blocking queries. Further calls fail at once.
 const MAX_WAITING: usize = 65_536;
 
-/// Most requests of one connection that are processed at the same time; more stay in the socket's buffer. More than a
-/// [`Caller`] sends, so that a request that waits for long does not delay others.
+/// Maximum number of requests of one connection that are processed at the same time; more stay in the socket's buffer. It exceeds
+/// what a [`Caller`] sends, so that long-running requests do not delay others.
 const MAX_CONCURRENT: usize = MAX_WAITING + QUEUE;
 
-/// Time in which the other side must take a response, which holds memory that others wait for.
+/// Time limit for writing a response. An unsent response holds memory that other requests wait for.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Size of the buffers of a connection.
 const BUFFER_BYTES: usize = 16 << 10;
 
-/// A server reads the first requests of a connection through a small buffer. Thousands of clients make hardly more.
+/// A server reads the first requests of a connection through a small buffer. This saves memory, because thousands of clients send
+/// hardly more requests than that.
 const FIRST_REQUESTS: u64 = 64;
 const FIRST_BUFFER_BYTES: usize = 512;
 
@@ -55,15 +56,15 @@ const REQUEST_HEAD: usize = 13;
 /// Call number of the message that asks for another connection. Calls start at 1, and older versions ignore it.
 const REPLACE: u64 = 0;
 
-/// Method of a ping, which has no body. Older releases close the connection at any other method.
+/// Method number of a ping, which has no body. Older releases would close the connection on any other method number.
 pub(super) const PING_METHOD: u8 = 0;
 
-/// How long a connection that is being replaced stays open for the calls that wait on it. Every call ends sooner, apart
-/// from reads that wait for a change, which can be repeated.
+/// How long a connection that is being replaced stays open for its pending calls. Every call ends sooner, except for blocking
+/// queries, which can be retried.
 pub const REPLACED_TIME_MAX: Duration = Duration::from_secs(40);
 
-/// Time left from which on a call is cancelled when its caller drops it. Others end soon by themselves, and all but
-/// reads that wait for a change are shorter: a write is completed although nobody waits for its result.
+/// A dropped call is cancelled on the server if more than this time is left until its deadline. Other calls soon end by
+/// themselves. Only blocking queries have longer timeouts, so a write completes even if its caller is gone.
 const CANCELLED_TIME_MIN: Duration = Duration::from_secs(30);
 
 struct Outgoing {
@@ -83,7 +84,7 @@ type Waiters = Arc<Mutex<Option<BTreeMap<u64, Waiter>>>>;
 
 struct Waiter {
     answer: oneshot::Sender<Bytes>,
-    /// Whether its timeout exceeds [`CANCELLED_TIME_MIN`], so that it is no write.
+    /// Whether the call's timeout exceeds [`CANCELLED_TIME_MIN`], which means that it is not a write.
     is_long: bool,
 }
 
@@ -103,8 +104,8 @@ pub struct Caller {
 impl Caller {
     /// Connects to `address` and agrees on a version, within `timeout`.
     ///
-    /// `replaced` is cancelled when further calls must use another connection, by the owner of this one or at the
-    /// server's request. This one then ends within [`REPLACED_TIME_MAX`].
+    /// `replaced` is cancelled, by the connection's owner or at the server's request, when further calls must use another
+    /// connection. This connection then ends within [`REPLACED_TIME_MAX`].
     pub async fn connect(
         net: &dyn Net,
         address: SocketAddr,
@@ -157,8 +158,8 @@ impl Caller {
         lock(&self.waiters).take();
     }
 
-    /// Fails the blocking queries with [`Error::Lost`], unless the server responds to a ping by `deadline`, or a large
-    /// response is in the way. Writes keep waiting, because they cannot be repeated.
+    /// Fails the blocking queries with [`Error::Lost`], unless the server responds to a ping by `deadline`, or a large response
+    /// is still being received. Writes keep waiting, because they cannot be retried.
     pub(super) async fn end_queries_if_silent(&self, deadline: Instant) {
         if self
             .call(PING_METHOD, Bytes::new(), deadline)
@@ -241,9 +242,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 async fn write_loop(mut write: WriteHalf<BoxStream>, mut outgoing: mpsc::Receiver<Outgoing>) {
     while let Some(first) = outgoing.recv().await {
-        // Larger writes become larger batches at the leader.
+        // Collect more requests first: larger socket writes become larger batches at the leader.
         yield_while_growing(|| 1 + outgoing.len()).await;
-        // An idle connection has none.
+        // Allocate the buffer here, so that an idle connection has none.
         let mut write = BufWriter::with_capacity(BUFFER_BYTES, &mut write);
         let mut next = Some(first);
         // Everything that is queued is sent with one system call.
@@ -257,7 +258,7 @@ async fn write_loop(mut write: WriteHalf<BoxStream>, mut outgoing: mpsc::Receive
                         write_frame(&mut write, &[&number, &[method], &remaining, &item.body]).await
                     }
                 },
-                // Older versions ignore it, as a request after its deadline.
+                // Older versions ignore a cancellation, because it looks like a request whose deadline has passed.
                 Kind::Cancel => write_frame(&mut write, &[&number, &[0; 5]]).await,
                 Kind::Response => in_time(write_frame(&mut write, &[&number, &item.body])).await,
             };
@@ -388,7 +389,7 @@ pub async fn serve<H: Handler>(
         () = queue.closed() => {}
     }
     drop(queue);
-    // Nobody reads further responses: the caller has closed the connection, or has had the time to.
+    // No further responses will be read: the caller has closed the connection, or has had time to do so.
     tasks.abort_all();
     let _ = tokio::time::timeout(HANDSHAKE_TIMEOUT, writer).await;
     Ok(())
@@ -421,12 +422,14 @@ async fn serve_requests<H: Handler>(
         let Some(mut frame) = frame else {
             return Ok(());
         };
+
         if frame.len() < REQUEST_HEAD {
             return Err(Error::Protocol(format!("request of {} bytes", frame.len())));
         }
         let number = frame.get_u64_le();
         let method = frame.get_u8();
         let timeout = Duration::from_millis(frame.get_u32_le().into());
+
         while let Some(ended) = tasks.try_join_next() {
             forget(&mut running, ended);
         }
@@ -436,6 +439,7 @@ async fn serve_requests<H: Handler>(
             }
             continue;
         }
+
         if method == PING_METHOD && frame.is_empty() {
             let pong = Outgoing {
                 number,
@@ -446,6 +450,7 @@ async fn serve_requests<H: Handler>(
             let _ = queue.send(pong).await;
             continue;
         }
+
         requests += 1;
         let deadline = Instant::now() + timeout;
         if tasks.len() >= MAX_CONCURRENT
@@ -453,6 +458,7 @@ async fn serve_requests<H: Handler>(
         {
             forget(&mut running, ended);
         }
+
         let handler = handler.clone();
         let queue = queue.clone();
         let violation = violation.clone();
@@ -467,7 +473,7 @@ async fn serve_requests<H: Handler>(
                 body: frame,
                 deadline,
             };
-            // Sending fails if the connection has ended meanwhile. Nobody waits for the response then.
+            // Ignore send errors: they mean that the connection has ended, so the caller no longer waits.
             match handler.handle(call).await {
                 Ok(Some(body)) => {
                     let _ = queue
@@ -489,7 +495,7 @@ async fn serve_requests<H: Handler>(
     }
 }
 
-/// Removes a task that has ended by itself. A cancelled one is not listed any more.
+/// Removes a task that has finished from `running`. A cancelled task was already removed.
 fn forget(running: &mut BTreeMap<u64, AbortHandle>, ended: Result<u64, JoinError>) {
     if let Ok(number) = ended {
         running.remove(&number);

@@ -19,11 +19,11 @@ use agent_env::{Net, Random};
 /// Time limit for opening a connection, after which another server is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Shortest timeout of a call after which its connection counts as broken. A shorter one, such as that of a last
-/// attempt before a deadline, proves nothing.
+/// Minimum call timeout whose expiry marks the connection as broken. A shorter timeout, such as that of a last attempt before a
+/// deadline, proves nothing.
 const SHORTEST_CONCLUSIVE_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// How long a server that was abandoned may still respond to earlier calls: it may be alive after all.
+/// How long an abandoned server may still respond to earlier calls, in case it is alive after all.
 const LAST_RESPONSE_TIME: Duration = Duration::from_secs(1);
 
 /// Connections to servers, one per address. They are opened when first needed and replaced when broken.
@@ -41,11 +41,11 @@ pub struct Pool {
 #[derive(Default)]
 struct Connection {
     caller: OnceCell<Caller>,
-    /// Whether a call on it has been answered, or has shown that the server closes it at once.
+    /// Whether a call on this connection has been answered, or has shown that the server closes it at once.
     is_judged: AtomicBool,
     /// Whether a call has used it since the last [`Pool::close_idle`].
     is_used: AtomicBool,
-    /// Whether its server is gone. Whoever accepts the connection after that is another process.
+    /// Whether the server is gone. A process that accepts the connection after that is not the same server.
     is_abandoned: AtomicBool,
     /// Cancelled when further calls must use another connection.
     replaced: CancellationToken,
@@ -83,7 +83,7 @@ impl Pool {
     ///
     /// `encode` gets the protocol version of the connection, and returns the request in a format that it allows.
     ///
-    /// Fails at once, without connecting, while a server that did not respond is given a pause.
+    /// Fails at once, without connecting, during the reconnect backoff for a server that did not respond.
     ///
     /// # Errors
     /// See [`Error::never_sent`] for whether another server can be called instead.
@@ -131,7 +131,7 @@ impl Pool {
         connection.clone()
     }
 
-    /// Closes the connections on which no call waits, and none has begun since the last call of this.
+    /// Closes the connections that have no pending call and were not used since the previous call of this method.
     pub fn close_idle(&self) {
         self.lock().retain(|_, connection| {
             let has_calls = Arc::strong_count(connection) > 1;
@@ -144,7 +144,7 @@ impl Pool {
         address: SocketAddr,
         replaced: CancellationToken,
     ) -> Result<Caller, Error> {
-        // Votes are not held back: elections have their own pauses, and each vote may decide on the next leader.
+        // Votes skip the backoff: elections have their own delays, and any vote may decide the next leader.
         if self.purpose != Purpose::Raft
             && let Err(pause) = self.reconnects.start(address)
         {
@@ -169,7 +169,7 @@ impl Pool {
         connected
     }
 
-    /// Learns from the outcome of a call whether its connection works.
+    /// Updates the connection's state and the reconnect backoff from the outcome of a call.
     fn judge(
         &self,
         address: SocketAddr,
@@ -194,7 +194,7 @@ impl Pool {
         }
     }
 
-    /// Allows another attempt to connect to a server at once, because there is news that it is back.
+    /// Resets the reconnect backoff for a server that is reported to be back.
     pub fn expect_back(&self, address: SocketAddr) {
         self.reconnects.reset(address);
     }
@@ -232,14 +232,14 @@ impl Pool {
         }
     }
 
-    /// Uses new connections from now on, because those that are open were made under other settings. They end within
-    /// [`REPLACED_TIME_MAX`](super::REPLACED_TIME_MAX), which is time for the calls that wait on them.
+    /// Uses new connections from now on, because the open ones were made under other settings. The old connections end within
+    /// [`REPLACED_TIME_MAX`](super::REPLACED_TIME_MAX), which lets their pending calls finish.
     pub fn replace_connections(&self) {
         let open = std::mem::take(&mut *self.lock());
         for connection in open.into_values() {
             connection.replaced.cancel();
         }
-        // Calls may still wait on these.
+        // Retired connections may still have pending calls.
         for (_, connection) in self.retired().iter() {
             if let Some(connection) = connection.upgrade() {
                 connection.replaced.cancel();
@@ -264,7 +264,7 @@ impl Pool {
         }
     }
 
-    /// Pings the retired connections to a server that responds on a new one. A firewall may have forgotten them.
+    /// Pings the retired connections to a server that responds on a new one. A firewall may have dropped their state.
     fn check_retired(&self, address: SocketAddr) {
         if self.purpose != Purpose::Call {
             return;
@@ -436,7 +436,7 @@ mod tests {
         let (lost, ()) = tokio::join!(biased; blocking_query, replace);
         assert!(matches!(lost, Err(Error::Lost(_))), "{lost:?}");
         assert!((ms(30_000)..ms(60_000)).contains(&started.elapsed()));
-        // That was no failure of the server.
+        // The replacement does not count as a failure of the server.
         assert_eq!(pool.reconnects.start(ADDRESS), Ok(()));
     }
 }

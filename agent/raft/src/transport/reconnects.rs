@@ -1,4 +1,4 @@
-//! Spaces out the attempts to connect to a server that is down, or that does not accept this agent.
+//! Reconnect backoff for servers that are down or do not accept this agent.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,12 +10,12 @@ use tokio::time::{Instant, timeout};
 
 use agent_env::{Backoff, Random};
 
-/// First and longest pause after a failure, without jitter. So there are at most six attempts in the first second, and
-/// one or two in each later one.
+/// Initial and maximum backoff after a failure, without jitter. So there are at most six attempts in the first second, and one or
+/// two in each later second.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
-/// Time without an attempt after which a server is forgotten: its address may be gone for good.
+/// Time without an attempt after which a server's backoff is dropped, because its address may be gone permanently.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 
 /// The servers to which connecting has failed, and when each may be tried again.
@@ -42,13 +42,13 @@ impl Reconnects {
         }
     }
 
-    /// Starts an attempt, unless the server was tried a moment ago. Then it returns the time until the next attempt.
+    /// Starts an attempt. During the server's backoff, returns the time until the next attempt as an error instead.
     pub(crate) fn start(&self, address: SocketAddr) -> Result<(), Duration> {
         let now = Instant::now();
         match self.failing().get_mut(&address) {
             Some(failing) if now < failing.next_attempt => Err(failing.next_attempt - now),
             Some(failing) => {
-                // Others wait meanwhile.
+                // Make other callers wait while this attempt runs.
                 failing.next_attempt = now + FIRST_PAUSE;
                 Ok(())
             }
@@ -71,7 +71,7 @@ impl Reconnects {
                     };
                 }
                 Err(pause) => {
-                    // Either way it is time to look again.
+                    // Check again after either a timeout or a reset.
                     let _ = timeout(pause, reset).await;
                 }
             }
@@ -127,7 +127,7 @@ impl Attempt<'_> {
         self.address
     }
 
-    /// Ends the attempt. Whether the server has accepted the connection decides about the next one.
+    /// Ends the attempt. An accepted connection resets the backoff, and a failure increases it.
     pub(crate) fn end(mut self, is_accepted: bool) {
         self.is_accepted = Some(is_accepted);
     }
@@ -198,7 +198,7 @@ mod tests {
         );
     }
 
-    /// A heartbeat is dropped after a part of a second. The next one must not wait for longer than that.
+    /// A heartbeat is dropped after a fraction of a second, so the next one must not wait longer than that.
     #[tokio::test(start_paused = true)]
     async fn pause_after_abandoned_attempts_does_not_grow() {
         let reconnects = reconnects();

@@ -1,4 +1,4 @@
-//! Versions of the server protocol: which an agent speaks, and which two agents use.
+//! Versions of the server protocol, and their negotiation between two agents.
 
 use std::iter::Rev;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::Error;
 pub use agent_types::formats::VersionRange;
 
-/// The versions of this program. `docs/contributing.md` describes how a release changes them.
+/// The protocol versions that this binary speaks. `docs/contributing.md` describes how a release changes them.
 pub const CURRENT: VersionRange = VersionRange::new(3, 3);
 
 /// The versions of an agent that announces none, as those of release 0.1.0.
@@ -18,8 +18,8 @@ pub const UNANNOUNCED: VersionRange = VersionRange::new(2, 2);
 
 type Lookup<T> = Box<dyn Fn(SocketAddr) -> Option<T> + Send + Sync>;
 
-/// What the start of a connection needs: the versions that this agent speaks, those that servers announce, and the
-/// cluster that each server must belong to.
+/// The inputs of the handshake: the versions that this agent speaks, those that servers announce, and the cluster that each
+/// server must belong to.
 pub struct Versions {
     own: VersionRange,
     announced: OnceLock<Lookup<VersionRange>>,
@@ -47,7 +47,7 @@ impl Versions {
         self.own
     }
 
-    /// Sets how to find out what the server at an address announces. Only the first call has an effect.
+    /// Sets the function that looks up the versions announced by the server at an address. Only the first call has an effect.
     pub fn set_lookup(
         &self,
         lookup: impl Fn(SocketAddr) -> Option<VersionRange> + Send + Sync + 'static,
@@ -55,7 +55,8 @@ impl Versions {
         let _ = self.announced.set(Box::new(lookup));
     }
 
-    /// Sets how to find out which cluster the server at an address must belong to. Only the first call has an effect.
+    /// Sets the function that looks up the cluster to which the server at an address must belong. Only the first call has an
+    /// effect.
     pub fn set_cluster_lookup(
         &self,
         lookup: impl Fn(SocketAddr) -> Option<Uuid> + Send + Sync + 'static,
@@ -68,8 +69,8 @@ impl Versions {
         self.clusters.get()?(address)
     }
 
-    /// The versions to connect with to a server, the best first. The later ones are for a server that is not known yet,
-    /// or was replaced by one of an older version a moment ago.
+    /// The versions to try when connecting to a server, highest first. The lower ones are for a server that is not known yet, or
+    /// that was just replaced by an older release.
     ///
     /// # Errors
     /// [`Error::Version`] if the server announces none of this agent's versions.

@@ -2,8 +2,8 @@
 
 use crate::codec::WireLogId;
 
-/// Up to seven entries, from index 1. Each has a byte for its term, and one for the process that proposed it, which stands
-/// for its content.
+/// A log of up to seven entries, from index 1. Each entry has one byte for its term and one for the process that proposed it. The
+/// proposer stands in for the entry's content.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(super) struct Entries(u128);
 

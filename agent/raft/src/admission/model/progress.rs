@@ -1,4 +1,4 @@
-//! Checks that the rules leave a way forward: if the faults ended in this state, the servers could commit again.
+//! Checks liveness: if the faults ended in this state, the rules would let the servers commit again.
 
 use std::collections::HashSet;
 use std::hash::BuildHasher as _;
@@ -65,14 +65,14 @@ impl World {
         Ok(false)
     }
 
-    /// A recovered server commits, and every old voter that has nothing beyond its log catches up.
+    /// Checks that a recovered server commits, and that every former voter whose log is a prefix of its log catches up.
     fn check_recovery(mut self, rules: &mut Rules, at: usize) -> Checked {
         let log = self.servers[at].disk.log;
         let is_other_side = !log.starts_with(self.committed) && !self.committed.starts_with(log);
         let has_forked = self.has_disk_fault && (self.has_forked || is_other_side);
         self.elect(rules, at, at)?;
         self.commit(rules, at)?;
-        // Old voters that have entered a later term are a cluster of their own.
+        // Former voters that have entered a later term form a separate cluster.
         if self
             .servers
             .iter()

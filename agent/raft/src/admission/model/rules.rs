@@ -1,5 +1,5 @@
-//! Calls the product's rules for the model. They are pure, so each result is computed once, and a state holds only the
-//! number of its [`Knowledge`].
+//! Calls the production admission rules for the model. The rules are pure, so results are memoized, and a state holds only the
+//! index of its [`Knowledge`].
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -11,7 +11,7 @@ use crate::admission::{Knowledge, Log, Message, Pass, Rule, Verdict};
 use crate::consensus::SILENCE_MAX;
 use crate::epochs::Epochs;
 
-/// The number of a [`Knowledge`]. The default is the empty one.
+/// The index of an interned [`Knowledge`]. The default refers to the empty `Knowledge`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(super) struct Known(u32);
 

@@ -1,9 +1,9 @@
-//! What can happen next in the model: the steps of Raft, and the faults.
+//! The transitions of the model: Raft steps and faults.
 
 use super::rules::{Input, Rules};
 use super::world::{COPY, Checked, Disk, RECOVERY_TERM, Role, Server, Vote, World};
 
-/// One step. Of two servers, the first is the sender.
+/// One transition. Where a step names two servers, the first is the sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     Campaign(usize),
@@ -18,9 +18,9 @@ pub(super) enum Step {
     Greet(usize, usize),
     GreetAfterSilence(usize, usize),
     BackUp(usize),
-    /// A server starts again, and its roll call reaches these others.
+    /// A server restarts, and its roll call reaches the listed servers.
     Restart(usize, Fault, &'static [usize]),
-    /// A second process starts on a copy of the disk. Each other server may take it for the original at any time.
+    /// A second process starts on a copy of the disk. Each other server may mistake it for the original at any time.
     Duplicate(usize),
     Recover(usize),
 }
@@ -28,14 +28,14 @@ pub(super) enum Step {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
     Crash,
-    /// Epochs and commit index, for which nothing waits, are those of the backup.
+    /// The epochs and the commit index revert to those of the backup, because Raft does not wait for them to be synced.
     PowerLoss,
     Rollback,
-    /// To the time when server 0 was the only voter.
+    /// The disk is rolled back to the time when server 0 was the only voter.
     RollbackToBootstrap,
 }
 
-/// How often steps may still happen. All others have no limit.
+/// How many more times each kind of step may happen. Steps that are not listed are unlimited.
 #[derive(Debug, Clone, Copy, Hash)]
 pub(super) struct Bounds {
     pub(super) campaigns: u8,
@@ -89,7 +89,7 @@ const ROLL_CALLS: [[&[usize]; 4]; 3] = [
 #[derive(Clone, Copy, Hash)]
 pub(super) struct State {
     pub(super) world: World,
-    /// One for each server, and the disk of the bootstrap.
+    /// One backup for each server, followed by the disk of server 0 at bootstrap.
     backups: [Disk; 4],
     left: Bounds,
 }
@@ -113,6 +113,7 @@ impl State {
                 steps.push(step);
             }
         };
+
         let World {
             servers, recovered, ..
         } = &self.world;
@@ -133,6 +134,7 @@ impl State {
                 add(recovered.is_some(), Step::GreetAfterSilence(at, to));
             }
         }
+
         for (at, roll_calls) in ROLL_CALLS.iter().enumerate() {
             let is_old = *recovered != Some(at);
             add(
@@ -151,10 +153,11 @@ impl State {
                 );
             }
         }
+
         steps
     }
 
-    /// The state after `step`; `None` if that changes nothing.
+    /// The state after `step`; `None` if the step changes nothing.
     pub(super) fn after(&self, rules: &mut Rules, step: Step) -> Checked<Option<Self>> {
         let mut next = *self;
         let world = &mut next.world;
@@ -212,6 +215,7 @@ impl State {
                 );
             }
         }
+
         if next.world == self.world && next.backups == self.backups {
             return Ok(None);
         }
@@ -239,7 +243,8 @@ impl World {
         self.disconnect(at);
     }
 
-    /// The guarantee for a rollback needs servers within reach that know of the last commit and the last leader.
+    /// Runs the roll call of a restarted server. A rollback is only safe if the roll call reaches servers that know of the last
+    /// commit and the last leader.
     fn call_roll(&mut self, rules: &mut Rules, at: usize, heard: &[usize]) -> Checked {
         let lists = || {
             heard

@@ -14,7 +14,7 @@ const TWO_ELECTIONS: Bounds = Bounds {
     ..ONE_ELECTION
 };
 
-/// What goes wrong without each rule. `explore(bounds, Some(rule))` finds such steps.
+/// The violation that occurs without each rule, and the steps to it. `explore(bounds, Some(rule))` finds such steps.
 #[rustfmt::skip]
 const COUNTEREXAMPLES: [(Rule, Violation, &[Step]); 15] = [
     (Rule::IgnoreLeftOut, Stuck, &[Write(0), Append(0, 1), Commit(0), Recover(2), Greet(0, 2)]),
@@ -55,7 +55,7 @@ const COUNTEREXAMPLES: [(Rule, Violation, &[Step]); 15] = [
     (Rule::OutlastRecovery, StoppedByRecovery, &[Recover(1), Campaign(1), Lead(1), Commit(1), Greet(1, 0), Supervise(0)]),
 ];
 
-/// Takes those of `steps` that are possible, and checks progress at the end.
+/// Runs the `steps` that are possible, skips the others, and checks progress at the end.
 fn replay(steps: &[Step], without: Option<Rule>) -> Checked<World> {
     let rules = &mut Rules::new(without);
     let mut state = State::first(rules, Bounds::each(9));

@@ -4,13 +4,13 @@ use super::log::Entries;
 use super::rules::{Input, Known, Rules};
 use crate::admission::{Pass, Refusal, Verdict};
 
-/// The place of the process that runs on a copied disk. Servers 0 to 2 are the voters.
+/// Index of the process that runs on a copied disk. Servers 0 to 2 are the voters.
 pub(super) const COPY: usize = 3;
 
-/// The term of a recovery: beyond all others within the bounds.
+/// The term of a recovery. It is higher than any term that the bounds allow otherwise.
 pub(super) const RECOVERY_TERM: u8 = 20;
 
-/// A broken property.
+/// A violated property.
 ///
 /// The first four are checked unless a copy runs, a server was recovered, or a rolled-back server did not hear of the last
 /// commit and leader.
@@ -77,7 +77,7 @@ pub(super) enum Role {
     #[default]
     Follower,
     Candidate,
-    /// The deciding vote is on its way.
+    /// The candidate has won, but has not received the deciding vote yet.
     Winner,
     Leader,
 }
@@ -90,12 +90,12 @@ pub(super) struct Server {
     pub(super) role: Role,
     /// One bit for each server that has admitted this leader's connection.
     pub(super) connections: u8,
-    /// The index that a response on its way will commit; 0 for none.
+    /// The index that an in-flight response will commit; 0 for none.
     pub(super) confirmed: u8,
     pub(super) was_rolled_back: bool,
     /// Whether this process has had no leader yet.
     pub(super) is_returning: bool,
-    /// Whether it has heard from the recovered server in that time.
+    /// Whether this process heard from the recovered server before it had a leader.
     pub(super) knows_recovery: bool,
 }
 
@@ -106,7 +106,7 @@ impl Server {
     }
 }
 
-/// The servers, and what has really happened.
+/// The servers, and the global history against which the properties are checked.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(super) struct World {
     pub(super) servers: [Server; 4],
@@ -117,7 +117,7 @@ pub(super) struct World {
     /// Whether a disk was rolled back or copied.
     pub(super) has_disk_fault: bool,
     pub(super) recovered: Option<usize>,
-    /// Whether an exception of the guarantees applies.
+    /// Whether one of the documented exceptions to the guarantees applies, so that a fork is allowed.
     pub(super) may_fork: bool,
     pub(super) has_forked: bool,
     /// Whether a server has kept entries and lost their epochs. Only the comparison of states then finds every fork.
@@ -125,7 +125,8 @@ pub(super) struct World {
 }
 
 impl World {
-    /// Three servers with two committed entries, led by server 0 in term 1. Also that server's disk before the others joined.
+    /// Returns three servers with two committed entries, led by server 0 in term 1, and the disk of server 0 before the others
+    /// joined.
     pub(super) fn formed(rules: &mut Rules) -> Checked<(Self, Disk)> {
         let mut world = Self::default();
         for (id, server) in (0..3).zip(&mut world.servers) {
@@ -176,6 +177,7 @@ impl World {
         if !is_admitted {
             self.servers[from].connections &= !(1 << to);
         }
+
         if self.recovered == Some(from) {
             let after = &mut self.servers[to];
             after.knows_recovery = after.is_returning;
@@ -216,6 +218,7 @@ impl World {
         {
             return self.check_refusal(vote, log, to);
         }
+
         let Ok(pass) = self.input(
             rules,
             to,
@@ -227,6 +230,7 @@ impl World {
         else {
             return self.check_refusal(vote, log, to);
         };
+
         if voter.vote.yields_to(vote)
             && (log.last() >= voter.log.last() || pass == Pass::AsUpToDate)
         {
@@ -239,13 +243,14 @@ impl World {
         Ok(())
     }
 
-    /// The winner of an election takes office.
+    /// The winner of an election becomes the leader.
     pub(super) fn lead(&mut self, rules: &mut Rules, at: usize) -> Checked {
         let server = &mut self.servers[at];
         (server.role, server.disk.vote.has_won) = (Role::Leader, true);
         (server.is_returning, server.knows_recovery) = (false, false);
         let term = server.disk.vote.term;
         let leader = server.incarnation;
+
         let is_outdated = self
             .committed
             .last()
@@ -259,6 +264,7 @@ impl World {
             self.has_forked = true;
             require(self.may_fork, Violation::TwoLeaders)?;
         }
+
         self.led_terms |= 1 << term;
         self.write(at);
         if rules
@@ -312,6 +318,7 @@ impl World {
         if !self.connect(rules, from, to)? {
             return Ok(false);
         }
+
         let vote = self.servers[from].disk.vote;
         let own = self.servers[to].disk.vote;
         let append = Input::Append {
@@ -326,10 +333,12 @@ impl World {
             self.check_deposal(from)?;
             return Ok(false);
         }
+
         if !own.yields_to(vote) {
             self.notice_term(from, own);
             return Ok(false);
         }
+
         let follower = &mut self.servers[to];
         follower.follow(vote);
         (follower.is_returning, follower.knows_recovery) = (false, false);
@@ -348,6 +357,7 @@ impl World {
         if !self.offer(rules, from, to, sent, previous)? {
             return Ok(());
         }
+
         let keeps_applied = sent.len() == previous || own.applied <= previous;
         if !sent.starts_with(own.log.up_to(previous)) || !keeps_applied {
             return require(
@@ -359,6 +369,7 @@ impl World {
             let disk = &mut self.servers[to].disk;
             (disk.log, disk.only_voter) = (sent, leader.only_voter);
         }
+
         self.apply(rules, to, leader.applied.min(sent.len()));
         if sent.len() > leader.applied && sent.last().unwrap().term == leader.vote.term as u64 {
             let confirmed = &mut self.servers[from].confirmed;
@@ -367,7 +378,7 @@ impl World {
         Ok(())
     }
 
-    /// The responses to a leader's appends arrive.
+    /// Delivers the responses to a leader's appends, which commits the confirmed entries.
     pub(super) fn commit(&mut self, rules: &mut Rules, at: usize) -> Checked {
         let index = std::mem::take(&mut self.servers[at].confirmed);
         let entries = self.servers[at].disk.log.up_to(index);
@@ -411,7 +422,7 @@ impl World {
         }
     }
 
-    /// Tells a server of an event that has no verdict.
+    /// Applies an event to a server's knowledge and ignores the verdict.
     pub(super) fn record(&mut self, rules: &mut Rules, at: usize, event: Input) {
         let disk = &mut self.servers[at].disk;
         disk.known = rules.apply(disk.known, disk.log, event).0;

@@ -259,7 +259,7 @@ fn a_write_does_not_wait_until_all_purged_segments_are_recycled() {
         assert!(before > 3, "{before}");
         disk.set_sync_latency(Duration::from_millis(1));
         store.purge(id(1, 49)).await.unwrap();
-        // The writer begins with the purge alone.
+        // Let the writer start on the purge before the next entry is queued.
         tokio::task::yield_now().await;
         let (_, written) = submit(&mut store, vec![entry(1, 50, 200)]).await;
         while store.metrics().segments == before {
@@ -311,7 +311,7 @@ fn files_of_purged_segments_are_written_again() {
         store.flush().await.unwrap();
         let bytes = disk.bytes();
         assert_eq!(bytes, (4 + store.metrics().segments as u64) * 2048);
-        // The next process writes them, too.
+        // The spare files are also reused after a restart.
         store.close().await;
         let mut store = open(&disk, &options).unwrap();
         append(&mut store, entries(1, 100..120, 200)).await.unwrap();

@@ -184,13 +184,13 @@ async fn append_some(
 
 const STEPS: usize = 25;
 
-/// Small segments are replaced often; in larger ones, a torn batch has many sectors.
+/// Chooses the segment size by seed. Small segments roll over often; in larger ones, a torn batch spans many sectors.
 fn options_of(seed: u64) -> Options {
     options(if seed.is_multiple_of(2) { 1024 } else { 8192 })
 }
 
-/// Cuts the power after `operations` disk operations of the script of `seed`, checks the state of the log, and repeats
-/// that after further power losses. Returns whether the script ended before the first one.
+/// Cuts the power after `operations` disk operations of the script of `seed`, checks the state of the log, and repeats the check
+/// after further power losses. Returns whether the script ended before the first power loss.
 async fn crash_once(seed: u64, operations: u64, keep: Keep<'_>, context: &str) -> bool {
     let options = &options_of(seed);
     let reopen = |disk: &MemoryDisk| {
@@ -253,7 +253,7 @@ fn crash_everywhere(variants: u64, keep: impl for<'a> Fn(&'a SeededRandom) -> Ke
             for variant in 0..variants {
                 let random = SeededRandom::new(seed * 1_000_000 + operations * 100 + variant);
                 let context = format!("seed {seed}, operation {operations}, variant {variant}");
-                // Each has its own runtime, so that the writers of crashed disks end.
+                // Each run has its own runtime, so that the writer tasks of crashed disks end.
                 ended = run(crash_once(seed, operations, keep(&random), &context));
             }
             operations += 1;

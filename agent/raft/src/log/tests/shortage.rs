@@ -1,4 +1,4 @@
-//! Shortages of descriptors and inodes are waited out.
+//! The log retries while file descriptors or inodes are exhausted.
 
 use super::*;
 use crate::shortage::tests::{EIO, EMFILE, ENOSPC, FailingDisk};
@@ -84,7 +84,7 @@ async fn purged_segments_are_recycled_after_a_shortage() {
         store.purge(id(1, 49)).await.unwrap();
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!(store.metrics().failure, None, "{operation}");
-        // Its old name could come back after a crash.
+        // The file must not be reused yet, because it could reappear under its old name after a crash.
         assert!(store.spares().is_empty(), "{operation}");
 
         disk.recover();
