@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_before_a_snapshot_stay_up_to_a_number_and_a_size() {
+    fn trailing_entries_are_limited_by_count_and_by_size() {
         let small = files(12, 100);
         let large = files(12, 1000);
         let log = Log {

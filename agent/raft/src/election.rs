@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn only_voter_that_lacks_committed_entries_does_not_elect_itself() {
+    fn single_voter_that_lacks_committed_entries_does_not_elect_itself() {
         assert!(!may_campaign(Candidacy {
             is_eligible: false,
             only_voter: true,
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_disk_gives_an_election_more_time_but_not_as_long_as_a_stall_lasted() {
+    fn slow_disk_delays_the_next_election_up_to_a_maximum() {
         let campaigns = |time_ms, ago_ms| {
             let wait = DiskWait {
                 time: Duration::from_millis(time_ms),
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn elections_get_more_time_until_one_elects_a_leader() {
+    fn election_backoff_grows_until_a_leader_is_elected() {
         let mut backoff = ElectionBackoff::default();
         assert_eq!(backoff.observe(1, true), None);
         assert_eq!(backoff.observe(2, false), None);
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn leader_steps_down_when_a_transfer_or_a_stall_has_lasted() {
+    fn leader_steps_down_when_a_transfer_or_a_stall_times_out() {
         let reason = |transfer_time, stall_time| {
             reason_to_step_down(Leadership {
                 is_superseded: false,

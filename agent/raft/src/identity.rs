@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn new_folder_gets_a_new_id() {
+    fn new_directory_gets_a_new_id() {
         let env = Env::real();
         let a = folder();
         let b = folder();

@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn only_voter_has_a_lease_without_contacts_until_it_votes() {
+    fn single_voter_has_a_lease_without_confirmations_until_it_votes() {
         let lease = Lease::new(LENGTH);
         let before = now();
         let membership = openraft::Membership::new_with_defaults(vec![[1].into()], [2]);

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn state_is_as_old_as_the_last_commit_index_that_it_has_reached() {
+    fn staleness_is_measured_from_the_arrival_of_the_last_applied_commit_index() {
         let mut freshness = Freshness::default();
         let start = Instant::now();
         let at = |second| start + Duration::from_secs(second);

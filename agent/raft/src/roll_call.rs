@@ -73,14 +73,14 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_waited_for_once_all_voters_have_responded() {
+    fn roll_call_completes_at_once_when_all_voters_have_responded() {
         let mut call = after(Duration::ZERO, &[Responded, Responded]);
         (call.has_join_ended, call.members) = (false, vec![Unresponsive]);
         assert!(call.is_complete());
     }
 
     #[test]
-    fn absent_voter_may_have_moved_so_the_server_joins_and_listens() {
+    fn absent_voter_delays_the_roll_call_until_join_and_listen_time_have_ended() {
         assert!(!after(LISTEN_TIME / 2, &[Responded, Absent]).is_complete());
         let mut call = after(LISTEN_TIME, &[Responded, Absent]);
         assert!(call.is_complete());
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn frozen_voter_is_waited_for_but_not_for_ever() {
+    fn unresponsive_voter_delays_the_roll_call_up_to_the_maximum() {
         for last in [Unknown, Unresponsive] {
             assert!(!after(WAIT_MAX / 2, &[Responded, last]).is_complete());
             assert!(after(WAIT_MAX, &[Responded, last]).is_complete());
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn only_voter_listens_and_asks_the_servers_in_gossip() {
+    fn single_voter_waits_for_the_listen_time_and_for_servers_in_gossip() {
         assert!(!after(Duration::ZERO, &[]).is_complete());
         let mut call = after(LISTEN_TIME, &[]);
         assert!(call.is_complete());

@@ -266,7 +266,7 @@ mod tests {
 
     /// openraft's own tests of a runtime.
     #[test]
-    fn does_what_openraft_expects() {
+    fn passes_the_openraft_runtime_suite() {
         openraft_rt::testing::Suite::<TokioRuntime>::test_all();
     }
 }

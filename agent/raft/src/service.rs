@@ -396,7 +396,7 @@ impl Service {
         let own_term = self.raft.metrics().borrow_watched().vote.leader_id.term;
         let ids = head.meta.last_log_id.as_slice();
         if !leader.may_append(&self.network.gate, head.vote.term, own_term, ids) {
-            return Admission::Refused("the sender does not lead this server's history".to_owned());
+            return Admission::Refused("the sender is not a valid leader for this log".to_owned());
         }
 
         let snapshot = Snapshot {

@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn two_threads_load_what_one_loads() {
+    fn loading_with_two_threads_gives_the_same_result_as_with_one() {
         let disk = MemoryDisk::new();
         let snapshots = SnapshotStore::open(Arc::new(disk.clone()), Path::new("/data")).unwrap();
         let store = store(600);

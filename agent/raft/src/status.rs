@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn successors_are_the_voters_that_have_answered_the_most_up_to_date_first() {
+    fn successors_are_the_responding_voters_ordered_by_log_length() {
         let mut status = leader_of_three();
         status.voters.insert(4);
         status.matched = [(2, 9), (3, 8), (5, 9)].into();
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn others_cannot_continue_if_one_that_they_need_is_silent_behind_full_or_stalled() {
+    fn no_quorum_of_successors_if_a_needed_voter_is_silent_behind_full_or_stalled() {
         assert!(leader_of_three().has_quorum_of_successors());
         let changes: [fn(&mut Status); 4] = [
             |status| status.contacts.extend([(3, Duration::from_secs(1))]),

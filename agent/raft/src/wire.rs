@@ -363,7 +363,7 @@ mod tests {
 
     /// Servers of release 0.1.0 send and expect these bytes.
     #[test]
-    fn messages_have_the_form_of_release_0_1_0() {
+    fn messages_have_the_format_of_release_0_1_0() {
         let mut wire = Vec::new();
         encode_append(&append(), 0, &mut wire);
         let head: [u8; 15] = [11, 0, 0, 0, 1, 3, 7, 1, 1, 3, 4, 1, 3, 5, 2];
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn large_command_keeps_its_frame_in_memory_only_if_it_is_alone_there() {
+    fn large_command_shares_the_memory_of_its_frame_only_if_it_is_the_only_entry() {
         const LARGE: usize = Stamped::SHARED_BYTES_MIN;
         let cases: [(&[usize], &[bool]); 2] = [
             (&[LARGE], &[true]),

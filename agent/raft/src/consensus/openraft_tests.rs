@@ -209,12 +209,12 @@ impl Fixture {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refusal_for_the_former_leader_does_not_end_a_round_of_pre_votes() {
+async fn pre_vote_refusal_that_names_the_former_leader_does_not_end_the_round() {
     Fixture::follower().await.lead().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn responses_count_after_the_timeouts_of_votes_and_heartbeats() {
+async fn late_responses_to_votes_and_heartbeats_still_count() {
     let server = Fixture::follower().await;
     server
         .script
@@ -226,7 +226,7 @@ async fn responses_count_after_the_timeouts_of_votes_and_heartbeats() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn full_queues_do_not_stop_a_server_whose_vote_has_waited_for_the_disk() {
+async fn full_queues_do_not_deadlock_raft_after_a_slow_vote_sync() {
     let server = Fixture::follower().await;
     server.disk.set_sync_suspended(true);
     assert!(timeout(SECOND * 30, server.lead()).await.is_err());
@@ -235,7 +235,7 @@ async fn full_queues_do_not_stop_a_server_whose_vote_has_waited_for_the_disk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn success_does_not_count_after_a_later_conflict() {
+async fn append_success_is_ignored_after_a_later_conflict() {
     for has_lost_log in [false, true] {
         let server = Fixture::follower().await;
         server.lead().await;

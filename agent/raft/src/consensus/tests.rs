@@ -171,7 +171,7 @@ async fn only_the_first_heartbeat_of_a_leader_changes_the_roles() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn damage_is_repaired_after_a_day_without_a_request() {
+async fn periodic_scrub_repairs_damage_after_a_day() {
     const HOUR: Duration = Duration::from_secs(3600);
     let disk = Arc::new(MemoryDisk::new());
     let consensus = start(disk.clone(), Options::with_multiplier(5)).await;

@@ -59,7 +59,7 @@ fn an_entry_in_the_place_of_a_committed_one_is_a_fork() {
 }
 
 #[test]
-fn a_recovery_gives_up_what_the_log_lacks() {
+fn recovery_forgets_commits_that_the_log_lacks() {
     let old_voter = epochs(&[(1, 11, 1, 90), (2, 22, 91, 99)]);
     let mut recovered = old_voter.clone();
     recovered.record_recovery(id(1, 80), |_| None, 1002);
@@ -75,14 +75,14 @@ fn a_recovery_gives_up_what_the_log_lacks() {
 }
 
 #[test]
-fn a_recovery_gives_up_commits_in_whose_place_the_log_has_other_entries() {
+fn recovery_forgets_commits_that_conflict_with_the_log() {
     let mut recovered = epochs(&[(1, 11, 1, 90)]);
     recovered.record_recovery(id(2, 95), |index| Some(1 + u64::from(index > 80)), 1002);
     assert_eq!(recovered.last_committed(), Some(id(1, 80)));
 }
 
 #[test]
-fn a_recovery_elsewhere_leaves_no_trace_in_a_cluster_that_goes_on() {
+fn recovery_of_another_server_does_not_change_the_epochs_of_a_running_cluster() {
     let running = epochs(&[(1, 11, 1, 90)]);
     let mut recovered = running.clone();
     recovered.record_recovery(id(1, 90), |_| None, 1001);
@@ -104,7 +104,7 @@ fn the_list_is_bounded_and_keeps_the_latest_terms() {
 }
 
 #[test]
-fn only_more_entries_of_a_known_term_need_not_be_saved() {
+fn new_term_must_be_saved_but_more_entries_of_a_known_term_need_not() {
     let saved = epochs(&[(1, 11, 1, 40)]);
     assert!(!saved.differs_in_substance(&epochs(&[(1, 11, 1, 50)])));
     assert!(saved.differs_in_substance(&epochs(&[(1, 11, 1, 40), (2, 22, 41, 41)])));

@@ -135,7 +135,7 @@ pub enum Error {
         found: u16,
     },
     /// An appended entry does not follow the last one. Nothing was written.
-    #[error("log entry {found} does not follow the last one, {expected} does")]
+    #[error("log entry {found} is out of order: expected index {expected}")]
     OutOfOrder {
         /// The next index.
         expected: u64,

@@ -198,7 +198,7 @@ impl Index {
             Record::Entry(entry) => {
                 let index = entry.log_id.index;
                 if let Some(expected) = self.expected().filter(|expected| *expected != index) {
-                    return Err(format!("entry {index} where {expected} should be"));
+                    return Err(format!("found entry {index}, expected entry {expected}"));
                 }
                 self.push_at(entry, location);
             }

@@ -69,7 +69,7 @@ async fn confirmation_time_is_the_send_time_of_the_same_request() {
 }
 
 #[tokio::test]
-async fn commit_index_travels_with_the_next_entries() {
+async fn commit_index_is_sent_with_the_next_entries() {
     let requests = vec![
         append(0, 2, 0),
         append(2, 0, 1),
@@ -152,7 +152,7 @@ async fn leader_connects_to_a_dead_server_less_than_ten_times_a_second() {
 
 /// openraft does not purge entries while it is sending them, and only a failure tells it that sending has stopped.
 #[tokio::test(start_paused = true)]
-async fn every_stream_to_a_dead_server_fails_although_they_share_the_attempts() {
+async fn every_stream_to_a_dead_server_fails_despite_the_shared_backoff() {
     let server = peer(Arc::new(FakeNet::new(Server::Down, Duration::ZERO))).server;
     let node = PeerNode {
         addr: server.configured,
@@ -193,7 +193,7 @@ async fn replaced_connection_ends_the_stream_of_appends_without_an_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn heartbeat_waits_for_a_response_after_its_interval() {
+async fn heartbeat_timeout_is_longer_than_the_heartbeat_interval() {
     let net = Arc::new(FakeNet::new(Server::Admitting, Duration::from_millis(50)));
     let mut factory = Factory(peer(net).server.shared);
     let interval = Duration::from_millis(60);

@@ -236,7 +236,7 @@ fn replaced_store_wakes_every_query_even_with_lower_indexes() {
 }
 
 #[test]
-fn the_state_after_a_noop_is_kept_although_its_batch_goes_on() {
+fn state_after_a_noop_is_kept_when_later_commands_share_its_batch() {
     let shared = SharedStore::new(Store::default());
     let mut store = Store::default();
     set(&mut store, "a", "before");

@@ -135,7 +135,7 @@ async fn snapshots_are_taken_and_opened_after_a_shortage_and_leave_no_other_file
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_sync_of_the_snapshot_directory_is_final() {
+async fn failed_sync_of_the_snapshot_directory_is_fatal() {
     for errno in [EIO, ENOSPC] {
         let disk = FailingDisk::new();
         let mut builder = state_machine(&disk).get_snapshot_builder().await;

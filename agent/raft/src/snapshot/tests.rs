@@ -225,7 +225,7 @@ fn works_on_a_real_disk() {
 }
 
 #[test]
-fn a_snapshot_that_lacks_room_has_the_spare_files_of_the_log_removed() {
+fn snapshot_on_a_full_disk_removes_the_spare_files_of_the_log() {
     let runtime = tokio::runtime::Builder::new_current_thread().build();
     runtime.unwrap().block_on(async {
         let disk = MemoryDisk::new();

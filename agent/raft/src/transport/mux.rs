@@ -591,7 +591,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn caller_is_asked_to_replace_an_outdated_connection_and_has_time_for_that() {
+    async fn outdated_connection_is_replaced_after_a_grace_period() {
         let (mut near, far) = tokio::io::duplex(1024);
         let started = Instant::now();
         let serving = serve(connection(far), Arc::new(Echo), ready(()));
@@ -640,7 +640,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn server_stops_waiting_when_the_caller_does() {
+    async fn dropping_a_long_call_cancels_it_on_the_server() {
         let net = Env::real().net;
         let mut listener = net.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
         let address = listener.local_addr().unwrap();

@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nothing_is_sent_to_an_address_that_was_given_up_while_connecting() {
+    async fn nothing_is_sent_to_an_address_that_was_abandoned_while_connecting() {
         let pool = pool(ms(700));
         let call = pool.call(ADDRESS, 0, empty, ms(30_000));
         let (answer, ()) = tokio::join!(biased; call, async { pool.abandon(ADDRESS) });
@@ -402,8 +402,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn dead_server_is_connected_to_less_than_ten_times_a_second_however_many_calls_there_are()
-    {
+    async fn dead_server_gets_fewer_than_ten_connection_attempts_a_second() {
         for server in [Server::Down, Server::Refusing] {
             let (pool, net) = pool_with(server, ms(0));
             let call = async || pool.call(ADDRESS, 0, empty, ms(1000)).await;

@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn failures_concern_one_server_and_are_forgotten() {
+    async fn backoff_is_per_server_and_expires() {
         let reconnects = reconnects();
         reconnects.failed(server(1));
         assert!(reconnects.start(server(1)).is_err());

@@ -150,7 +150,7 @@ fn entry_out_of_order_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn failed_sync_is_final() {
+fn failed_sync_is_fatal() {
     run(async {
         let disk = MemoryDisk::new();
         let mut store = open(&disk, &options(2048)).unwrap();
@@ -237,7 +237,7 @@ fn closing_on_a_full_disk_fails_waiting_appends_and_keeps_acknowledged_ones() {
 }
 
 #[test]
-fn failed_sync_on_a_full_disk_is_final_too() {
+fn failed_sync_on_a_full_disk_is_fatal_too() {
     run(async {
         let disk = MemoryDisk::new();
         let mut store = open(&disk, &options(2048)).unwrap();
@@ -297,7 +297,7 @@ fn recycled_segments_do_not_bring_back_old_entries() {
 }
 
 #[test]
-fn files_of_purged_segments_are_written_again() {
+fn files_of_purged_segments_are_reused() {
     run(async {
         let disk = MemoryDisk::new();
         let options = Options {

@@ -118,7 +118,7 @@ fn segment_with_the_name_of_another_is_reported() {
 }
 
 #[test]
-fn every_cut_is_reported_or_loses_nothing() {
+fn every_truncation_is_reported_or_loses_nothing() {
     run(async {
         let Log { disk, entries } = closed_log().await;
         let files = segment_files(&disk);

@@ -97,7 +97,7 @@ async fn purged_segments_are_recycled_after_a_shortage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_sync_of_the_directory_is_final() {
+async fn failed_directory_sync_is_fatal() {
     for errno in [EIO, ENOSPC] {
         let disk = FailingDisk::new();
         let mut store = open_on(&disk);
