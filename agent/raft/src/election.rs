@@ -150,7 +150,7 @@ pub(super) async fn follow_roles(
 mod tests {
     use super::*;
 
-    const WELL: Candidacy = Candidacy {
+    const HEALTHY: Candidacy = Candidacy {
         is_eligible: true,
         has_space: true,
         only_voter: false,
@@ -168,7 +168,7 @@ mod tests {
             let candidacy = Candidacy {
                 has_space,
                 only_voter,
-                ..WELL
+                ..HEALTHY
             };
             assert_eq!(may_campaign(candidacy), expected);
         }
@@ -179,7 +179,7 @@ mod tests {
         assert!(!may_campaign(Candidacy {
             is_eligible: false,
             only_voter: true,
-            ..WELL
+            ..HEALTHY
         }));
     }
 
@@ -193,7 +193,7 @@ mod tests {
             };
             may_campaign(Candidacy {
                 last_disk_wait: Some(wait),
-                ..WELL
+                ..HEALTHY
             })
         };
         assert!(campaigns(5, 0));

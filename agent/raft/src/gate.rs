@@ -199,7 +199,11 @@ impl Gate {
     pub(super) fn leadership_time(&self, term: u64) -> Option<Duration> {
         self.epochs.change(|own| {
             let leads = own.epochs.leader_of(term) == Some(self.incarnation);
-            Some(own.had_leader.filter(|_| leads)?.elapsed())
+            if leads {
+                Some(own.had_leader?.elapsed())
+            } else {
+                None
+            }
         })
     }
 

@@ -340,7 +340,8 @@ impl Greeter {
             }
             let since = self.contact(id).blocked_since.unwrap_or_else(Instant::now);
             contact.blocked_since = cannot_reach_you.then_some(since);
-            (contact.lost_quorum, contact.lacks_space) = (lost_quorum, lacks_space);
+            contact.lost_quorum = lost_quorum;
+            contact.lacks_space = lacks_space;
         }
 
         self.network.gate.record_greeting(id, started);

@@ -41,6 +41,17 @@ struct Content {
     promised_to: Option<Uuid>,
 }
 
+impl Content {
+    /// The cluster that the server belongs to; `None` while that is only a promise.
+    fn formed_cluster(&self) -> Option<Uuid> {
+        if self.promised_to.is_none() {
+            self.cluster_id
+        } else {
+            None
+        }
+    }
+}
+
 /// Error when reading or changing the identity.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -150,8 +161,7 @@ impl Identity {
         };
 
         let raft_id = parse_raft_id(&content, &path)?;
-        let cluster =
-            watch::Sender::new(content.cluster_id.filter(|_| content.promised_to.is_none()));
+        let cluster = watch::Sender::new(content.formed_cluster());
         Ok(Self {
             env: env.clone(),
             path,
@@ -232,7 +242,7 @@ impl Identity {
 
     /// Checks that a restart would read this identity. Blocks.
     pub(crate) fn verify(&self) -> Result<(), Error> {
-        let _one = self.changing.lock();
+        let _guard = self.changing.lock();
         let read = |path: &Path| read_uncached(&*self.env.disk, path);
         if load(&self.env, &self.path, read)? != *self.lock() {
             return Err(malformed(&self.path, "it has changed since it was written"));
@@ -242,7 +252,7 @@ impl Identity {
 
     /// Writes the file again.
     pub(crate) fn rewrite(&self) -> Result<(), Error> {
-        let _one = self.changing.lock();
+        let _guard = self.changing.lock();
         let content = self.lock().clone();
         save(&self.env, &self.path, &content)
     }
@@ -260,7 +270,7 @@ impl Identity {
     }
 
     fn change(&self, edit: impl FnOnce(&mut Content) -> Result<(), Error>) -> Result<(), Error> {
-        let _one = self.changing.lock();
+        let _guard = self.changing.lock();
         let before = self.lock().clone();
         let mut next = before.clone();
         edit(&mut next)?;
@@ -269,7 +279,7 @@ impl Identity {
         }
         let mut content = self.lock();
         *content = next;
-        let formed = content.cluster_id.filter(|_| content.promised_to.is_none());
+        let formed = content.formed_cluster();
         self.cluster
             .send_if_modified(|cluster| std::mem::replace(cluster, formed) != formed);
         Ok(())
@@ -298,7 +308,7 @@ pub fn stored_cluster(env: &Env, folder: &Path) -> Option<Uuid> {
 /// Like [`stored_cluster`], but only if the file is not damaged and the server has joined the cluster, not just promised to.
 pub fn verified_cluster(env: &Env, folder: &Path) -> Option<Uuid> {
     let content = load(env, &folder.join(FILE), |path| env.disk.read(path)).ok()?;
-    content.cluster_id.filter(|_| content.promised_to.is_none())
+    content.formed_cluster()
 }
 
 fn new_id(env: &Env) -> String {

@@ -81,7 +81,7 @@ impl Lease {
             .waived_at
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        at.filter(|_| self.is_waived(term))
+        if self.is_waived(term) { *at } else { None }
     }
 
     pub(super) fn is_waived(&self, term: u64) -> bool {
@@ -205,7 +205,8 @@ mod tests {
         lease.waive(3);
         assert!(!lease.is_valid(&active, now));
         let mut later = leader();
-        (later.current_term, later.last_applied) = (4, Some(log_id(4)));
+        later.current_term = 4;
+        later.last_applied = Some(log_id(4));
         assert_eq!(lease.active(&later, &confirmed(3, now)), None);
         let active = lease.active(&later, &confirmed(4, now)).unwrap();
         assert!(lease.is_valid(&active, now));

@@ -554,7 +554,9 @@ impl RaftLogReader<TypeConfig> for LogReader {
 
         // After a follower's log was rolled back, openraft may purge entries that a replication stream still reads. openraft
         // handles an empty result, but would send later entries as if they began at `start`.
-        let has_start = entries.first().is_some_and(|of| of.log_id.index == start);
+        let has_start = entries
+            .first()
+            .is_some_and(|first| first.log_id.index == start);
         Ok(if has_start { entries } else { Vec::new() })
     }
 

@@ -358,15 +358,16 @@ fn parse(bytes: Vec<u8>) -> Result<Vec<PeerEntry>, String> {
         read_entry(entry).map_err(|error| format!("server {number}: {error}; {EXPECTED}"))
     });
     let listed: Vec<PeerEntry> = listed.collect::<Result<_, _>>()?;
-    if !listed.iter().any(|l| {
-        !matches!(
-            l,
+    let is_non_voter = |entry: &PeerEntry| {
+        matches!(
+            entry,
             PeerEntry::Server {
                 non_voter: true,
                 ..
             }
         )
-    }) {
+    };
+    if listed.iter().all(is_non_voter) {
         return Err("it lists no voter".to_owned());
     }
     Ok(listed)

@@ -47,12 +47,17 @@ impl RollCall {
         // gossip.
         let expected = if self.voters.is_empty() {
             &self.members
-        } else if self.voters.iter().all(|one| *one == Presence::Responded) {
+        } else if self
+            .voters
+            .iter()
+            .all(|voter| *voter == Presence::Responded)
+        {
             return true;
         } else {
             &self.voters
         };
-        let is_settled = |one: &Presence| matches!(one, Presence::Responded | Presence::Absent);
+        let is_settled =
+            |presence: &Presence| matches!(presence, Presence::Responded | Presence::Absent);
         let has_looked = self.has_join_ended && self.elapsed >= LISTEN_TIME;
         (has_looked && expected.iter().all(is_settled)) || self.elapsed >= WAIT_MAX
     }
@@ -75,7 +80,8 @@ mod tests {
     #[test]
     fn roll_call_completes_at_once_when_all_voters_have_responded() {
         let mut call = after(Duration::ZERO, &[Responded, Responded]);
-        (call.has_join_ended, call.members) = (false, vec![Unresponsive]);
+        call.has_join_ended = false;
+        call.members = vec![Unresponsive];
         assert!(call.is_complete());
     }
 

@@ -235,7 +235,7 @@ impl Service {
                 let term = request.vote.leader_id.term;
                 let terms =
                     (request.entries).chunk_by(|a, b| a.log_id.leader_id == b.log_id.leader_id);
-                let ends = terms.flat_map(|of| [of[0].log_id, of[of.len() - 1].log_id]);
+                let ends = terms.flat_map(|run| [run[0].log_id, run[run.len() - 1].log_id]);
                 let ids = request.prev_log_id.into_iter().chain(ends);
                 let ids: Vec<_> = ids.map(Into::into).collect();
                 if !leader.may_append(&network.gate, term, own_term, &ids) {

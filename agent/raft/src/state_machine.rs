@@ -163,7 +163,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 let entry = entry?;
                 let id = entry.0.log_id;
                 // The epochs only need the first and last entry of each term.
-                if position == last || applied.last.is_none_or(|of| of.leader_id != id.leader_id) {
+                if position == last
+                    || applied
+                        .last
+                        .is_none_or(|previous| previous.leader_id != id.leader_id)
+                {
                     self.epochs.record_applied(applied.last, id);
                 }
                 answers.push(apply_one(&mut store, applied, entry, threads, &mut was_slow).await?);

@@ -182,9 +182,10 @@ impl Supervisor {
         let leadership = Leadership {
             is_superseded: self.network.gate.admit(Message::Lead { term }).is_err(),
             transfer_time: self.lease.waived_at(term).map(|at| now - at),
-            stall_time: stall
-                .filter(|_| self.status().has_quorum_of_successors())
-                .map(|stall| stall.time),
+            stall_time: match stall {
+                Some(stall) if self.status().has_quorum_of_successors() => Some(stall.time),
+                _ => None,
+            },
         };
         Some((term, election::reason_to_step_down(leadership)?))
     }

@@ -94,8 +94,8 @@ impl Consensus {
 
     /// Replaces a joint configuration by its incoming voters. openraft does that for an empty change.
     async fn leave_joint(&self, guard: &MutexGuard<'_, ()>) -> Result<(), Error> {
-        let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
-        self.change_locked(nobody, guard).await
+        let no_change = ChangeMembers::AddVoterIds(BTreeSet::new());
+        self.change_locked(no_change, guard).await
     }
 
     fn check_may_change(&self) -> Result<(), Error> {

@@ -115,7 +115,9 @@ proptest! {
     fn parts_of_one_history_never_contradict_each_other(
         steps in prop::collection::vec((0..3_u64, any::<[bool; 4]>()), 1..60),
     ) {
-        let (mut a, mut b, mut term) = (Epochs::default(), Epochs::default(), 0);
+let mut a = Epochs::default();
+let mut b = Epochs::default();
+let mut term = 0;
         for (index, (elections, seen)) in (0..).zip(steps) {
             term += elections;
             for (epochs, seen) in [&mut a, &mut b].into_iter().zip(seen.chunks(2)) {

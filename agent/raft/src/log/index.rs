@@ -461,6 +461,6 @@ mod tests {
     fn entry_out_of_order_is_not_replayed() {
         let mut index = index_of(&[(1, 0)], 0);
         let error = index.replay(Record::Entry(entry(1, 2)), location(1, 0));
-        assert_eq!(error.unwrap_err(), "entry 2 where 1 should be");
+        assert_eq!(error.unwrap_err(), "found entry 2, expected entry 1");
     }
 }

@@ -95,7 +95,7 @@ fn fetch_span(
             index: *index,
         };
         if WireLogId::from(entry.log_id) != expected {
-            return Err(bad("another entry"));
+            return Err(bad("the entry has an unexpected log id"));
         }
         entries.push(entry);
     }

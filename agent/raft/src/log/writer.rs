@@ -166,9 +166,9 @@ impl Writer {
             while !self.work.is_empty() || self.unwritten.is_some() {
                 agent_env::simulate_sync_delay(&*self.disk).await;
                 if let Err(error) = self.step() {
-                    let Some(shortage) = error.shortage().filter(|_| !self.shared.is_closing())
-                    else {
-                        return self.fail(error);
+                    let shortage = match error.shortage() {
+                        Some(shortage) if !self.shared.is_closing() => shortage,
+                        _ => return self.fail(error),
                     };
                     if let Err(error) = self.recycle_purged(|_| false) {
                         return self.fail(error);

@@ -81,7 +81,7 @@ fn already_changed_query_returns_at_once() {
     let query = get("a");
     assert!(ready(pin!(shared.changed(&query, index - 1))));
     assert!(!ready(pin!(shared.changed(&query, index))));
-    assert_eq!(shared.waiting(), 0, "dropped waiters stand in no line");
+    assert_eq!(shared.waiting(), 0, "dropped waiters are not counted");
 }
 
 #[test]

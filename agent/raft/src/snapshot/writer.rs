@@ -81,7 +81,7 @@ impl SnapshotWriter {
         }
         let len = u32::try_from(section.len())
             .ok()
-            .filter(|_| section.len() <= SECTION_BYTES_MAX)
+            .filter(|len| *len as usize <= SECTION_BYTES_MAX)
             .ok_or(Error::SectionTooLong {
                 bytes: section.len(),
             })?;

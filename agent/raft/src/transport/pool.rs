@@ -218,7 +218,10 @@ impl Pool {
         }
         tokio::spawn(async move {
             sleep(LAST_RESPONSE_TIME).await;
-            for caller in silent.iter().filter_map(|one| one.caller.get()) {
+            for caller in silent
+                .iter()
+                .filter_map(|connection| connection.caller.get())
+            {
                 caller.end();
             }
         });

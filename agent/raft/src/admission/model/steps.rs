@@ -191,20 +191,24 @@ impl State {
                 };
                 world.has_lost_epochs |= fault == Fault::PowerLoss;
                 if matches!(fault, Fault::Rollback | Fault::RollbackToBootstrap) {
-                    (world.has_disk_fault, world.servers[at].was_rolled_back) = (true, true);
+                    world.has_disk_fault = true;
+                    world.servers[at].was_rolled_back = true;
                     world.lose_responses();
                 }
                 world.start(rules, at, disk);
                 world.call_roll(rules, at, heard)?;
             }
             Step::Duplicate(at) => {
-                (world.has_disk_fault, world.may_fork) = (true, true);
+                world.has_disk_fault = true;
+                world.may_fork = true;
                 world.start(rules, COPY, world.servers[at].disk);
             }
             Step::Recover(at) => {
-                (world.recovered, world.may_fork) = (Some(at), true);
+                world.recovered = Some(at);
+                world.may_fork = true;
                 let mut disk = world.servers[at].disk;
-                (disk.vote, disk.only_voter) = (Vote::new(RECOVERY_TERM, disk.id), Some(disk.id));
+                disk.vote = Vote::new(RECOVERY_TERM, disk.id);
+                disk.only_voter = Some(disk.id);
                 world.start(rules, at, disk);
                 world.record(
                     rules,

@@ -101,8 +101,10 @@ pub(super) struct Server {
 
 impl Server {
     fn follow(&mut self, vote: Vote) {
-        (self.disk.vote, self.role) = (vote, Role::Follower);
-        (self.connections, self.confirmed) = (0, 0);
+        self.disk.vote = vote;
+        self.role = Role::Follower;
+        self.connections = 0;
+        self.confirmed = 0;
     }
 }
 
@@ -246,8 +248,10 @@ impl World {
     /// The winner of an election becomes the leader.
     pub(super) fn lead(&mut self, rules: &mut Rules, at: usize) -> Checked {
         let server = &mut self.servers[at];
-        (server.role, server.disk.vote.has_won) = (Role::Leader, true);
-        (server.is_returning, server.knows_recovery) = (false, false);
+        server.role = Role::Leader;
+        server.disk.vote.has_won = true;
+        server.is_returning = false;
+        server.knows_recovery = false;
         let term = server.disk.vote.term;
         let leader = server.incarnation;
 
@@ -341,7 +345,8 @@ impl World {
 
         let follower = &mut self.servers[to];
         follower.follow(vote);
-        (follower.is_returning, follower.knows_recovery) = (false, false);
+        follower.is_returning = false;
+        follower.knows_recovery = false;
         Ok(true)
     }
 
