@@ -6,12 +6,12 @@ use serde_json::{Map, Value, json};
 use crate::plan::Mode;
 use operator_api::crd::ConsulClusterSpec;
 
-/// `spec.config` with the fields of the spec that stand for one of its keys.
+/// Returns `spec.config` plus the spec fields that map to a configuration key.
 pub fn file(spec: &ConsulClusterSpec) -> Map<String, Value> {
     with_quota(spec.config.clone(), spec)
 }
 
-/// The same with the role's own configuration.
+/// Like [`file()`], but with the role's own configuration merged in.
 pub fn role_file(spec: &ConsulClusterSpec, mode: Mode) -> Map<String, Value> {
     with_quota(merged(spec, mode), spec)
 }
@@ -25,8 +25,8 @@ pub fn role_config(spec: &ConsulClusterSpec, mode: Mode) -> Option<&Map<String, 
     (!config.is_empty()).then_some(config)
 }
 
-/// The text that a role's own configuration adds to its revision. It includes reloadable keys, because only the servers
-/// have a trial for reloads.
+/// The text that a role's own configuration adds to its revision hash. It includes reloadable keys, because reloads are only
+/// tested first on the servers.
 pub fn role_revision(spec: &ConsulClusterSpec, mode: Mode) -> String {
     role_config(spec, mode).map_or_else(String::new, |config| {
         let mut config = json!(config);
@@ -63,7 +63,7 @@ fn with_quota(mut config: Map<String, Value>, spec: &ConsulClusterSpec) -> Map<S
             Value::Array(blocks) => blocks.first_mut(),
             block => Some(block),
         };
-        // The agent reports anything else.
+        // If `limits` is not an object, leave it for the agent to reject.
         if let Some(Value::Object(block)) = block {
             block.insert("state_quota".to_owned(), json!(quota));
         }
@@ -73,7 +73,7 @@ fn with_quota(mut config: Map<String, Value>, spec: &ConsulClusterSpec) -> Map<S
 
 /// The configurations of the servers. Later ones have precedence.
 pub fn configurations(spec: &ConsulClusterSpec) -> Vec<Value> {
-    // The agent reports what is wrong with a fragment.
+    // Skip fragments that do not parse: the agent reports their errors.
     let fragments = fragments(&spec.extra_args).filter_map(|text| document::parse(text).ok());
     let mut all = vec![Value::Object(merged(spec, Mode::Server))];
     all.extend(fragments.map(document::to_json));
@@ -91,7 +91,7 @@ fn fragments(args: &[String]) -> impl Iterator<Item = &str> {
     })
 }
 
-/// A field of a block, in any case. A block of HCL is a list of one object.
+/// Looks up a field of a block, ignoring case. An HCL block is represented as a list of one object.
 pub fn field<'a>(block: &'a Value, name: &str) -> Option<&'a Value> {
     match block {
         Value::Object(fields) => {
@@ -106,7 +106,7 @@ pub fn field<'a>(block: &'a Value, name: &str) -> Option<&'a Value> {
     }
 }
 
-/// Whether agents with the new spec would encrypt gossip at once, and so be cut off from those with the former one.
+/// Whether the new spec enforces gossip encryption in one step, which would partition restarted agents from the others.
 pub fn splits_gossip(before: &ConsulClusterSpec, now: &ConsulClusterSpec) -> bool {
     let last = |spec, key| {
         configurations(spec)

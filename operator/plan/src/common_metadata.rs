@@ -1,7 +1,7 @@
 //! Puts `spec.commonMetadata` on objects.
 //!
-//! Each object records the keys that it got in the annotation [`COMMON_METADATA`]. So a key that leaves the spec can be
-//! removed, even from pods and claims, which the operator does not apply.
+//! Each object lists the keys that were added to it in the annotation [`COMMON_METADATA`]. This allows removing a key that was
+//! deleted from the spec, even from pods and claims, which the operator does not apply.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -53,6 +53,7 @@ pub fn evidence(desired: &Desired, observed: &Observed) -> Vec<ClusterEvent> {
             format!("{} runs with -server -bootstrap", first.name),
         ));
     }
+
     let Some(leader) = state.leader.filter(|leader| leader.slot == first) else {
         return events;
     };
@@ -67,6 +68,7 @@ pub fn evidence(desired: &Desired, observed: &Observed) -> Vec<ClusterEvent> {
         // While the server is leaving, its view of the others proves nothing.
         return events;
     }
+
     let others = || desired.wanted().iter().filter(|slot| *slot != first);
     // A server is only reported as joined after it responds itself, although the leader may see it
     // earlier.
@@ -81,6 +83,7 @@ pub fn evidence(desired: &Desired, observed: &Observed) -> Vec<ClusterEvent> {
             ),
         ));
     }
+
     for slot in started().filter(|slot| leader.answers.sees_alive(&slot.name)) {
         events.push(normal(
             "ServerJoined",
@@ -93,6 +96,7 @@ pub fn evidence(desired: &Desired, observed: &Observed) -> Vec<ClusterEvent> {
             format!("{} added {} as a voter", first.name, slot.name),
         ));
     }
+
     let verified = others().count() > 0
         && others().all(|slot| state.caught_up(slot) && state.behind(slot) == Some(0));
     if verified {
@@ -138,6 +142,7 @@ pub fn status_changes(
     {
         events.push(normal("LeaderChanged", format!("{leader} leads")));
     }
+
     let holds =
         |status: &ConsulClusterStatus, name: &str| condition::is_true(&status.conditions, name);
     let text = |name: &str| {
@@ -153,22 +158,26 @@ pub fn status_changes(
             events.push(normal(reason, text(name)));
         }
     }
+
     let copied = |status: &ConsulClusterStatus| completed_copy(Some(status)).cloned();
     if let (Some(copied), None) = (copied(after), copied(before)) {
         events.push(normal("DataCopied", copied.message.unwrap_or_default()));
     }
-    // Not before the bootstrap is complete: a single server is unavailable while it restarts. Nor if
-    // the user asked for it.
+
+    // Do not warn before the bootstrap is complete, because a single server is unavailable while it restarts, or during a
+    // hibernation, which the user requested.
     let promised = holds(before, condition::BOOTSTRAPPED) && !after.is_hibernated();
     if promised && holds(before, condition::AVAILABLE) && !holds(after, condition::AVAILABLE) {
         let note = text(condition::AVAILABLE);
         events.push(warning("Unavailable", note));
     }
+
     let mut conditions = after.conditions.iter();
     let is_broken = conditions.any(|c| c.type_ == FEDERATED && c.status == "False");
     if holds(before, FEDERATED) && is_broken {
         events.push(warning("FederationDegraded", text(FEDERATED)));
     }
+
     for foreign_server in &after.foreign {
         if !before
             .foreign
@@ -199,7 +208,7 @@ fn new_alarms(before: &ConsulClusterStatus, after: &ConsulClusterStatus) -> Vec<
     new.filter_map(event).collect()
 }
 
-/// Events for what is impossible and not in the stored status yet, so that each is published once.
+/// Events for the problems that the stored status does not list yet, so that each is published once.
 pub fn problems(before: Option<&ConsulClusterStatus>, problems: &[Problem]) -> Vec<ClusterEvent> {
     let conditions = before.into_iter().flat_map(|before| &before.conditions);
     let known: Vec<&str> = conditions
@@ -213,8 +222,8 @@ pub fn problems(before: Option<&ConsulClusterStatus>, problems: &[Problem]) -> V
         .collect()
 }
 
-/// An Event for each server that has repaired its data lately. Kubernetes keeps Events for an hour, so a new operator
-/// repeats none that has expired.
+/// An Event for each server that repaired its data within the last hour. Kubernetes keeps Events for an hour, so a restarted
+/// operator does not republish an expired one.
 pub fn repairs(observed: &Observed) -> Vec<ClusterEvent> {
     let event = |(server, agent): (&String, &Agent)| {
         let repair = agent.answers.as_ref()?.last_repair.as_ref()?;

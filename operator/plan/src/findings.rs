@@ -1,7 +1,7 @@
 //! An agent's diagnosis in the operator's status commands. Pure.
 //!
-//! The problems are those of `agent status`. Remedies that would start, stop or configure agents are replaced by what
-//! the operator does, or by the decision that it waits for.
+//! The problems are those of `agent status`. Remedies that would start, stop or configure agents are replaced by the operator's
+//! current step, or by the decision that the operator needs from the user.
 
 mod causes;
 
@@ -14,10 +14,10 @@ use serde::Deserialize;
 
 use operator_api::crd::{ConsulClusterStatus, Phase, Remedy, condition};
 
-/// Age of its last response to the leader from which an unhealthy server no longer counts as alive.
+/// An unhealthy server counts as alive only if its last response to the leader is more recent than this.
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// What the status commands show of an agent's diagnosis.
+/// The part of an agent's diagnosis that the status commands show.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Findings {
@@ -52,18 +52,18 @@ struct Server {
 pub struct Access {
     /// The command that runs the `agent` binary, quoted for a shell.
     pub agent: String,
-    /// Its flags for the connection.
+    /// The connection flags for that command.
     pub flags: Vec<String>,
     /// Name and namespace of the resource as arguments of kubectl; `None` for a local cluster.
     pub resource: Option<String>,
-    /// A value for tokens in the spec that was not used before.
+    /// A fresh value for recovery tokens in the spec.
     pub new_token: String,
-    /// The step that makes the operator work again, if it does not.
+    /// The step that resumes the operator, if it is not reconciling.
     pub resume: Option<Step>,
 }
 
 impl Server {
-    /// Whether this is a voter that runs, as `agent status` counts them.
+    /// Whether this server is a live voter, by the same rule as `agent status`.
     fn is_live_voter(&self) -> bool {
         let responds = duration::parse(&self.last_contact).is_ok_and(|age| age < CONTACT_AGE_MAX);
         self.status != "non-voter" && (self.healthy || responds)
@@ -71,7 +71,7 @@ impl Server {
 }
 
 impl Findings {
-    /// Names the servers that are being restarted on purpose. It is no problem that these are down.
+    /// Sets the servers that are being restarted on purpose. They are not reported as down.
     #[must_use]
     pub fn with_planned_restarts(self, planned_restarts: Vec<String>) -> Self {
         Self {
@@ -80,7 +80,7 @@ impl Findings {
         }
     }
 
-    /// For output that follows the operator's step and the conditions. It repeats only messages that have a [`Remedy`].
+    /// Marks the output as following the operator's step and the conditions. Only messages with a [`Remedy`] are then repeated.
     #[must_use]
     pub fn after_conditions(self) -> Self {
         Self {
@@ -115,6 +115,7 @@ impl Findings {
             let tone = diagnosis::quorum_tone(alive, self.voters, self.quorum);
             lines.push(("quorum", palette.paint(tone, &line)));
         }
+
         let mut restarting = causes::restarting_voters(&self);
         restarting.retain(|name| !self.restarting.iter().any(|reported| reported == name));
         if !restarting.is_empty() {
@@ -124,7 +125,7 @@ impl Findings {
 
         self.problems.retain(|problem| problem.caused_by.is_none());
         causes::remove_explained(&mut self, status);
-        // The first problem is the most severe one, and the operator does one thing at a time.
+        // Only the first, most severe problem gets the operator's steps, because the operator does one thing at a time.
         let mut own = Some(operator_steps(status, access, self.follows_conditions));
         for problem in &mut self.problems {
             match problem.kind {
@@ -138,6 +139,7 @@ impl Findings {
                 _ => problem.connect(&access.agent, &access.flags, |step| step.node.is_empty()),
             }
         }
+
         // The status of a local cluster lists no conditions, so only a problem can explain its stall.
         let is_local_stall = access.resource.is_none() && status.phase == Some(Phase::Stalled);
         let needs_user = |steps: &Vec<Step>| {
@@ -150,6 +152,7 @@ impl Findings {
             let problem = Problem::new(Kind::Other, Severity::Critical, what, steps);
             self.problems.insert(0, problem);
         }
+
         let lines = lines
             .iter()
             .map(|(name, text)| format!("{name:<12} {text}\n"));
@@ -157,7 +160,7 @@ impl Findings {
     }
 }
 
-/// What the operator needs from the user, or what it is doing.
+/// The steps that tell the user which decision the operator needs, or what the operator is doing.
 fn operator_steps(
     status: &ConsulClusterStatus,
     access: &Access,
@@ -182,8 +185,8 @@ fn operator_steps(
     }
 }
 
-/// The steps for a stall and for critical alarms. Without a remedy, or in a status of an older operator or CRD, they
-/// are the messages alone.
+/// The steps for a stall and for critical alarms. If there is no remedy, or the status comes from an older operator or CRD, the
+/// steps contain only the messages.
 fn decisions(status: &ConsulClusterStatus, access: &Access) -> Vec<Step> {
     let remedy = |reason: &str, server: Option<&str>| {
         let mut all = status.remedies.iter();
@@ -216,7 +219,7 @@ fn decisions(status: &ConsulClusterStatus, access: &Access) -> Vec<Step> {
     steps
 }
 
-/// The change of the spec after this text, and its note.
+/// Two steps: `text` followed by the remedy's spec patch, and the remedy's note.
 fn remedy_steps(text: &str, remedy: &Remedy, access: &Access) -> [Step; 2] {
     let text = sentence(text);
     let patch = remedy.patch(&access.new_token);
@@ -237,7 +240,7 @@ fn manual(text: &str) -> Step {
     Step::manual(sentence(text) + ".")
 }
 
-/// A part of a message without the punctuation around it, and with a capital letter.
+/// Trims the punctuation around a message fragment and capitalizes it.
 fn sentence(part: &str) -> String {
     let mut text = part.trim_matches([' ', ';', ',', '.']).to_owned();
     let is_word = text

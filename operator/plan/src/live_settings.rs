@@ -1,8 +1,7 @@
-//! Divides `spec.config` into the settings that agents take over at a reload and those that need a
-//! restart. Pure.
+//! Splits `spec.config` into reloadable ("live") settings and settings that need a restart. Pure.
 //!
-//! An agent shows its node's metadata and takes it over at a reload, too. So the operator adds a
-//! hash of the live settings there, and knows from every agent which settings it uses.
+//! Node metadata is reloadable and visible in the agent's API. The operator therefore adds a hash of the live settings to it, and
+//! reads the hash back to learn which settings each agent uses.
 
 use agent_types::live_keys::{LIVE_KEYS, is_live};
 use serde_json::{Map, Value};
@@ -10,8 +9,7 @@ use serde_json::{Map, Value};
 use crate::security::{self, AgentAcl};
 use operator_api::crd::{ConsulCluster, Stage};
 
-/// Maximum number of pairs in `node_meta` with which the hash is added. Agents refuse more than 64,
-/// and arguments may add some.
+/// The hash is only added if `node_meta` has at most this many pairs. Agents refuse more than 64, and arguments may add some.
 const NODE_META_PAIRS_MAX: usize = 32;
 
 /// `spec.config` in two parts.
@@ -19,7 +17,7 @@ const NODE_META_PAIRS_MAX: usize = 32;
 pub struct Settings {
     /// Settings that an agent only reads at its start, as they are in the spec.
     pub restart: Map<String, Value>,
-    /// Settings that it takes over at a reload, by key path.
+    /// Settings that an agent applies on a reload, by key path.
     pub live: Map<String, Value>,
 }
 
@@ -50,8 +48,7 @@ impl Settings {
     }
 }
 
-/// Whether agents obey when the operator tells them to reload. It has no token for ACLs that
-/// `spec.config` turns on.
+/// Whether agents accept the operator's reload requests. The operator has no token if ACLs are enabled through `spec.config`.
 fn accepts_reloads(cluster: &ConsulCluster) -> bool {
     let own = AgentAcl::of(&cluster.spec);
     security::stages(cluster).acl > Stage::Disabled || !own.enabled || !own.is_closed
@@ -59,8 +56,8 @@ fn accepts_reloads(cluster: &ConsulCluster) -> bool {
 
 /// Whether the operator applies a change of this key by a reload.
 ///
-/// Not if the operator needs the setting to reach the agents: after a wrong value, it could not tell
-/// them to load the right one. Restarts stop at the first agent that does not come back.
+/// Settings that the operator needs to reach the agents are excluded: after loading a wrong value, an agent could not be told to
+/// load the right one. A rolling restart, in contrast, stops at the first agent that does not come back.
 fn is_reloaded(path: &str) -> bool {
     is_live(path) && !path.starts_with("tls.") && path != "limits.https_handshake_timeout"
 }
@@ -84,7 +81,7 @@ fn without_live(
         match value {
             Value::Object(inner) if LIVE_KEYS.iter().any(has_live) => {
                 let left = without_live(inner, &below, live);
-                // An empty block has no effect, so it may come and go with its live settings.
+                // Drop empty blocks, so that adding or removing a block of live settings causes no restart.
                 if !left.is_empty() {
                     others.insert(key.clone(), Value::Object(left));
                 }
@@ -129,7 +126,7 @@ mod tests {
             "acl": {"tokens": {"agent": "a", "initial_management": "b"}},
             "services": [{"name": "web"}],
             "raft_trailing_logs": 5000,
-            // A deprecated name, and a block that is no object.
+            // A deprecated key, and a block that is not an object.
             "acl_token": "c",
             "telemetry": [{"disable_hostname": true}],
         }));

@@ -32,7 +32,7 @@ pub use safety_snapshot::{SafetySnapshot, SafetySnapshotState};
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Observed {
-    /// When it was observed. The planner has no other clock.
+    /// Time of the observation. The planner has no other clock.
     pub now: Timestamp,
     /// Record of the bootstrap.
     pub bootstrap: BootstrapState,
@@ -41,8 +41,8 @@ pub struct Observed {
     pub servers: BTreeMap<String, Agent>,
     /// Clients by node name.
     pub clients: BTreeMap<String, Agent>,
-    /// Check of the configuration or the image in the spec. Absent if the servers may have both, and until the
-    /// servers are back from a hibernation, which start with the image that they had.
+    /// The pending check of the spec's configuration or image. Absent if both are approved for the servers, and while the servers
+    /// resume from a hibernation, because they resume with their previous image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image_check: Option<ImageCheck>,
     /// Record of the servers that `spec.hibernate` stopped. Present until they are back.
@@ -55,22 +55,22 @@ pub struct Observed {
     /// The snapshot that a change of the image or a scale-down waits for. Absent once it is verified.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub safety_snapshot: Option<SafetySnapshot>,
-    /// Copy of the data that `spec.bootstrap.from` asks for. Of no meaning without that field.
+    /// State of the data copy that `spec.bootstrap.from` requests. Ignored without that field.
     #[serde(skip_serializing_if = "CopyState::is_due")]
     pub copy: CopyState,
-    /// Volumes with the data of another ConsulCluster, while none has data of this one.
+    /// Volumes that hold the data of another ConsulCluster. Only set if no volume has data of this cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub foreign_volumes: Option<ForeignVolumes>,
     /// Whether the objects of the clients cannot be applied. The planner then ignores the clients.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub clients_refused: bool,
-    /// Whether the leader forbids the request to transfer its leadership. It also hands over when it is stopped.
+    /// Whether the leader denies leadership transfer requests. Stopping the leader transfers leadership, too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub transfer_refused: bool,
     /// Whether the platform refuses to change resources in place. Servers restart instead.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub resize_refused: bool,
-    /// What is wrong with the addresses that the servers advertise.
+    /// Problems with the servers' advertised addresses.
     #[serde(skip_serializing_if = "Addresses::are_current")]
     pub addresses: Addresses,
     /// Node names of the agents that cannot be queried because their certificate has expired, and that would start
@@ -80,7 +80,7 @@ pub struct Observed {
     /// The lost nodes of servers, by the server's node name. Only observed if the spec allows to replace such servers.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub lost_nodes: BTreeMap<String, LostNode>,
-    /// The other datacenters. Of no meaning without `spec.federation`.
+    /// The other datacenters. Ignored without `spec.federation`.
     #[serde(skip_serializing_if = "Federation::is_empty")]
     pub federation: Federation,
     /// The input of the rollouts.
@@ -92,11 +92,11 @@ pub struct Observed {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct RolloutInput {
-    /// The roles whose agents get changes in turns. The agents of any other role only follow the safety rules.
+    /// The roles whose agents are updated by a rollout. Agents of other roles are only subject to the safety rules.
     pub workloads: BTreeMap<Role, Workload>,
     /// The errors with which agents have just refused to reload, by node name.
     pub reload_errors: BTreeMap<String, String>,
-    /// Whether there is no former template with which a client could start.
+    /// Whether clients have no previous template to start with.
     pub lacks_client_template: bool,
     /// Node names of agents with a reverted change. The planner derives them if `workloads` has their role.
     pub abandoned: Vec<String>,
@@ -114,39 +114,39 @@ impl RolloutInput {
 pub struct ForeignVolumes {
     /// `NAMESPACE/NAME` of the ConsulCluster that the data belongs to.
     pub owner: String,
-    /// `NAMESPACE/NAME` of this one.
+    /// `NAMESPACE/NAME` of the ConsulCluster being reconciled.
     pub here: String,
     /// Node names of the servers that have such a volume, by ordinal.
     pub servers: Vec<String>,
-    /// Whether it is only known because these servers refuse to start.
+    /// Whether the mismatch was only detected because these servers refuse to start.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub refused: bool,
 }
 
-/// An image or a configuration that no server gets before it was checked.
+/// The check that a new image or configuration must pass before any server uses it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ImageCheck {
-    /// The image.
+    /// The image to check.
     pub image: String,
-    /// The image that servers are started with until then.
+    /// The image that servers are started with until the check passes.
     pub current: String,
-    /// How far the check is.
+    /// Progress of the check.
     #[serde(default)]
     pub state: ImageCheckState,
-    /// What is new.
+    /// Whether the image or the configuration is being checked.
     #[serde(default)]
     pub subject: CheckSubject,
 }
 
-/// What a check is about.
+/// The subject of a check.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum CheckSubject {
-    /// Another image, with the configuration that is in use.
+    /// A new image, with the current configuration.
     #[default]
     Image,
-    /// Another configuration, with an image that is in use.
+    /// A new configuration, with an image that is in use.
     Config,
 }
 
@@ -154,12 +154,12 @@ pub enum CheckSubject {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum ImageCheckState {
-    /// It has yet to be started.
+    /// The check has not been started.
     #[default]
     Due,
-    /// It has no result yet.
+    /// The check has no result yet.
     Running,
-    /// Its pod is refused, or lacks a node, an image, a volume or a Secret, as the text says.
+    /// The check's pod was rejected, or lacks a node, an image, a volume or a Secret. Holds the reason.
     Blocked(String),
     /// Agents cannot start with the revision, for this reason.
     Refused(String),
@@ -169,16 +169,16 @@ pub enum ImageCheckState {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum CopyState {
-    /// It has yet to be started, for the first time or again.
+    /// The copy needs to be started or retried.
     #[default]
     Due,
-    /// It runs. The text says why it makes no progress, and is empty if nothing is known.
+    /// The copy is running. Holds the reason why it makes no progress, or an empty string if none is known.
     Running(String),
-    /// It cannot be started yet, because a Secret is missing, as the text says.
+    /// The copy cannot start because a Secret is missing. Holds the message.
     Blocked(String),
-    /// It failed or cannot be started, for this reason. It becomes due by itself.
+    /// The copy failed or cannot be started, for this reason. It is retried automatically.
     Failed(String),
-    /// It was done once, or is not needed because the servers had data before.
+    /// The copy has completed, or is not needed because the servers already had data.
     Done,
 }
 
@@ -188,20 +188,20 @@ impl CopyState {
     }
 }
 
-/// Record of servers that were stopped together. It is written in one piece with the stop, and it
-/// keeps the number of servers and their configuration as they were until the servers are back.
+/// Record of a hibernation. It is written atomically with stopping the servers, and freezes their number and configuration until
+/// they have resumed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Hibernation {
     /// Number of servers.
     pub servers: usize,
-    /// Hash of the configuration that the spec had when the servers were started again. Absent
-    /// before, and where servers always start with the current configuration.
+    /// Hash of the spec's configuration when the servers were resumed. Absent before that, and on platforms where servers always
+    /// start with the current configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub woken_revision: Option<String>,
 }
 
-/// State of the bootstrap. It is recorded outside of the cluster and never goes back.
+/// State of the bootstrap. It is recorded outside of the cluster and only moves forward.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum BootstrapState {
@@ -218,17 +218,17 @@ pub enum BootstrapState {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Agent {
-    /// Its process.
+    /// The agent's process.
     pub process: Process,
-    /// Data in its `raft/` folder. Always `absent` for a client.
+    /// State of the agent's `raft/` directory. Always `absent` for a client.
     pub raft_data: RaftData,
-    /// `recovery.moveAside` tokens that were already applied to its `raft/` folder.
+    /// `recovery.moveAside` tokens that were already applied to the `raft/` directory.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub moved_aside: Vec<String>,
-    /// Its answers. Absent if it does not respond.
+    /// The agent's API responses. Absent if it does not respond.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answers: Option<Answers>,
-    /// Why it does not respond. Empty if it does, or has only just started.
+    /// Why the agent does not respond. Empty if it responds or has only just started.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub silence: String,
     /// The last crash of the agent, or of a sidecar that is on trial.
@@ -236,16 +236,16 @@ pub struct Agent {
     pub crash: Option<Crash>,
 }
 
-/// State of a server's `raft/` folder.
+/// State of a server's `raft/` directory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum RaftData {
-    /// There is no folder.
+    /// The directory does not exist.
     #[default]
     Absent,
-    /// The folder has no log, vote or snapshot: the server was never in a cluster.
+    /// The directory has no log, vote or snapshot: the server was never in a cluster.
     Blank,
-    /// The folder has data of a cluster, or its content is unknown.
+    /// The directory has data of a cluster, or its content is unknown.
     Present,
 }
 
@@ -270,22 +270,21 @@ pub struct Answers {
     pub raft: Option<Raft>,
     /// Members of the gossip pool as this agent sees them, including itself.
     pub members: Vec<GossipMember>,
-    /// The Raft configuration that it knows. Empty if it knows none.
+    /// The Raft configuration as this agent sees it. Empty if it has none.
     pub peers: Vec<Peer>,
-    /// Why it refuses the operator's token for the Raft configuration. Empty if it does not.
+    /// The error if the agent denied the operator's token access to the Raft configuration. Otherwise empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub denied: String,
-    /// Why the request for the Raft configuration failed otherwise, for example at a rate limit.
+    /// Any other error of the Raft configuration request, such as a rate limit.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub peers_error: String,
-    /// Digest of the certificates that it uses, from `info`. Empty if it has none.
+    /// Digest of the agent's loaded certificates, from `info`. Empty if it has none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub tls_files: String,
-    /// Hash of the live settings that it uses, from the metadata of its node. Empty if it has none.
+    /// Hash of the agent's live settings, from its node metadata. Empty if it has none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub live_settings: String,
-    /// Formats that another program has to understand to take its place, from `info`. Empty for
-    /// clients, and for servers of release 0.1.0.
+    /// Formats that a replacement binary must support, from `info`. Empty for clients, and for servers of release 0.1.0.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub formats: Formats,
     /// The last repair of its Raft data since it started, from `info`.
@@ -304,18 +303,18 @@ pub struct Answers {
     /// Its alarms by `KIND.NODE`, from `info`. Agents before release 0.3.0 have none.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub alarms: BTreeMap<String, String>,
-    /// How the state compares with its quota, from `info`. Only known for a leader of 0.4.0 or later.
+    /// The state's size relative to its quota, from `info`. Only known for a leader of 0.4.0 or later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota: Option<QuotaUse>,
 }
 
-/// How the state compares with its quota.
+/// The size of the state relative to its quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum QuotaUse {
-    /// It is far below.
+    /// The state is well below the quota.
     Low,
-    /// It is near the quota, or above one that is not enforced.
+    /// The state is near the quota, or above a quota that is not enforced.
     High,
     /// Writes that add data are refused.
     Full,
@@ -331,7 +330,7 @@ pub struct Raft {
     pub term: u64,
     /// `raft.num_peers`: voters other than this server.
     pub num_peers: u64,
-    /// `raft.raft_id`: random ID of its `raft/` folder. Empty for older agents.
+    /// `raft.raft_id`: random ID of the server's `raft/` directory. Empty for older agents.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub raft_id: String,
     /// `raft.latest_configuration_index`: index of the entry with the current configuration.
@@ -433,12 +432,12 @@ impl Agent {
         }
     }
 
-    /// Whether it has a running process with this property.
+    /// Whether the agent has a running process that satisfies `property`.
     pub(crate) fn is(&self, property: impl FnOnce(&Running) -> bool) -> bool {
         self.running().is_some_and(property)
     }
 
-    /// Whether it was started with this template.
+    /// Whether the agent was started from the template with this hash.
     pub(crate) fn has_template(&self, hash: &str) -> bool {
         match &self.process {
             Process::Running(Running { revision, .. })
@@ -447,29 +446,29 @@ impl Agent {
         }
     }
 
-    /// Whether it runs with another configuration than that with this hash.
+    /// Whether the agent runs with a configuration other than `revision`.
     pub(crate) fn is_outdated(&self, revision: &str) -> bool {
         self.is(|running| running.is_outdated(revision))
     }
 
-    /// Whether it runs and does not respond.
+    /// Whether the agent is running but does not respond.
     pub fn is_silent(&self) -> bool {
         self.running().is_some() && self.answers.is_none()
     }
 
-    /// Why it was started and does not come up, as the platform reports it.
+    /// The platform's reason why the started agent does not come up.
     pub fn stuck(&self) -> Option<&str> {
         let start_problem = self.running()?.start_problem.as_str();
         (self.answers.is_none() && !start_problem.is_empty()).then_some(start_problem)
     }
 
-    /// Whether it is [stuck](Self::stuck) for a cause that no wait cures. Otherwise a stuck agent waits for the platform.
+    /// Whether the agent is [stuck](Self::stuck) for a permanent reason, rather than waiting for the platform.
     pub fn is_broken(&self) -> bool {
         let waits = self.is(|running| matches!(running.start, Start::Uncreated | Start::Waiting));
         self.stuck().is_some() && !waits
     }
 
-    /// What to do, if it does not respond and its machine is lost.
+    /// Advice for the user, if the agent does not respond and its machine is unreachable.
     pub fn lost(&self) -> Option<&str> {
         let lost = self.running()?.lost.as_str();
         (self.answers.is_none() && !lost.is_empty()).then_some(lost)
@@ -490,8 +489,7 @@ impl Agent {
         self.answers.as_ref()?.cluster
     }
 
-    /// Whether it may have data of a cluster. Its answers take precedence over the state of its
-    /// disk.
+    /// Whether the agent may have data of a cluster. Its API responses take precedence over the state of its disk.
     pub fn has_state(&self) -> bool {
         match (&self.answers, self.raft_data) {
             (Some(answers), _) => {
@@ -504,7 +502,7 @@ impl Agent {
 }
 
 impl Answers {
-    /// The formats of a server, also of release 0.1.0.
+    /// The formats that a server uses. Release 0.1.0 reports none, so its known formats are the fallback.
     pub fn formats_in_use(&self) -> Formats {
         if self.formats.is_empty() {
             release_0_1_0()

@@ -93,8 +93,8 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Step {
     Plan::new(desired, observed).step
 }
 
-/// The first stage that has a step decides, so the order of the stages is their priority: no agent is touched before the
-/// cluster's identity is known, a possible repair comes before any report, and only a healthy cluster is changed.
+/// Returns the step of the first stage that has one, so the order of the stages is their priority: no agent is touched before the
+/// cluster's identity is known, repairs come before reports, and only a healthy cluster is changed.
 fn choose_step(desired: &Desired, observed: &Observed, rollouts: &Rollouts) -> Step {
     if desired.paused {
         return Step::Wait(Waiting::Paused);
@@ -107,7 +107,7 @@ fn choose_step(desired: &Desired, observed: &Observed, rollouts: &Rollouts) -> S
     };
     let step = form(&state)
         .or_else(|| repair(&state))
-        // The other servers are healthy then, so this wait hides no problem.
+        // This wait only occurs while the other servers are healthy, so it hides no problem.
         .or_else(|| lost_server::next(&state))
         .or_else(|| heal::report_unrepairable(&state))
         .unwrap_or_else(|| match Healthy::prove(&state) {
@@ -123,7 +123,7 @@ fn choose_step(desired: &Desired, observed: &Observed, rollouts: &Rollouts) -> S
 
 /// Establishes which cluster this is, or forms it.
 fn form(state: &ClusterState<'_>) -> Option<Step> {
-    // The first two stages keep every server from starting.
+    // These two stages come first because they must prevent any server from starting.
     hibernation::stay_hibernated(state)
         .or_else(|| foreign_volumes::await_confirmation(state))
         .or_else(|| bootstrap::start_first_server(state))
@@ -141,40 +141,41 @@ fn repair(state: &ClusterState<'_>) -> Option<Step> {
         // Starts come before restarts, because they can only strengthen the quorum.
         .or_else(|| heal::restart_dead(state))
         .or_else(|| bootstrap::start_other_servers(state))
-        // Before the checks, which may wait for the lost node.
+        // Comes before the checks, because a check may be waiting for the lost node.
         .or_else(|| lost_server::replace(state))
         .or_else(|| check::start(state))
         .or_else(|| rollout::report::start_rollback_check(state))
         .or_else(|| heal::restart_expired(state))
         .or_else(|| external_access::readdress(state))
-        // A join would fail for ever with the wrong data, a stale peer or a bad revision.
+        // The next four repairs precede the join, which would fail forever with wrong data, a stale peer or a bad revision.
         .or_else(|| heal::repair_second_bootstrap(state))
         .or_else(|| heal::remove_stale_peer(state))
         .or_else(|| reconfigure::replace_abandoned(state))
         .or_else(|| reload::roll_back(state))
         .or_else(|| heal::join(state))
         .or_else(|| clients::start_and_join(state))
-        // No server gets another template while the hibernation is recorded.
+        // End the hibernation first: no server gets a new template while it is recorded.
         .or_else(|| hibernation::end(state))
         .or_else(|| reconfigure::replace_stuck(state))
 }
 
 /// Makes a healthy cluster match the spec. Only these stages stop a server that works.
 fn change(healthy: &Healthy<'_>) -> Option<Step> {
-    // The flag goes first, because it could form a second cluster. More voters make each later stop safer.
+    // Remove `-bootstrap` first, because it could form a second cluster. Then scale up: more voters make later stops safer.
     bootstrap::restart_first_server(healthy)
         .or_else(|| reconfigure::scale_up(healthy))
-        // No server stops while the quorum would depend on one that is on trial.
+        // Do not stop a server while the quorum would depend on a server that is still on trial.
         .or_else(|| rollout::report::await_verdict(healthy, Role::Servers))
         .or_else(|| safety_snapshot::take(healthy))
-        // A surplus server is removed, not updated.
+        // Scale down before updating, so that surplus servers are not restarted needlessly.
         .or_else(|| reconfigure::scale_down(healthy))
         .or_else(|| bootstrap::await_tag_removal(healthy))
         .or_else(|| check::before_hibernation(healthy))
-        // A resize saves a restart.
+        // Try an in-place resize first, because it avoids a restart.
         .or_else(|| reconfigure::resize(healthy))
         .or_else(|| reconfigure::roll(healthy))
-        // Servers sleep with a revision that they have run. Clients are not updated just to be stopped.
+        // Hibernate after the servers' rollout, so that they resume with a revision that they have run, and before the clients'
+        // rollout, which would be wasted.
         .or_else(|| hibernation::begin(healthy))
         .or_else(|| clients::roll(healthy))
         .or_else(|| reconfigure::set_min_quorum(healthy))
@@ -182,9 +183,9 @@ fn change(healthy: &Healthy<'_>) -> Option<Step> {
         .or_else(|| reload::reload(healthy))
 }
 
-/// What is left between matching agents and a ready cluster. Changes no agent.
+/// Reports anything that still keeps the cluster from being ready once the agents match the spec. Changes no agent.
 fn report(state: &ClusterState<'_>) -> Option<Step> {
-    // A check is about a newer spec than a failed trial.
+    // The check comes first, because it concerns a newer spec than a failed trial does.
     check::result(state)
         .or_else(|| rollout::report::unfinished(state))
         .or_else(|| rollout::report::await_verdict(state, Role::NodeAgents))

@@ -1,4 +1,4 @@
-//! What the spec says about pods: identity, security, scheduling, metadata and resources. Pure.
+//! Builds pod templates from the spec: identity, security, scheduling, metadata and resources. Pure.
 //!
 //! Every pod template of the operator comes from [`template`]. A spec without a field must give the
 //! same template as before that field existed, because any change restarts the pods.
@@ -31,7 +31,7 @@ const GRACE_SECONDS: i64 = 30;
 /// Label of a Kubernetes node with its operating system.
 const OS_LABEL: &str = "kubernetes.io/os";
 
-/// What a pod runs.
+/// The kind of a pod.
 #[derive(Debug, Clone, PartialEq)]
 pub enum PodKind {
     /// A server. The Job that checks an image derives its pod from this one.
@@ -48,7 +48,7 @@ pub enum PodKind {
 pub struct Pod {
     /// Decides which fields of the spec apply.
     pub kind: PodKind,
-    /// They take precedence over those of the spec: Services and workloads select pods by them.
+    /// The operator's labels. They override those of the spec, because Services and workloads select pods by them.
     pub labels: BTreeMap<String, String>,
     /// The container that runs the agent.
     pub container: Container,
@@ -56,9 +56,9 @@ pub struct Pod {
     pub volumes: Vec<Volume>,
 }
 
-/// The template of a pod, with everything that the spec says about its kind.
+/// Builds the template of a pod, with all settings of the spec that apply to its kind.
 pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
-    // Without `..`, so that a new field does not compile until it is decided which pods it reaches.
+    // Destructure without `..`, so that adding a field fails to compile until it is handled here.
     let ConsulClusterSpec {
         openshift,
         image_pull_policy,
@@ -101,9 +101,9 @@ pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
         external_access: _,
         federation: _,
         mesh: _,
-        // Added later, so that no revision covers it.
+        // Applied after the template is hashed, so that it is not part of any revision.
         common_metadata: _,
-        // No settings of a pod.
+        // These are not pod settings.
         servers: _,
         clients: _,
         client_daemon_set: _,
@@ -144,7 +144,7 @@ pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
     let mut spec = typed! { PodSpec {
         restart_policy: is_job.then(|| "Never".to_owned()),
         service_account_name: cluster.spec.service_account(name),
-        // Only for the Kubernetes API. The token for an IAM role comes in a volume that EKS adds.
+        // This only disables the Kubernetes API token. The token for an IAM role comes in a volume that EKS adds.
         automount_service_account_token: false,
         enable_service_links: false,
         termination_grace_period_seconds: (!is_job).then_some(GRACE_SECONDS),
@@ -178,6 +178,7 @@ pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
         user.volume_mounts = reserve(agent.volume_mounts.get_or_insert_default(), volume_mounts);
         user.volumes = reserve(spec.volumes.get_or_insert_default(), volumes);
     }
+
     match pod.kind {
         PodKind::Server => {
             agent.resources = resources.clone();
@@ -195,7 +196,7 @@ pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
                 host_ports: _,
                 host_path: _,
                 storage: _,
-                // No setting of a pod.
+                // Not a pod setting.
                 max_unavailable: _,
                 // Read through `role_settings`.
                 config: _,
@@ -257,8 +258,8 @@ fn name_of(element: &KubernetesObject) -> &str {
     name.and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Adds the variables of `spec.jobs`. Jobs ignore the proxy that a platform gives to its pods, but not one from the
-/// spec, which is never used for the servers. Returns the variables to pass through.
+/// Adds the environment variables of `spec.jobs`, and returns those to pass through. Jobs ignore a proxy that the platform
+/// injects, but use a proxy from the spec for everything except the servers.
 fn add_job_variables(env: &mut Vec<EnvVar>, user: Vec<KubernetesObject>) -> Vec<KubernetesObject> {
     let is_named = |entry: &KubernetesObject, name| name_of(entry).eq_ignore_ascii_case(name);
     let (exceptions, user): (Vec<_>, Vec<_>) = user
@@ -290,8 +291,7 @@ pub fn container_security_context() -> SecurityContext {
     }}
 }
 
-/// Security context of a pod, for the same level. OpenShift refuses a user or group that it did not
-/// choose.
+/// Security context of a pod, for the Pod Security level `restricted`. OpenShift refuses a user or group that it did not assign.
 fn security_context(openshift: bool) -> PodSecurityContext {
     let user = (!openshift).then_some(USER);
     typed! { PodSecurityContext {
@@ -309,7 +309,7 @@ fn security_context(openshift: bool) -> PodSecurityContext {
 fn override_security(spec: &mut PodSpec, pod: PodSecurityContext, container: SecurityContext) {
     let user = container.run_as_user.or(pod.run_as_user);
 
-    // A default of the container would hide the spec's setting for the pod.
+    // Clear the container's defaults, which would override the pod-level settings of the spec.
     let agent = spec.containers[0].security_context.get_or_insert_default();
     if pod.seccomp_profile.is_some() {
         agent.seccomp_profile = None;

@@ -1,5 +1,5 @@
-//! What is impossible for a cluster until somebody changes something, such as a volume that may not
-//! grow. Everything else goes on. Pure.
+//! Changes that cannot be applied without outside intervention, such as a volume that may not grow. The rest of the reconcile
+//! continues. Pure.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -8,18 +8,18 @@ use crate::plan::Step;
 /// Maximum length of a message of the API server or an agent. Any webhook can write one.
 const REFUSAL_CHARS_MAX: usize = 500;
 
-/// Something impossible, why, and what to do about it.
+/// An object that cannot be applied, with the cause and the remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     /// Kind of the problem.
     pub kind: ProblemKind,
-    /// Whether only a person can end it. A quota or a webhook may relent by itself.
+    /// Whether the problem needs manual intervention. A refusal by a quota or a webhook may resolve on its own.
     pub is_permanent: bool,
     /// Kind and name of the Kubernetes object.
     pub object: String,
-    /// What is wrong.
+    /// Description of the problem.
     pub message: String,
-    /// What to do.
+    /// Advice for the user.
     pub remedy: String,
     /// Agents that have to wait until it is solved.
     pub blocks: Blocks,
@@ -32,7 +32,7 @@ pub enum ProblemKind {
     VolumeCannotGrow,
     /// `spec.storage.size` is smaller than a volume.
     VolumeCannotShrink,
-    /// An object that the cluster needs has the name of one that belongs to somebody else.
+    /// The name of an object that the cluster needs is taken by an object with another owner.
     ForeignObject,
     /// The API server refuses an object.
     Refused,
@@ -56,8 +56,8 @@ impl ProblemKind {
     }
 }
 
-/// Agents that are neither started nor replaced while there is a problem. They would start with the
-/// configuration of somebody else, or with an old one and never get the new one.
+/// The agents that are neither started nor replaced during a problem, because they would start with a foreign or a permanently
+/// outdated configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Blocks {
     /// None.
@@ -102,7 +102,7 @@ impl Blocks {
             | Step::ReplaceServer { .. }
             // A policy that refuses the StatefulSet may do so because of these resources.
             | Step::Resize { .. }
-            // Clients only stop here so that the servers can.
+            // Clients are only stopped for a hibernation, which needs the servers to stop.
             | Step::StopClients
             | Step::Hibernate { .. } => self.servers(),
             Step::StartClients(_) | Step::StopClient { .. } => self.clients(),
@@ -129,7 +129,7 @@ impl Blocks {
 }
 
 impl Problem {
-    /// An object belongs to somebody else, `owner` if that is known.
+    /// The problem of an object with another owner, named by `owner` if known.
     pub fn foreign_object(object: String, owner: Option<&str>, blocks: Blocks) -> Self {
         let owner = owner.unwrap_or("another application");
         Problem {
@@ -170,8 +170,8 @@ impl Problem {
         }
     }
 
-    /// A claim of an earlier resource that never got a volume of its StorageClass. `stale_set` is the StatefulSet,
-    /// if its claim template has another class than the spec.
+    /// The problem of a claim that an earlier ConsulCluster left unbound. `stale_set` names the StatefulSet if its claim template
+    /// has a different StorageClass than the spec.
     pub fn unbound_claim(
         namespace: &str,
         claim: &str,
@@ -199,7 +199,7 @@ impl Problem {
         }
     }
 
-    /// The Service of a server has no IP address, and perhaps this host name instead.
+    /// The problem of a server's Service without an IP address. `host` is its host name, if it has one instead.
     pub fn no_address(service: &str, host: Option<&str>, blocks: Blocks) -> Self {
         let (message, remedy) = match host {
             Some(host) => (
@@ -238,8 +238,8 @@ impl Problem {
         }
     }
 
-    /// Volumes may not grow to the size in the spec. `back` is the size that they have, if the spec
-    /// can return to it.
+    /// The problem of volumes that cannot grow to the size in the spec. `back` is their current size, if the spec can be reverted
+    /// to it.
     pub fn volumes_cannot_grow(
         claims: &[String],
         wanted: &str,
@@ -252,7 +252,7 @@ impl Problem {
             Some(class) => format!("StorageClass {class}"),
             None => "their StorageClass".to_owned(),
         };
-        // A StorageClass is not the only thing that can be in the way.
+        // A quota can also prevent the expansion.
         let mut remedy = match refusal.contains("quota") {
             true => "raise the quota".to_owned(),
             false if is_static => {
@@ -273,7 +273,7 @@ impl Problem {
         }
     }
 
-    /// A volume has not followed the size of its claim.
+    /// The problem of a volume that has not grown to the size of its claim.
     pub fn volume_does_not_grow(claim: &str, size: &str, why: &str, needs_restart: bool) -> Self {
         let remedy = if needs_restart {
             "restart the servers with kubectl rollout restart, since the storage driver resizes only when a pod starts"

@@ -37,8 +37,8 @@ use crate::agent_config::{configurations, field};
 use operator_api::crd::{ConsulCluster, Stage};
 use operator_api::names;
 
-// How the descriptions of the operator's tokens start. Tokens from before 0.5.0 have no `accessor_in` and are
-// recognised by these, so they cannot change.
+// Prefixes of the descriptions of the operator's tokens. They must not change: tokens from before 0.5.0 have no `accessor_in` and
+// are recognised by them.
 /// Description of the agents' token.
 pub const AGENT_TOKEN: &str =
     "Agents of this cluster register themselves and their services' checks";
@@ -52,8 +52,8 @@ pub const REPLICATION_TOKEN: &str = "Replication to";
 /// Name of the ACL policy with which agents answer DNS.
 pub const DNS_POLICY: &str = "consul-operator-dns";
 
-/// The accessor ID that the operator of a secondary datacenter gives the token with this secret ID. All datacenters store
-/// their tokens in the primary, and this marks the owner in a field that nobody can edit.
+/// Derives the accessor ID of a secondary datacenter's token from its secret ID. All datacenters store their tokens in the
+/// primary, so the immutable accessor ID marks which one owns a token.
 pub fn accessor_in(datacenter: &str, secret: &str) -> String {
     let input = format!("accessor/{datacenter}/{secret}");
     let digest = ring::digest::digest(&ring::digest::SHA256, input.as_bytes());
@@ -140,7 +140,7 @@ pub fn certificate_name(cluster: &ConsulCluster, server: bool) -> String {
     name_in_datacenter(cluster, &cluster.spec.datacenter, server)
 }
 
-/// The same for any datacenter of the cluster's domain.
+/// DNS name in the certificates of servers or clients of `datacenter`.
 fn name_in_datacenter(cluster: &ConsulCluster, datacenter: &str, server: bool) -> String {
     let role = if server { "server" } else { "client" };
     let domain = cluster.spec.domain.trim_end_matches('.');

@@ -38,6 +38,7 @@ pub fn status(
     }
     let conditions =
         conditions::conditions(&state, step, &alarms, &before.conditions, now, generation);
+
     let wanted = desired.wanted();
     let ready = wanted.iter().filter(|slot| state.caught_up(slot)).count();
     let exists = |slot: &&Slot| observed.servers.get(&slot.name).is_some_and(exists);
@@ -52,6 +53,7 @@ pub fn status(
         }),
         BootstrapState::Open | BootstrapState::Done(_) => None,
     };
+
     ConsulClusterStatus {
         observed_generation: generation,
         phase: Some(continued(before.phase, phase(&state, step), &state, step)),
@@ -205,9 +207,10 @@ fn has_data(state: &ClusterState<'_>) -> bool {
     state.slots().iter().any(present)
 }
 
-/// Waiting for a server that a planned change has stopped or started is a part of that change, while there is a leader.
+/// Keeps the phase `Updating` or `Scaling`, instead of `Healing`, while a cluster with a leader waits for a server that the
+/// change has stopped or started.
 fn continued(before: Option<Phase>, now: Phase, state: &ClusterState<'_>, step: &Step) -> Phase {
-    // A server with a retained volume is started as the first one is after its rotation.
+    // A scale-up with a retained volume also uses `StartAgain`, which would otherwise show as `Rotating`.
     if matches!(step, Step::StartAgain(_))
         && matches!(before, Some(Phase::Running | Phase::Scaling))
     {
@@ -319,7 +322,7 @@ fn phase(state: &ClusterState<'_>, step: &Step) -> Phase {
     }
 }
 
-/// The record of a copy that was done. While it exists, nothing is copied again.
+/// The record of a completed data copy. While it exists, nothing is copied again.
 pub fn completed_copy(status: Option<&ConsulClusterStatus>) -> Option<&Copied> {
     let copied = status?.copied.as_ref()?;
     (copied.phase == JobPhase::Completed).then_some(copied)

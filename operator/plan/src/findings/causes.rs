@@ -29,12 +29,12 @@ pub(super) fn remove_explained(findings: &mut Findings, status: &ConsulClusterSt
     let has_server_problem =
         count(&[Kind::ServerDown, Kind::ServerUnhealthy, Kind::DamagedData]) > 0;
 
-    // A problem does not name its server, so all of them stay if any server is unhealthy for another reason.
+    // Problems do not name their server, so keep all of them if any server is unhealthy for a reason other than a restart.
     let servers = findings.servers.iter();
     let unhealthy = servers.filter(|server| !server.healthy).count();
     let is_restart = unhealthy > 0 && unhealthy == restarting_voters(findings).len();
 
-    // A server that is down makes its node critical, and with it the service `consul`.
+    // A server that is down makes its node and the `consul` service critical.
     let catalog = findings.catalog.unwrap_or_default();
     let only_servers_fail =
         !catalog.filtered_by_acls && (1..=down).contains(&catalog.nodes.critical);
@@ -66,7 +66,7 @@ mod tests {
         Kind::CriticalServices,
     ];
 
-    /// What an agent of 0.6.0 reports while server `c` is down.
+    /// The findings of a 0.6.0 agent while server `c` is down.
     fn dead_server() -> Findings {
         let counts = json!({"Total": 3, "Passing": 2, "Warning": 0, "Critical": 1});
         let server = |name| json!({"Name": name, "Status": "voter", "Healthy": name != "c"});

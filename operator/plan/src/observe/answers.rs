@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::{Answers, GossipMember, GossipStatus, Peer, QuotaUse, Raft, RaftRole};
 use operator_api::names;
 
-/// The response is not that of an agent.
+/// Error for a response that is not a valid agent response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the response to {path} is not a valid agent response: {problem}")]
 pub struct Unreadable {
@@ -21,7 +21,7 @@ pub struct Unreadable {
     pub problem: String,
 }
 
-/// Port of a server that announces none.
+/// Default port for a server that has no `port` tag.
 const SERVER_PORT: u16 = 8300;
 
 const SELF: &str = "/v1/agent/self";
@@ -45,7 +45,7 @@ struct Member {
 
 impl Member {
     fn cluster(&self) -> Option<Uuid> {
-        // A new server has `member_of`, too, but counts only once it has data of the cluster.
+        // A new server also has the `member_of` tag, but only belongs to the cluster once it has the cluster's data.
         let tag = if self.server() {
             "cluster"
         } else {
@@ -97,11 +97,13 @@ pub fn answers(
         path,
         problem: problem.to_string(),
     };
+
     let member = Member::deserialize(&own["Member"]).map_err(|e| unreadable(SELF, e))?;
     let all = Vec::<Member>::deserialize(members).map_err(|e| unreadable(MEMBERS, e))?;
     let configuration = configuration.map(Configuration::deserialize).transpose();
     let configuration = configuration.map_err(|e| unreadable(CONFIGURATION, e))?;
     let servers = configuration.unwrap_or_default().servers;
+
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let port: Option<u16> = member.tags.get("port").and_then(|port| port.parse().ok());
     Ok(Answers {
@@ -137,7 +139,7 @@ fn quota_use(state: &Value) -> Option<QuotaUse> {
     })
 }
 
-/// The agent's own version, from `/v1/agent/self`. `Config.Version` there is that of the Consul whose API it has.
+/// The agent's own version, from `/v1/agent/self`. `Config.Version` is not used: it holds the compatible Consul version.
 fn agent_version(own: &Value) -> String {
     let build = own["Stats"]["build"]["version_metadata"].as_str();
     let version = build.and_then(|build| build.strip_prefix("agent "));
@@ -207,6 +209,7 @@ fn raft(stats: &Value) -> Result<Raft, Unreadable> {
         Value::Null => Ok(0),
         _ => number(key),
     };
+
     let role = match text("state")? {
         "Leader" => RaftRole::Leader,
         "Candidate" => RaftRole::Candidate,

@@ -1,4 +1,4 @@
-//! What is observed about the other datacenters.
+//! The observed state of the other datacenters.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,7 @@ pub struct Federation {
     pub has_exported_certificates: bool,
     /// Whether the Secret was exported again, with a gossip key that the agents do not have.
     pub has_other_key: bool,
-    /// All datacenters that the leader or the operator knows, including its own. Absent if the leader does
-    /// not say.
+    /// All datacenters known to the leader or the operator, including the local one. Absent if the leader does not report them.
     pub datacenters: Option<BTreeMap<String, Datacenter>>,
     /// Replication of ACLs from the primary.
     pub replication: Replication,
@@ -46,7 +45,7 @@ pub enum Replication {
     Pending,
     /// The last attempt succeeded.
     Running,
-    /// The primary does not know the replication token, and said so with this error.
+    /// The primary rejected the replication token as unknown, with this error.
     TokenUnknown(String),
     /// The last attempt failed with another error.
     Failed(String),
@@ -93,7 +92,7 @@ impl Replication {
         match (time("LastSuccess"), time("LastError")) {
             (None, None) => Replication::Pending,
             (success, error) if success >= error => Replication::Running,
-            // The API has only text for the cause.
+            // The API reports the cause only as text.
             _ if message.contains("ACL not found") => Replication::TokenUnknown(message.to_owned()),
             _ => Replication::Failed(message.to_owned()),
         }

@@ -1,4 +1,4 @@
-//! The node of a server, when the platform has lost it.
+//! An unreachable or deleted Kubernetes node that a server depends on.
 
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct LostNode {
     /// Name of the node.
     pub node: String,
-    /// Since when the server has been without this node.
+    /// The time when the server lost this node.
     pub since: Timestamp,
     /// Name of the server's PersistentVolume, if it cannot move to another node.
     pub local_volume: Option<String>,

@@ -10,7 +10,7 @@ const DISK_FULL: &str = "no room on the disk";
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub struct NotReady {
-    /// The agent's words.
+    /// The reason as the agent reported it.
     pub text: String,
     /// Whether the reason also occurs in a planned restart, while writes go on.
     pub is_transient: bool,

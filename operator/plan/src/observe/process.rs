@@ -5,7 +5,7 @@ use std::time::Duration;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// Time after which an agent that is silent or not ready is no longer starting. Far above the usual start time.
+/// Time after which an unresponsive or unready agent no longer counts as starting. Far above the usual start time.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// Process of an agent.
@@ -17,7 +17,7 @@ pub enum Process {
     Absent,
     /// The process is running or starting.
     Running(Running),
-    /// The process ended, and the driver saw how.
+    /// The process exited, and the driver observed the exit.
     Exited(Exited),
 }
 
@@ -30,7 +30,7 @@ pub struct Running {
     /// Hash of the configuration that it was started with. Empty if it matches the spec.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub revision: String,
-    /// Whether it needs a restart even for that configuration: somebody has asked for one, or its resources, address or
+    /// Whether the process needs a restart even if its revision is current: a restart was requested, or its resources, address or
     /// files have changed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_stale: bool,
@@ -44,21 +44,21 @@ pub struct Running {
     /// Why it does not start, as the platform reports it. Empty if no problem is known.
     #[serde(rename = "trouble", skip_serializing_if = "String::is_empty")]
     pub start_problem: String,
-    /// Since when the platform has had no contact with its machine, and what to do. Empty otherwise.
+    /// A message that says when the platform lost contact with the machine, and what to do. Empty if the machine is reachable.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub lost: String,
-    /// How it gets changed resources without a restart, if that is all that its revision lacks.
+    /// State of the in-place resize, if the process differs from the desired revision only in its resources.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resize: Option<Resize>,
-    /// How far its start is.
+    /// Progress of the startup.
     pub start: Start,
     /// For how long the platform has counted it as ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready_seconds: Option<f64>,
-    /// Which other container of its pod is not ready, and why.
+    /// The name of a sidecar that is not ready, and the reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sidecar_problem: Option<String>,
-    /// Which other container of its pod has never been created, and why.
+    /// The name of a sidecar that was never created, and the reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked_sidecar: Option<String>,
 }
@@ -84,9 +84,9 @@ pub enum Start {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Resize {
-    /// The platform has yet to be asked.
+    /// The resize has not been requested yet.
     Due,
-    /// The platform has not completed it, for this reason.
+    /// The resize was requested but is not complete, for this reason.
     Pending(String),
 }
 
@@ -103,13 +103,13 @@ impl Running {
         self.is_stale || (!self.revision.is_empty() && self.revision != revision)
     }
 
-    /// What the platform reports about the agent or one of its sidecars.
+    /// The problem that the platform reports for the agent or one of its sidecars.
     pub(crate) fn problem(&self) -> Option<&str> {
         let own = Some(self.start_problem.as_str()).filter(|problem| !problem.is_empty());
         own.or(self.sidecar_problem.as_deref())
     }
 
-    /// Whether it is not ready, although it has had the time to start.
+    /// Whether the agent is still not ready after the startup grace period.
     pub(crate) fn stays_unready(&self) -> bool {
         self.unready && self.uptime() >= SILENCE_MAX
     }
@@ -142,13 +142,13 @@ pub struct Exited {
     pub error: String,
 }
 
-/// The end of a container or process that nobody has asked for.
+/// An unexpected exit of a container or process.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Crash {
     /// Name of the container.
     pub container: String,
-    /// What happened, with the container's name.
+    /// Description of the crash, including the container's name.
     pub cause: String,
     /// Its last log lines, if they are known.
     pub log: String,

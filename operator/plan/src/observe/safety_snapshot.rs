@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub struct SafetySnapshot {
     /// Name of its `ConsulSnapshot`.
     pub name: String,
-    /// How far it is.
+    /// Progress of the snapshot.
     pub state: SafetySnapshotState,
 }
 
@@ -16,10 +16,10 @@ pub struct SafetySnapshot {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum SafetySnapshotState {
-    /// It has yet to be created.
+    /// The `ConsulSnapshot` has not been created yet.
     Due,
-    /// It is being taken. The text says why it makes no progress, and is empty if nothing is known.
+    /// The snapshot is being taken. Holds the reason why it makes no progress, or an empty string if none is known.
     Running(String),
-    /// It failed, for this reason.
+    /// The snapshot failed, for this reason.
     Failed(String),
 }

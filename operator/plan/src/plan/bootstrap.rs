@@ -18,6 +18,7 @@ pub(super) fn start_first_server(state: &ClusterState<'_>) -> Option<Step> {
     if let BootstrapState::Done(cluster) = &state.observed.bootstrap {
         return Some(Step::Stalled(Stall::DataLost { cluster: *cluster }));
     }
+
     // A running server that does not respond may already be in a cluster.
     for slot in state.slots() {
         let agent = state.server(slot);
@@ -41,6 +42,7 @@ pub(super) fn start_first_server(state: &ClusterState<'_>) -> Option<Step> {
             return Some(Step::Wait(Waiting::Answer(slot.name.clone())));
         }
     }
+
     if state.flagged().is_some() {
         return Some(Step::Wait(Waiting::Leader));
     }
@@ -53,6 +55,7 @@ pub(super) fn start_first_server(state: &ClusterState<'_>) -> Option<Step> {
             reserved: reserved.clone(),
         }));
     };
+
     let agent = state.server(first);
     if agent.running().is_some() {
         return Some(Step::StopUnformed {

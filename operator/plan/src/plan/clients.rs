@@ -10,13 +10,14 @@ use super::{Slot, Stall, Step, Waiting, reload};
 use crate::observe::Answers;
 use operator_api::crd::PauseBefore;
 
-/// Starts missing clients, lets them join, and stops those that are no longer in the spec. Not in a
-/// cluster that is about to hibernate, and only after its servers are back.
+/// Starts missing clients, joins them, and stops those that are no longer in the spec. Does nothing from the request to hibernate
+/// until the servers have resumed.
 pub(super) fn start_and_join(state: &ClusterState<'_>) -> Option<Step> {
     let hibernates = state.desired.hibernate || state.observed.hibernation.is_some();
     if hibernates || !state.bootstrapped() {
         return None;
     }
+
     let leader = state.leader?;
     let slots = &state.desired.client_slots;
     let gone = slots.iter().filter(|slot| startable(state.client(slot)));
@@ -24,9 +25,10 @@ pub(super) fn start_and_join(state: &ClusterState<'_>) -> Option<Step> {
     if !launches.is_empty() {
         return Some(Step::StartClients(launches));
     }
+
     let apart = |slot: &&Slot| {
         let agent = state.client(slot);
-        // The servers of a former cluster had the same names.
+        // Compare the cluster ID too, because the servers of a previous cluster had the same names.
         let apart = |answers: &Answers| {
             !answers.sees_alive(&leader.slot.name) || is_of_other_cluster(answers, state.cluster)
         };
@@ -37,7 +39,7 @@ pub(super) fn start_and_join(state: &ClusterState<'_>) -> Option<Step> {
     if let Some(slot) = slots.iter().find(apart) {
         let answers = state.client(slot).answers.as_ref();
         if answers.is_some_and(|answers| is_of_other_cluster(answers, state.cluster)) {
-            // A client stays with its cluster until it leaves.
+            // A client cannot change clusters without leaving, so restart it.
             return Some(Step::stop_client(slot));
         }
         let to = leader.slot.name.clone();
@@ -48,6 +50,7 @@ pub(super) fn start_and_join(state: &ClusterState<'_>) -> Option<Step> {
             address,
         });
     }
+
     let unwanted = state.observed.clients.iter().find(|(name, agent)| {
         agent.is(|running| !running.stopping) && !slots.iter().any(|slot| slot.name == **name)
     });
@@ -56,8 +59,8 @@ pub(super) fn start_and_join(state: &ClusterState<'_>) -> Option<Step> {
     })
 }
 
-/// Whether a client belongs to another cluster. Those of release 0.2.0 do not say so themselves, and
-/// count as that if all servers that they know do.
+/// Whether a client belongs to another cluster. Clients of release 0.2.0 do not report a cluster ID, so they count as foreign if
+/// all servers that they know are foreign.
 fn is_of_other_cluster(answers: &Answers, cluster: Option<Uuid>) -> bool {
     let servers = answers.members.iter().filter(|member| member.server);
     let known: Vec<_> = match answers.cluster {
@@ -67,8 +70,8 @@ fn is_of_other_cluster(answers: &Answers, cluster: Option<Uuid>) -> bool {
     !known.is_empty() && known.iter().all(|id| Some(*id) != cluster)
 }
 
-/// Waits until every client is a member, then restarts those with an outdated configuration one at
-/// a time. Those that do not start come first: they may start with the current one.
+/// Waits until every client is a member, then restarts the outdated clients one at a time. Outdated clients that fail to start
+/// are restarted first, because the current configuration may fix them.
 pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     if let Some(wait) = rollout::report::await_verdict(state, Role::Clients) {
         return Some(wait);
@@ -93,7 +96,7 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
         return None;
     }
 
-    // A client that only waits must not hide one that is broken.
+    // Look for broken clients first, so that a client that is merely waiting does not hide them.
     for slot in slots {
         let agent = state.client(slot);
         if let Some(error) = agent.stuck()

@@ -1,4 +1,4 @@
-//! Conclusions from an observation: the cluster ID, the leader, and which servers count.
+//! State derived from an observation: the cluster ID, the leader, and which servers count towards the quorum.
 
 use std::cmp::Reverse;
 
@@ -11,7 +11,7 @@ use crate::observe::{
     RaftData, RaftRole,
 };
 
-/// Stands for an agent that was not observed.
+/// Placeholder for an agent that was not observed.
 static UNKNOWN_AGENT: Agent = Agent {
     process: Process::Absent,
     raft_data: RaftData::Absent,
@@ -21,7 +21,7 @@ static UNKNOWN_AGENT: Agent = Agent {
     silence: String::new(),
 };
 
-/// Stands for the rollouts until the planner has advanced them.
+/// Placeholder for the rollouts until the planner has advanced them.
 static NO_ROLLOUTS: Rollouts = Rollouts::NONE;
 
 /// The leader of the cluster.
@@ -35,12 +35,12 @@ pub struct Leader<'a> {
     pub raft: &'a Raft,
 }
 
-/// A set of voters of which a commit needs a majority.
+/// A set of voters. A commit needs a majority of the set.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Quorum {
     /// Size of the set.
     pub(super) voters: usize,
-    /// Those that have their data, running or not.
+    /// Number of voters that still have their data, whether or not they are running.
     pub(super) alive: usize,
 }
 
@@ -54,14 +54,14 @@ impl Quorum {
     }
 }
 
-/// Desired and observed state, and the conclusions.
+/// The desired and observed state, plus the state derived from them.
 #[derive(Debug)]
 pub struct ClusterState<'a> {
     /// Desired state.
     pub desired: &'a Desired,
     /// Observed state.
     pub observed: &'a Observed,
-    /// ID of the cluster: the recorded one, or else the most likely one of those observed.
+    /// ID of the cluster: the recorded ID, or else the most likely of the observed IDs.
     pub cluster: Option<Uuid>,
     /// The leader, if a server of the cluster says that it leads.
     pub leader: Option<Leader<'a>>,
@@ -70,7 +70,7 @@ pub struct ClusterState<'a> {
 }
 
 impl<'a> ClusterState<'a> {
-    /// Draws the conclusions.
+    /// Derives the cluster ID and the leader from the observation.
     pub fn new(desired: &'a Desired, observed: &'a Observed) -> Self {
         let mut state = ClusterState {
             desired,
@@ -102,8 +102,8 @@ impl<'a> ClusterState<'a> {
         quorums.find(|quorum| quorum.is_lost())
     }
 
-    /// The voters, or both sets of a joint configuration. In that, only the peers of both sets are
-    /// listed as voters, although a commit may need the others.
+    /// The set of voters, or both sets of a joint configuration. A joint configuration lists a peer as a voter only if it is in
+    /// both sets, although a commit may also need the other peers.
     fn voter_sets(&self) -> Vec<Vec<&'a Peer>> {
         let peers = self.configuration();
         let peer = |id: &String| peers.iter().find(|peer| peer.node_id == *id);
@@ -111,15 +111,15 @@ impl<'a> ClusterState<'a> {
             .most_current()
             .and_then(|answers| answers.raft.as_ref());
         let joint = raft.into_iter().flat_map(|raft| &raft.joint_voters);
-        // The peers are from a later request. If one is missing, the change has completed.
+        // The peers were fetched after the joint sets. If a peer is missing, the membership change has completed since.
         let joint: Option<Vec<Vec<_>>> = joint.map(|set| set.iter().map(peer).collect()).collect();
         joint
             .filter(|sets| !sets.is_empty())
             .unwrap_or_else(|| vec![peers.iter().filter(|peer| peer.voter).collect()])
     }
 
-    /// Whether the peer is a voter that does not belong to this resource and is alive for that
-    /// agent. A server that lost its data has the same name as before, but is another node.
+    /// Whether `peer` is a voter that this resource does not manage and that is alive according to `answers`. Managed names are
+    /// excluded, because a server that lost its data returns as a new node with the same name.
     pub fn lives_elsewhere(&self, answers: &Answers, peer: &Peer) -> bool {
         peer.voter && !self.has_slot(&peer.name) && answers.sees_alive(&peer.name)
     }
@@ -131,7 +131,7 @@ impl<'a> ClusterState<'a> {
             let mut answers = servers.filter_map(|agent| agent.answers.as_ref());
             answers.any(|one| one.sees_alive(&slot.name))
         };
-        // A machine may have lost only the platform, so gossip has to agree that its server is gone.
+        // A machine may be cut off only from the platform, so gossip must confirm that its server is gone.
         let unknown = |slot: &Slot| {
             let agent = self.server(slot);
             let is_gone = agent.lost().is_some() && !is_seen_alive(slot);
@@ -187,7 +187,7 @@ impl<'a> ClusterState<'a> {
         self.servers().filter_map(|agent| agent.answers.as_ref())
     }
 
-    /// Whether a server slot has this node name, in any case.
+    /// Whether a server slot has this node name, ignoring case.
     pub(crate) fn has_slot(&self, name: &str) -> bool {
         let mut slots = self.slots().iter();
         slots.any(|slot| slot.name.eq_ignore_ascii_case(name))
@@ -205,8 +205,8 @@ impl<'a> ClusterState<'a> {
         (Some(theirs) != self.cluster).then_some(theirs)
     }
 
-    /// The recorded ID. Without one, the ID that most voters support, then that of the server
-    /// reserved for the bootstrap, then that of the lowest ordinal.
+    /// Returns the recorded cluster ID. Without one, prefers the ID of the server with the most Raft peers, then of the server
+    /// reserved for the bootstrap, then of the lowest ordinal.
     fn our_cluster(&self) -> Option<Uuid> {
         if let BootstrapState::Done(cluster) = &self.observed.bootstrap {
             return Some(*cluster);
@@ -293,7 +293,7 @@ impl<'a> ClusterState<'a> {
             .map_or("", |answers| answers.node_id.as_str())
     }
 
-    /// Why the leader does not say who votes.
+    /// The reason to wait if the leader failed to return its Raft configuration.
     pub fn unknown_voters(&self) -> Option<Waiting> {
         let Leader { slot, answers, .. } = self.leader?;
         let server = slot.name.clone();
@@ -368,8 +368,8 @@ impl<'a> ClusterState<'a> {
                 .is_some_and(|behind| behind <= self.desired.update_policy.max_lag())
     }
 
-    /// Whether the server's own Raft configuration, if it has one, gives it a vote. A server that
-    /// lost its data does not have the vote that is still listed for it.
+    /// Whether the server is a voter in its own Raft configuration, if it has one. A server that lost its data cannot vote, even
+    /// though the leader still lists it as a voter.
     fn says_voter(&self, slot: &Slot) -> bool {
         let Some(answers) = &self.server(slot).answers else {
             return false;

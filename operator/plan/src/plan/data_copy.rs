@@ -4,8 +4,8 @@ use super::cluster_state::ClusterState;
 use super::{Stall, Step, Waiting};
 use crate::observe::CopyState;
 
-/// Comes last: the data is written to a whole cluster, and a copy that cannot succeed holds up
-/// nothing but the readiness.
+/// Starts the copy or reports its state. This is the last stage, so the data is written to a complete cluster, and a failing copy
+/// blocks only readiness.
 pub(super) fn copy(state: &ClusterState<'_>) -> Option<Step> {
     let from = state.desired.copies_from.clone()?;
     state.leader?;

@@ -31,14 +31,14 @@ pub struct Desired {
     pub revision: String,
     /// Hash of the clients' configuration.
     pub client_revision: String,
-    /// Hash of the settings that running agents take over at a reload. Empty if there are none.
+    /// Hash of the reloadable settings. Empty if there are none.
     pub live_settings: String,
     /// Autopilot's `MinQuorum`: `autopilot.min_quorum` of `spec.config`, which agents only read
     /// when a cluster is formed, or else a majority of the servers.
     pub min_quorum: u32,
     /// `spec.updatePolicy`.
     pub update_policy: UpdatePolicy,
-    /// The last request to try a failed change again.
+    /// Value of the retry annotation, which requests another attempt at a failed change.
     pub retry: String,
     /// Whether the operator is paused.
     pub paused: bool,
@@ -52,7 +52,7 @@ pub struct Desired {
     pub lacks_token: bool,
     /// Name of the datacenter, in lower case.
     pub datacenter: String,
-    /// Whether the spec has a federation, or other datacenters are left of one.
+    /// Whether the spec configures federation, or datacenters of an earlier federation remain.
     pub is_federated: bool,
     /// The primary datacenter, if this is a secondary one.
     pub secondary_of: Option<String>,
@@ -128,7 +128,7 @@ impl Desired {
         }
     }
 
-    /// Hash of everything that servers are started with, also of what a reload changes.
+    /// Hash of everything that servers are started with, including the reloadable settings.
     pub fn full_revision(&self) -> String {
         format!("{}{}", self.revision, self.live_settings)
     }

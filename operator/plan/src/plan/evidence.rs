@@ -1,20 +1,20 @@
-//! Tells the stalls that prove that a person must act from those that can end by themselves.
+//! Distinguishes stalls that certainly need manual intervention from those that may resolve on their own.
 //!
-//! Helm and Flux take `Stalled` as final. So a stall without evidence is a wait at first, and `overdue` reports it
-//! when `updatePolicy.progressDeadlineSeconds` have passed.
+//! Helm and Flux treat `Stalled` as terminal. A stall that may resolve is therefore reported as a wait first, and `overdue` turns
+//! it into a stall after `updatePolicy.progressDeadlineSeconds`.
 
 use super::{Stall, Step, Waiting};
 use crate::observe::{Agent, CopyState, Observed};
 
 impl Stall {
-    /// Whether nothing improves without a person.
+    /// Whether this stall certainly needs manual intervention.
     pub(super) fn is_evidence(&self, observed: &Observed) -> bool {
         match self {
-            // A node, an image, a volume or a Secret may be late. A crash loop does not end.
+            // A missing node, image, volume or Secret may still appear, but a crash loop does not resolve itself.
             Stall::Stuck { agent, .. } => observed.agent(agent).is_some_and(Agent::is_broken),
-            // A Secret may be late. A Job only fails after several attempts.
+            // A missing Secret may still appear. A failed Job has already used up its retries.
             Stall::CopyFailed { .. } => !matches!(observed.copy, CopyState::Blocked(_)),
-            // Nodes reboot and are replaced. Webhooks, quotas and the API server recover.
+            // Often temporary: nodes reboot or get replaced, and webhooks, quotas and the API server recover.
             Stall::NodeLost { .. } | Stall::RequestFailed { .. } => false,
             // Lost nodes may return, but this is an outage, so the recovery is offered at once.
             Stall::QuorumLost { .. } => true,
@@ -46,7 +46,7 @@ impl Step {
     }
 }
 
-/// Replaces a stall without evidence by the wait for its deadline.
+/// Turns a stall that may resolve on its own into a wait with a deadline.
 pub(super) fn wait_without_evidence(step: Step, observed: &Observed) -> Step {
     match step {
         Step::Stalled(stall) if !stall.is_evidence(observed) => Step::blocked(stall),

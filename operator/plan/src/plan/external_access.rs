@@ -8,13 +8,14 @@ use super::{Slot, Step, Waiting};
 use crate::observe::{BootstrapState, Observed, SILENCE_MAX};
 use operator_api::crd::PauseBefore;
 
-/// Replaces a server that the others cannot reach at its address, and that would get another one. It
-/// responds to the operator and never catches up, so the rolling update would wait for it for ever.
+/// Replaces a server that is unreachable at its advertised address and would get a new address on restart. Such a server responds
+/// to the operator but never catches up, so the rolling update would wait for it forever.
 pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
     let addresses = &state.observed.addresses;
     if addresses.missing.is_some() {
         return None;
     }
+
     let is_down = |slot: &Slot| {
         let agent = state.server(slot);
         let starts = agent.answers.is_none() && agent.stuck().is_none();
@@ -23,8 +24,10 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
     if state.slots().iter().any(is_down) {
         return None;
     }
+
     if let Some(first) = state.flagged().filter(|slot| is_lost(state, slot)) {
-        // No other server can catch up with it, so it cannot leave. Its data says that the cluster is formed.
+        // The other servers cannot catch up with the first server, so it restarts without leaving. Its data already records that
+        // the cluster is formed.
         let server = first.name.clone();
         let is_recorded = matches!(state.observed.bootstrap, BootstrapState::Done(_));
         return is_recorded.then_some(Step::RestartFirstWithoutBootstrap {
@@ -32,13 +35,14 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
             leave: false,
         });
     }
+
     let is_paused = state.desired.update_policy.pause_before == Some(PauseBefore::Updating);
     let is_due = |slot: &&Slot| {
         let leads = state.leader.is_some_and(|leader| leader.slot == *slot);
         let is_spared = may_stop(state, slot, StopMode::Stop).is_ok();
         let is_behind = !state.caught_up(slot);
         let is_due = if is_lost(state, slot) {
-            // Before any other server stops, because this one may only seem to be caught up.
+            // Replace this server before any other stops, because it may only appear to be caught up.
             is_behind || is_spared
         } else {
             addresses.outdated.contains(&slot.name)
@@ -49,27 +53,27 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
         };
         is_due && !leads && !awaits_turn(state, slot)
     };
-    // Also those that a scale-down has yet to remove, because they still vote.
+    // Include surplus servers that a scale-down has not removed yet, because they still vote.
     let slot = state.slots().iter().find(is_due);
     let slot = slot.or_else(|| unreachable(state));
     let slot = slot.or_else(|| leader_of_scale_down(state))?;
     (!is_paused).then(|| Step::replace_server(slot))
 }
 
-/// No request reaches a lost address, so no quorum depends on that server. That holds for a waking cluster too, which
-/// takes no other change.
+/// Whether a responding server is no longer reachable at its advertised address. No quorum depends on such a server, so it may be
+/// replaced even while the cluster resumes from hibernation and accepts no other change.
 fn is_lost(state: &ClusterState<'_>, slot: &Slot) -> bool {
     state.observed.addresses.lost.contains(&slot.name) && state.server(slot).answers.is_some()
 }
 
-/// Whether a restart would not help this server before its turn, because only the new template has another address.
+/// Whether this server must wait for its turn in the rollout, because only the new template changes its address.
 fn awaits_turn(state: &ClusterState<'_>, slot: &Slot) -> bool {
     state.observed.addresses.outdated.contains(&slot.name)
         && state.rollouts.target(Role::Servers, &slot.name) != Target::Change
 }
 
-/// A server with a lost address, the leader last, once another one has failed to catch up. Connections from before the
-/// loss keep such servers in their quorum, but one that has restarted cannot reach them, so none could ever be spared.
+/// Picks a server with a lost address (the leader last) once another server has failed to catch up. Existing connections keep
+/// such servers in the quorum, but a restarted server cannot reach them, so it would never become safe to stop one.
 fn unreachable<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
     let is_cut_off = |slot: &Slot| {
         let had_time = state
@@ -84,7 +88,8 @@ fn unreachable<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
         .filter(|_| state.slots().iter().any(is_cut_off))
 }
 
-/// The leader, if it is the last server with a lost address and has voters to remove. It may be unable to commit that.
+/// The leader, if it is the last server with a lost address and a scale-down is pending. Such a leader may be unable to commit
+/// the removal of the surplus voters.
 fn leader_of_scale_down<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
     let leader = state.leader?.slot;
     let lost = state.slots().iter().filter(|slot| is_lost(state, slot));
@@ -92,7 +97,7 @@ fn leader_of_scale_down<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
     (lost.eq([leader]) && surplus.any(|slot| state.votes(slot))).then_some(leader)
 }
 
-/// The wait that takes the place of a step which would start a server without its address.
+/// Returns a wait to replace `step` if the step would start a server that has no external address yet.
 pub(super) fn wait_for_address(step: &Step, observed: &Observed) -> Option<Step> {
     let adds = matches!(step, Step::StartServers(_) | Step::StartAgain(_));
     let for_new = observed.addresses.missing_for_new.as_ref().filter(|_| adds);

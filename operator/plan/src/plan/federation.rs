@@ -1,7 +1,6 @@
-//! Connects a secondary datacenter to the primary, and verifies each part of that once.
+//! Connects a secondary datacenter to the primary, and verifies the federation once.
 //!
-//! After that nothing here depends on the primary: a secondary datacenter serves, heals and is updated
-//! without it.
+//! After the verification, no stage depends on the primary: a secondary datacenter serves, heals and is updated without it.
 
 use serde::{Deserialize, Serialize};
 
@@ -30,8 +29,8 @@ pub enum FederationCheck {
     Certificates,
 }
 
-/// Comes before the wait for the operator's token, which a secondary datacenter only accepts when it
-/// replicates ACLs.
+/// Connects to the primary while the leader denies the operator's token. This stage precedes the wait for the token, because a
+/// secondary datacenter only accepts the token once it replicates ACLs.
 pub(super) fn connect(state: &ClusterState<'_>) -> Option<Step> {
     state
         .leader
@@ -39,8 +38,8 @@ pub(super) fn connect(state: &ClusterState<'_>) -> Option<Step> {
     connection(state)
 }
 
-/// Comes after everything that heals or changes the servers, so that it holds up nothing but the
-/// readiness. `upkeep` records the federation as verified once the planner gets past this stage.
+/// Verifies a new federation. This stage follows all stages that heal or change the servers, so it blocks only readiness.
+/// `upkeep` records the federation as verified once the planner gets past this stage.
 pub(super) fn verify(state: &ClusterState<'_>) -> Option<Step> {
     let federation = &state.observed.federation;
     if let Some(stall) = locked_out(state) {
@@ -63,7 +62,7 @@ pub(super) fn verify(state: &ClusterState<'_>) -> Option<Step> {
         })
 }
 
-/// The step towards gossip with the primary, requests to it, and replication from it, in this order.
+/// Waits for gossip with the primary, then for requests to it, then for ACL replication from it.
 fn connection(state: &ClusterState<'_>) -> Option<Step> {
     let federation = &state.observed.federation;
     let primary = state.desired.secondary_of.as_ref()?;
@@ -84,8 +83,8 @@ fn connection(state: &ClusterState<'_>) -> Option<Step> {
     }
 }
 
-/// The stall of a secondary datacenter that has missed the primary's gossip key, also of one that was
-/// created again with the Secret of an earlier one.
+/// The stall of a secondary datacenter that lacks the primary's current gossip key, for example because it was recreated from an
+/// old Secret.
 fn locked_out(state: &ClusterState<'_>) -> Option<Step> {
     let federation = &state.observed.federation;
     let primary = state.desired.secondary_of.as_ref()?;

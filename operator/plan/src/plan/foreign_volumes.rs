@@ -1,15 +1,15 @@
 //! Volumes with the data of another ConsulCluster: restored into another namespace, or under another
 //! name.
 //!
-//! Only a person knows whether the original still exists. So no agent runs until the spec confirms
-//! a clone or a move. Each code is a hash of both owners: one that is copied along with the spec
-//! confirms nothing elsewhere.
+//! Only the user knows whether the original cluster still exists, so no agent runs until the spec confirms a clone or a move. The
+//! confirmation codes are a hash of the old and the new owner, so a code that is copied along with the spec is not valid
+//! elsewhere.
 
 use super::cluster_state::ClusterState;
 use super::{Stall, Step, hash};
 use crate::observe::Agent;
 
-/// Carries out what the spec confirms. Until then, stops all agents and reports the choice.
+/// Clones or moves the volumes if the spec confirms it. Until then, stops all agents and reports both options.
 pub(super) fn await_confirmation(state: &ClusterState<'_>) -> Option<Step> {
     let found = state.observed.foreign_volumes.as_ref()?;
     let from = found.owner.clone();
@@ -17,6 +17,7 @@ pub(super) fn await_confirmation(state: &ClusterState<'_>) -> Option<Step> {
     let clone_code = format!("clone-{hash}");
     let move_code = format!("move-{hash}");
     let wanted = &state.desired.recovery;
+
     let starts = |name: &&String| {
         let mut slots = state.wanted();
         slots.any(|slot| slot.name == **name)
@@ -26,6 +27,7 @@ pub(super) fn await_confirmation(state: &ClusterState<'_>) -> Option<Step> {
         Some(survivor) => candidates.find(|name| *name == survivor),
         None => candidates.next(),
     };
+
     if wanted.token.as_ref() == Some(&move_code) {
         return Some(Step::MoveVolumes { from });
     }
@@ -33,10 +35,11 @@ pub(super) fn await_confirmation(state: &ClusterState<'_>) -> Option<Step> {
         let voter = voter.clone();
         return Some(Step::CloneVolumes { from, voter });
     }
+
     let runs = |agent: &Agent| agent.is(|running| !running.stopping);
     let observed = state.observed;
     let mut agents = observed.servers.values().chain(observed.clients.values());
-    // Servers that refuse their data send nothing, and their pods are the only evidence.
+    // Leave servers that refuse their data running: they send no traffic, and their pods are the only evidence of the problem.
     if !found.refused && agents.any(runs) {
         return Some(Step::StopCopies { from });
     }

@@ -7,16 +7,16 @@ use super::step::KeepReason;
 use super::{Slot, Stall, Step};
 use crate::observe::{Agent, Process, RaftData, SILENCE_MAX};
 
-/// Waits while the leader does not return its Raft configuration: one that cannot be read is not an empty one.
+/// Waits while the leader does not return its Raft configuration, so that an unreadable configuration is not taken for empty.
 pub(super) fn await_raft_configuration(state: &ClusterState<'_>) -> Option<Step> {
     state.unknown_voters().map(Step::Wait)
 }
 
 /// Restarts a server of the cluster whose process is gone, without `-bootstrap`.
 ///
-/// If there is a leader, its configuration says which servers belong to the cluster. Otherwise
-/// every server with data may be needed for a quorum, including one that is no longer in the spec
-/// but still has a vote. So may one under a leader without a quorum, which cannot remove it.
+/// If there is a leader, its configuration says which servers belong to the cluster. Otherwise every server with data may be
+/// needed for a quorum, including a voter that is no longer in the spec. Such a voter is also restarted if the leader lacks the
+/// quorum to remove it.
 pub(super) fn restart_dead(state: &ClusterState<'_>) -> Option<Step> {
     let is_stopped = |slot: &&Slot| state.votes(slot) && state.server(slot).running().is_none();
     let stopped = state.slots().iter().filter(is_stopped).count();
@@ -36,8 +36,8 @@ pub(super) fn restart_dead(state: &ClusterState<'_>) -> Option<Step> {
     Some(Step::RestartDead(state.launch(slot, true)))
 }
 
-/// Restarts agents whose certificate has expired, servers one at a time. A reload would have to be requested over TLS.
-/// No new connection reaches such a server, so the quorum is not waited for.
+/// Restarts agents whose certificate has expired, servers one at a time. A reload is impossible, because it is requested over
+/// TLS. Such a server accepts no new connections, so there is no quorum check.
 pub(super) fn restart_expired(state: &ClusterState<'_>) -> Option<Step> {
     let has_expired = |slot: &&Slot| state.observed.expired.contains(&slot.name);
     let restarts = |slot: &Slot| {
@@ -156,6 +156,7 @@ pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
             return Some(step);
         }
     }
+
     let stuck = |slot: &Slot| {
         let error = state
             .stuck(slot)
@@ -167,18 +168,19 @@ pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
         let agent = slot.name.clone();
         Some(Step::Stalled(Stall::Stuck { agent, error }))
     };
-    // A server that only waits must not hide one that is broken.
+    // Look at broken servers first, so that a server that is merely waiting does not hide them.
     let broken = state.wanted().filter(|slot| state.server(slot).is_broken());
     if let Some(step) = broken.chain(state.wanted()).find_map(stuck) {
         // Another image in the spec may be the remedy.
         return Some(check::result(state).unwrap_or(step));
     }
+
     quorum_lost(state)
         .or_else(|| report_abandoned(state))
         .or_else(|| node_lost(state))
 }
 
-/// A server on a machine that does not report. Nothing replaces it until somebody says that the machine is off.
+/// The stall for a server on an unreachable machine. The server is not replaced until the user confirms that the machine is off.
 fn node_lost(state: &ClusterState<'_>) -> Option<Step> {
     state.slots().iter().find_map(|slot| {
         let mut remedy = state.server(slot).lost()?.to_owned();
@@ -192,8 +194,7 @@ fn node_lost(state: &ClusterState<'_>) -> Option<Step> {
     })
 }
 
-/// Whether a leader may still appear: a server belongs to the cluster, or may do so when it
-/// responds.
+/// Whether a leader may still be elected: some server belongs to the cluster, or does not respond and so might belong to it.
 fn may_have_leader(state: &ClusterState<'_>) -> bool {
     state
         .servers()
@@ -225,7 +226,8 @@ fn quorum_lost(state: &ClusterState<'_>) -> Option<Step> {
     if state.voters() == 0 {
         return node_lost(state).or_else(|| data_beyond_spec(state));
     }
-    // A machine may have lost only the platform, and its server may lead.
+
+    // A machine may be cut off only from the platform, and its server may still be the leader.
     let lives = |slot: &Slot| {
         state.server(slot).lost().is_some()
             && state.responses().any(|one| one.sees_alive(&slot.name))
@@ -233,6 +235,7 @@ fn quorum_lost(state: &ClusterState<'_>) -> Option<Step> {
     if state.slots().iter().any(lives) {
         return None;
     }
+
     let quorum = state.lost_quorum()?;
     let lost = state.slots().iter();
     let lost = lost.filter(|slot| state.server(slot).lost().is_some());
@@ -249,10 +252,10 @@ fn quorum_lost(state: &ClusterState<'_>) -> Option<Step> {
     )
 }
 
-/// No server that the spec asks for has data, so nobody says who votes, and others have some.
+/// The stall for a cluster in which only servers beyond `spec.servers` have data, so that the voters are unknown.
 ///
-/// They may have left long ago, or have been given up in a recovery. A majority of them could then
-/// elect a leader without the last writes, so only the spec can ask for them.
+/// Those servers may have left long ago, or have been dropped in a recovery. A majority of them could elect a leader that lacks
+/// the latest writes, so they are only started if the spec asks for them.
 fn data_beyond_spec(state: &ClusterState<'_>) -> Option<Step> {
     let has_state = |slot: &Slot| state.server(slot).has_state();
     if state.wanted().any(has_state) {

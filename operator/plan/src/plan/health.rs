@@ -1,4 +1,4 @@
-//! What the servers say about their own health and that of each other: readiness and alarms.
+//! The readiness and the alarms that servers report about themselves and each other.
 
 use agent_types::alarm::{Alarm, AlarmKind};
 
@@ -8,25 +8,25 @@ use crate::observe::NotReady;
 /// An alarm that a server has raised.
 #[derive(Debug, Clone, Copy)]
 pub struct RaisedAlarm<'a> {
-    /// The server that raised it.
+    /// The server that raised the alarm.
     pub by: &'a Slot,
     /// Its kind.
     pub kind: AlarmKind,
-    /// Name of the node that it is about.
+    /// Name of the affected node.
     pub node: &'a str,
     /// What was found, and what to do.
     pub text: &'a str,
 }
 
 impl<'a> ClusterState<'a> {
-    /// Why a server that responds could not take part in a write, by its own word or the leader's.
+    /// Why a responding server cannot take part in a write, according to the server itself or to the leader.
     pub fn unfit(&self, slot: &Slot) -> Option<&'a str> {
         self.server(slot).answers.as_ref()?;
         let own = self.not_ready(slot).map(|why| why.text.as_str());
         own.or_else(|| self.unhealthy(slot))
     }
 
-    /// As [`Self::unfit`], but not for what happens in every planned restart.
+    /// Like [`Self::unfit`], but ignores transient reasons that occur in every planned restart.
     pub fn impaired(&self, slot: &Slot) -> Option<&'a str> {
         let own = self.not_ready(slot).filter(|why| !why.is_transient);
         own.map(|why| why.text.as_str())
@@ -45,7 +45,7 @@ impl<'a> ClusterState<'a> {
         listed.then_some("the leader's autopilot reports it as unhealthy")
     }
 
-    /// The alarms of all servers that respond, without kinds of a later release.
+    /// The alarms of all responding servers. Unknown kinds, from later releases, are skipped.
     pub fn alarms(&self) -> impl Iterator<Item = RaisedAlarm<'a>> {
         self.slots().iter().flat_map(|by| {
             let answers = self.server(by).answers.iter();
@@ -62,10 +62,10 @@ impl<'a> ClusterState<'a> {
         })
     }
 
-    /// The alarm because of which this server's data should be replaced by that of the others.
+    /// The kind of alarm, if any, that calls for replacing this server's data with that of the other servers.
     ///
-    /// Of two histories, the leader's goes on. A server that follows it is not concerned, although the
-    /// other side names it.
+    /// If histories have diverged, the leader's history wins. A server that follows the leader is not damaged, even if the other
+    /// side names it in an alarm.
     pub fn damage(&self, slot: &Slot) -> Option<AlarmKind> {
         let leader = self.leader?;
         let is_apart = leader.slot != slot && !self.caught_up(slot);

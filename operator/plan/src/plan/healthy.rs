@@ -1,4 +1,4 @@
-//! The proof that a cluster is healthy, and the steps that need it because they weaken the cluster.
+//! A type that proves that a cluster is healthy, and the disruptive steps that require this proof.
 
 use std::ops::Deref;
 
@@ -29,6 +29,7 @@ impl<'a> Healthy<'a> {
                 return Err(Waiting::Exit(slot.name.clone()));
             }
         }
+
         let runs = |slot: &&Slot| state.server(slot).running().is_some();
         let running = || state.wanted().filter(runs);
         if let Some(silent) = running().find(|slot| state.server(slot).answers.is_none()) {
@@ -40,6 +41,7 @@ impl<'a> Healthy<'a> {
             let silent = state.slots().iter().find(silent);
             return Err(silent.map_or(Waiting::Leader, |slot| Waiting::Answer(slot.name.clone())));
         };
+
         if let Some(slot) = running().find(|slot| state.peer(slot).is_none()) {
             return Err(Waiting::Peer(slot.name.clone()));
         }
@@ -51,6 +53,7 @@ impl<'a> Healthy<'a> {
         if let Some(slot) = running().find(|slot| !state.votes(slot)) {
             return Err(missing(slot));
         }
+
         // The configuration and `num_peers` are from two requests and must agree.
         let have = usize::try_from(leader.raft.num_peers)
             .unwrap_or(usize::MAX)
@@ -64,8 +67,9 @@ impl<'a> Healthy<'a> {
                 missing,
             });
         }
-        // While a server runs with `-bootstrap`, the others need the last entry: that is the manual's
-        // check.
+
+        // While a server runs with `-bootstrap`, the others must have the last log entry, as the manual bootstrap procedure
+        // requires.
         let limit = if state.flagged().is_some() {
             0
         } else {
@@ -79,12 +83,14 @@ impl<'a> Healthy<'a> {
                 behind,
             });
         }
+
         if let Some((slot, why)) = running().find_map(|slot| Some((slot, state.unfit(slot)?))) {
             return Err(Waiting::NotReady {
                 server: slot.name.clone(),
                 reason: why.to_owned(),
             });
         }
+
         // A server that lost its data is listed as a voter until the leader has replaced its old peer.
         match running().find(|slot| !state.caught_up(slot)) {
             Some(slot) => Err(missing(slot)),
@@ -96,17 +102,17 @@ impl<'a> Healthy<'a> {
         self.leader
     }
 
-    /// The step that restarts a server, if the others can do without it.
+    /// The step that restarts a server, if that is safe for the quorum.
     pub(super) fn replace(&self, slot: &Slot) -> Result<Step, Unsafe> {
         may_stop(self, slot, StopMode::Stop)?;
-        // The last good revision needs no further proof.
+        // A rollback does not wait for the servers to settle, because the last good revision is known to work.
         if !self.rollouts.is_rolled_back(Role::Servers) {
             settled(self, slot)?;
         }
         Ok(Step::replace_server(slot))
     }
 
-    /// The step that removes a server, if the others can do without it.
+    /// The step that removes a server, if that is safe for the quorum.
     pub(super) fn remove(&self, slot: &Slot) -> Result<Step, Unsafe> {
         may_stop(self, slot, StopMode::Leave)?;
         Ok(Step::RemoveServer {
@@ -114,7 +120,7 @@ impl<'a> Healthy<'a> {
         })
     }
 
-    /// The step that restarts the first server without `-bootstrap`, if the others can do without it.
+    /// The step that restarts the first server without `-bootstrap`, if that is safe for the quorum.
     pub(super) fn restart_first(&self, slot: &Slot) -> Result<Step, Unsafe> {
         let leave = self.voters() > 1;
         let how = if leave {

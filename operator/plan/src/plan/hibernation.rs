@@ -7,9 +7,9 @@
 //! and only such a server can be elected. To stop one server after another would not be safer: while
 //! a quorum is left, its leader may remove the stopped servers as dead ones.
 //!
-//! The record of the stopped servers ([`Hibernation`]) is written together with the stop. While it
-//! exists, the spec only matters for the decision to sleep or to wake: the servers come back in the
-//! number and with the configuration that they had, and changes follow when their quorum is back.
+//! The [`Hibernation`] record is written atomically with stopping the servers. While it exists, the spec only decides whether to
+//! hibernate or to resume: the servers resume with their previous number and configuration, and other changes are applied once
+//! they have a quorum.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use super::healthy::Healthy;
 use super::{Desired, Slot, Step, Waiting, reload};
 use crate::observe::{Agent, BootstrapState, Hibernation, Observed};
 
-/// The desired state with the number of servers that were stopped, until they are back.
+/// The desired state, with the server count frozen at its recorded value during a hibernation.
 pub(super) fn as_before<'a>(desired: &'a Desired, observed: &Observed) -> Cow<'a, Desired> {
     match &observed.hibernation {
         Some(hibernation) => Cow::Owned(Desired {
@@ -30,8 +30,8 @@ pub(super) fn as_before<'a>(desired: &'a Desired, observed: &Observed) -> Cow<'a
     }
 }
 
-/// Leaves a cluster alone that is stopped or was never started, and completes a stop that has
-/// begun. Before anything that would start or heal a server.
+/// Keeps a stopped or never started cluster stopped, and completes a stop that is in progress. Must precede every stage that
+/// starts or heals a server.
 pub(super) fn stay_hibernated(state: &ClusterState<'_>) -> Option<Step> {
     if !state.desired.hibernate {
         return None;
@@ -41,17 +41,17 @@ pub(super) fn stay_hibernated(state: &ClusterState<'_>) -> Option<Step> {
     }
     let has_data = state.servers().any(Agent::has_state);
     let formed = matches!(state.observed.bootstrap, BootstrapState::Done(_));
-    // A cluster that lost all its data is reported like one that is awake.
+    // If the cluster has lost all its data, let the later stages report that as usual.
     (has_data || !formed).then_some(Step::Hibernated { formed: has_data })
 }
 
-/// Stops a cluster that is whole: every stage before this one has found nothing to do, so all
-/// servers are caught-up voters with the current configuration, and the bootstrap is over.
+/// Stops a healthy cluster. No earlier stage had anything to do, so all servers are caught-up voters with the current
+/// configuration, and the bootstrap is complete.
 ///
-/// That includes settings that need no restart. Servers that refuse one go on with the former one,
-/// but none of them would start again.
+/// Reloadable settings are applied first. A running server that rejects a setting keeps the old value, but no server would start
+/// with the new one.
 pub(super) fn begin(state: &Healthy<'_>) -> Option<Step> {
-    // A failed change is reported instead, because the clients would wake with it.
+    // Report a failed change instead of hibernating, because the clients would resume with that change.
     if !state.desired.hibernate || state.rollouts.failure().is_some() {
         return None;
     }
@@ -66,12 +66,11 @@ pub(super) fn begin(state: &Healthy<'_>) -> Option<Step> {
     stop(state, last + 1)
 }
 
-/// Ends the hibernation when the servers are back, so that changes of the spec are taken up, one
-/// server at a time.
+/// Ends the hibernation once the servers have resumed, so that spec changes are rolled out again, one server at a time.
 ///
-/// A server that cannot start does not hold this up while the others have a leader. Without a
-/// leader, the configuration that the servers were stopped with may be the cause, for example an
-/// image that no longer exists. It is given up if the spec was changed after they were started.
+/// A server that cannot start does not delay this if the others have a leader. Without a leader, the frozen configuration may be
+/// the cause, for example an image that no longer exists. The hibernation then ends if the spec was changed after the servers
+/// were started.
 pub(super) fn end(state: &ClusterState<'_>) -> Option<Step> {
     let hibernation = state.observed.hibernation.as_ref()?;
     let stuck = |slot: &Slot| state.stuck(slot).is_some();
@@ -88,8 +87,8 @@ pub(super) fn end(state: &ClusterState<'_>) -> Option<Step> {
     ends.then_some(Step::EndHibernation)
 }
 
-/// Whether servers are replaced because their configuration differs from the spec. Not while they
-/// come back with the one that they were stopped with.
+/// Whether servers are replaced if their configuration differs from the spec. False while they resume from a hibernation with
+/// their previous configuration.
 pub(super) fn takes_changes(state: &ClusterState<'_>) -> bool {
     let hibernation = state.observed.hibernation.as_ref();
     hibernation.is_none_or(|hibernation| is_changed(hibernation, state.desired))
@@ -107,7 +106,7 @@ fn stop(state: &ClusterState<'_>, servers: usize) -> Option<Step> {
         .or_else(|| stop_all(&state.observed.servers, Step::Hibernate { servers }))
 }
 
-/// The step, until all of these agents were told to stop, then the wait for their end.
+/// Returns `step` until all of these agents are stopping, then waits for them to exit.
 fn stop_all(agents: &BTreeMap<String, Agent>, step: Step) -> Option<Step> {
     let mut stopping = None;
     for (name, agent) in agents {

@@ -12,7 +12,7 @@ pub(super) fn replace(state: &ClusterState<'_>) -> Option<Step> {
     next(state).filter(|step| matches!(step, Step::ReplaceLostServer { .. }))
 }
 
-/// The replacement of the lost server, or what delays it. None if the operator will not replace any server.
+/// The step that replaces the lost server, or the wait that precedes it. None if the operator will not replace any server.
 pub(super) fn next(state: &ClusterState<'_>) -> Option<Step> {
     let after_seconds = state.desired.recovery.replace_lost_server_after_seconds?;
     let (slot, lost) = state.slots().iter().find_map(|slot| {
@@ -42,8 +42,8 @@ pub(super) fn next(state: &ClusterState<'_>) -> Option<Step> {
     })
 }
 
-/// After an outage that has also hit other servers, this node may only be the last one to boot. So the time counts from
-/// their start at the earliest.
+/// The time at which the lost server is replaced. The delay starts no earlier than the latest start of another server, because
+/// after a wider outage this node may simply be the last to boot.
 fn due_time(
     state: &ClusterState<'_>,
     slot: &Slot,
@@ -54,7 +54,7 @@ fn due_time(
     let starts = others.filter_map(|other| {
         let uptime = state.server(other).running()?.uptime();
         let start = state.observed.now.checked_sub(uptime).ok()?;
-        // The status must not change with each reconcile.
+        // Round, so that the status does not change with each reconcile.
         start.round(Unit::Second).ok()
     });
 
@@ -63,7 +63,7 @@ fn due_time(
     since.checked_add(wait).unwrap_or(Timestamp::MAX)
 }
 
-/// Whether the other servers have all data, and agree that this one is gone. So at most one server is replaced at a time.
+/// Whether all other servers are caught up and agree that this server is gone. This limits replacements to one at a time.
 fn can_replace(state: &ClusterState<'_>, slot: &Slot) -> bool {
     // A node may have lost only its connection to the API server.
     let is_alive = state.server(slot).answers.is_some()
@@ -84,7 +84,7 @@ fn can_replace(state: &ClusterState<'_>, slot: &Slot) -> bool {
         && may_stop(state, slot, StopMode::Stop).is_ok()
 }
 
-/// The fault is then more likely that of the network or the control plane, and all volumes may return.
+/// The stall for a loss of most nodes. The network or the control plane is then the likely fault, and all volumes may return.
 fn widespread_loss(server: String, lost: &LostNode) -> Stall {
     let node = &lost.node;
     Stall::NodeLost {

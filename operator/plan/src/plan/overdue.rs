@@ -26,10 +26,10 @@ pub enum Outcome {
     Failed(Stall),
 }
 
-/// What the status shows.
+/// The step and the deadline to show in the status.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Report {
-    /// The planned step, or the wait or stall that takes its place. The operator goes on with the planned step.
+    /// The planned step, or the wait or stall that is shown instead. The operator still executes the planned step.
     pub step: Step,
     /// When this wait becomes a stall. It does not move while the wait lasts.
     pub deadline: Option<Timestamp>,
@@ -37,13 +37,13 @@ pub struct Report {
 
 /// The time spent in each wait and step since the cluster last made progress towards one generation of its spec.
 ///
-/// A step that was taken before is no progress, so a loop of steps and waits becomes overdue like a single wait.
+/// Repeating an earlier step does not count as progress, so a loop of steps and waits becomes overdue like a single wait.
 #[derive(Debug)]
 pub struct Progress {
     generation: Option<i64>,
     /// `updatePolicy.progressDeadlineSeconds`.
     progress_deadline: Duration,
-    /// Reason of the stall that an earlier operator has reported. Its deadline does not start again.
+    /// Reason of a stall that was reported before the operator restarted. That stall does not get a new deadline.
     inherited_reason: Option<String>,
     spent: HashMap<Activity, Duration>,
     /// The activity of the last reconcile, and the time of that reconcile.
@@ -60,7 +60,7 @@ struct DaemonPods {
     unready: i32,
 }
 
-/// Requests have failed in every reconcile since the first one that failed.
+/// A run of consecutive reconciles with failed requests.
 #[derive(Debug)]
 struct Failure {
     /// The latest error.
@@ -68,7 +68,7 @@ struct Failure {
     deadline: Timestamp,
 }
 
-/// What time is counted for. It does not depend on the text of a cause.
+/// The key under which time is accumulated. It excludes error texts, which may change during one wait.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum Activity {
     /// The agent with this node name is down, for whatever cause.
@@ -79,7 +79,7 @@ enum Activity {
 }
 
 impl Progress {
-    /// Starts to count for the current generation of the spec.
+    /// Starts tracking progress for the current generation of the spec.
     pub fn new(cluster: &ConsulCluster) -> Self {
         let generation = cluster.metadata.generation;
         let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
@@ -100,7 +100,7 @@ impl Progress {
         }
     }
 
-    /// Whether it counts for the current generation of the spec.
+    /// Whether this tracks the current generation of the spec.
     pub fn is_current(&self, cluster: &ConsulCluster) -> bool {
         self.generation == cluster.metadata.generation
     }
@@ -122,7 +122,7 @@ impl Progress {
 
         match &self.failure {
             Some(failure) if now >= failure.deadline => Report::stalled(failure.stall.clone()),
-            // A failure that may pass does not hide a stall.
+            // A possibly transient failure must not hide a stall.
             Some(failure) if !matches!(planned.step, Step::Stalled(_)) => Report {
                 step: Step::blocked(failure.stall.clone()),
                 deadline: Some(failure.deadline),
@@ -150,6 +150,7 @@ impl Progress {
             self.spent.clear();
             return report;
         };
+
         if matches!(activity, Activity::Step(_)) && !self.spent.contains_key(&activity) {
             self.restart_clocks();
         }
@@ -159,7 +160,7 @@ impl Progress {
             ready,
             ..
         }) = *step
-            // A new DaemonSet has no status yet, and its zeros could never be improved on.
+            // A new DaemonSet has no status yet. Recording its zeros would hide all later progress.
             && desired > 0
             && self.record_daemon_pods(DaemonPods {
                 updated,
@@ -203,7 +204,7 @@ impl Progress {
         is_progress
     }
 
-    /// Keeps the known steps, so that taking one of them again is no progress.
+    /// Resets all times to zero. The keys are kept, so that repeating a known step does not count as progress.
     fn restart_clocks(&mut self) {
         if self.spent.len() >= STEPS_MAX {
             self.spent.clear();
@@ -274,7 +275,7 @@ impl Activity {
 
 /// The time that may be spent in a step without progress. None if there is no limit.
 fn limit(step: &Step, progress_deadline: Duration) -> Option<Duration> {
-    // A short progress deadline does not hurry the agents, and a long one extends every wait.
+    // A short progress deadline does not shorten these limits, but a long one extends them.
     let at_least = |minutes: u32| Some(progress_deadline.max(MINUTE * minutes));
 
     let Step::Wait(waiting) = step else {
@@ -282,7 +283,7 @@ fn limit(step: &Step, progress_deadline: Duration) -> Option<Duration> {
         return at_least(10);
     };
     match waiting {
-        // Somebody asked for it, or a Job or trial has a time limit of its own.
+        // No limit: the user requested the wait, or a Job or trial has its own time limit.
         Waiting::Paused
         | Waiting::PausedBefore(_)
         | Waiting::Backup(_)
@@ -300,7 +301,7 @@ fn limit(step: &Step, progress_deadline: Duration) -> Option<Duration> {
         }
         // Each pod that is updated or becomes ready restarts the clock.
         Waiting::DaemonSet { .. } => at_least(5),
-        // The leader responds and refuses, which no delay in Kubernetes explains.
+        // The leader actively rejects the token, so a delay in Kubernetes cannot be the cause.
         Waiting::Token { .. } => Some(MINUTE),
         Waiting::Answer(_)
         | Waiting::Exit(_)

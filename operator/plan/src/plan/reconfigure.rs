@@ -19,7 +19,7 @@ pub(super) fn outdated(state: &ClusterState<'_>, slot: &Slot) -> bool {
     state.is_outdated(Role::Servers, &slot.name) && takes_changes(state)
 }
 
-/// The server that a reverted change keeps out of the cluster, although it runs.
+/// A running server that cannot rejoin the cluster because it still has a reverted change.
 fn abandoned<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
     state.wanted().find(|slot| {
         let agent = state.server(slot);
@@ -32,7 +32,7 @@ fn abandoned<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
     })
 }
 
-/// Replaces a server that a reverted change keeps from starting, or the [`abandoned`] one if the others can do without it.
+/// Replaces a server that cannot start because of a reverted change, or the [`abandoned`] server if the quorum allows it.
 pub(super) fn replace_abandoned(state: &ClusterState<'_>) -> Option<Step> {
     let is_down = |slot: &&Slot| {
         let agent = state.server(slot);
@@ -50,8 +50,9 @@ pub(super) fn replace_abandoned(state: &ClusterState<'_>) -> Option<Step> {
     is_spared.then(|| Step::replace_server(slot))
 }
 
-/// Names the [`abandoned`] server if the election may lack its vote. Safety rule 4 leaves its restart to an
-/// administrator. The readiness probe outlasts an ordinary election, and a server that is starting may end this one.
+/// Reports the [`abandoned`] server if an election may need its vote. Safety rule 4 leaves its restart to an administrator.
+/// Requires a failed readiness probe, which takes longer than an ordinary election, and no starting server, which might still
+/// complete the election.
 pub(super) fn report_abandoned(state: &ClusterState<'_>) -> Option<Step> {
     let slot = abandoned(state)?;
     let is_unready = state.server(slot).is(|running| running.unready);
@@ -79,7 +80,7 @@ pub(super) fn replace_stuck(state: &ClusterState<'_>) -> Option<Step> {
     };
     let slot = state.wanted().find(silent)?;
 
-    // A single server that a withdrawn change has silenced cannot report that it leads.
+    // The only server of a cluster cannot report that it leads if a reverted change has made it unresponsive.
     let is_withdrawn = state.is_abandoned(Role::Servers, &slot.name)
         || state.rollouts.is_rolled_back(Role::Servers);
     let running = state.observed.servers.values().filter_map(Agent::running);
@@ -102,6 +103,7 @@ pub(super) fn scale_down(state: &Healthy<'_>) -> Option<Step> {
     if let Some(wait) = paused(state, PauseBefore::Scaling) {
         return Some(wait);
     }
+
     let server = slot.name.clone();
     if dead.is_some() {
         // Only failed members can be forced to leave, and gossip needs a few seconds to detect a
@@ -114,6 +116,7 @@ pub(super) fn scale_down(state: &Healthy<'_>) -> Option<Step> {
             leader: leader.slot.name.clone(),
         });
     }
+
     match state.remove(slot) {
         Err(why) => Some(cannot_stop(state, slot, why)),
         Ok(_) if leader.slot == slot => transfer_leadership(state, leader),
@@ -121,8 +124,8 @@ pub(super) fn scale_down(state: &Healthy<'_>) -> Option<Step> {
     }
 }
 
-/// The wait for a server that may not stop, or the stall if a surplus server does not start. Only the highest ordinal
-/// can be removed, so that one has to be repaired first.
+/// The wait for a server that is not safe to stop, or a stall if another surplus server does not start. Servers are removed from
+/// the highest ordinal down, so the stuck server has to be repaired first.
 pub(super) fn cannot_stop(state: &ClusterState<'_>, slot: &Slot, why: Unsafe) -> Step {
     let others = state.desired.unwanted().iter();
     let stuck = others.filter(|other| *other != slot).find_map(|other| {
@@ -144,14 +147,14 @@ pub(super) fn scale_up(state: &Healthy<'_>) -> Option<Step> {
     Some(paused(state, PauseBefore::Scaling).unwrap_or(Step::StartServers(vec![launch])))
 }
 
-/// Gives running servers changed resources, one at a time, in the order of [`roll`]. Nobody stops, so this
-/// depends on no quorum and no image. A server that cannot get them this way restarts in [`roll`].
+/// Resizes running servers in place, one at a time, in the order of [`roll`]. No server stops, so this needs neither a quorum
+/// check nor an image check. A server that cannot be resized in place restarts in [`roll`].
 pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
     if state.observed.resize_refused {
         return None;
     }
 
-    // Only the spec says which resources a revision has, so any other target needs a restart.
+    // Only the spec's revision has known resources, so any other target needs a restart.
     let is_due = |slot: &&Slot| {
         outdated(state, slot) && state.rollouts.target(Role::Servers, &slot.name) == Target::Change
     };
@@ -178,7 +181,7 @@ pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
 
 /// Restarts a server that differs from its target. The leader transfers its leadership first.
 ///
-/// While a change is being tried, only the server that has its turn differs. Several do after a rollback or a revert.
+/// During a rollout, only the server whose turn it is differs from its target. After a rollback or a revert, several may.
 pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     // A server that counts as down uses up the disruption budget, so it comes first, even if it leads. The server on
     // which the change has failed comes next, and the leader last.
@@ -192,8 +195,8 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
     let slot = all.filter(|slot| outdated(state, slot)).min_by_key(order)?;
 
     if state.rollouts.target(Role::Servers, &slot.name) == Target::Change {
-        // Every server would have to restart a second time after the check. Before a hibernation they restart all
-        // the same. Otherwise all would wake with a configuration that none has tried.
+        // Wait for the check, or every server would have to restart a second time afterwards. Before a hibernation, restart
+        // anyway, so that the servers do not all resume with an untested configuration.
         if state.observed.image_check.is_some() && !state.desired.hibernate {
             return None;
         }
@@ -223,8 +226,8 @@ pub(super) fn set_min_quorum(state: &Healthy<'_>) -> Option<Step> {
     })
 }
 
-/// A voter that is not a server of this resource. Somebody let it join, and only an administrator
-/// knows why.
+/// Reports a voter that is not a server of this resource. The operator does not remove it, because only an administrator knows
+/// why it was joined.
 pub(super) fn report_unknown_voter(state: &ClusterState<'_>) -> Option<Step> {
     let is_unknown = |peer: &&Peer| peer.voter && state.slot_of(peer).is_none();
     let voter = state.configuration().iter().find(is_unknown)?;

@@ -1,8 +1,8 @@
 //! Steps that need a confirmation in the spec: recovery after the loss of a quorum, and moving data
 //! aside.
 //!
-//! The spec keeps the confirmation, and the step still happens only once: the code of a recovery
-//! only fits one situation, and data is moved aside once per token.
+//! The confirmation stays in the spec, but each step runs only once: a recovery code is only valid for one outage, and data is
+//! moved aside once per token.
 
 use std::cmp::Reverse;
 
@@ -13,11 +13,10 @@ use super::{QuorumRecovery, RecoveryOffer, Slot, Stall, Step, hash};
 use crate::observe::{Agent, Process};
 use operator_api::crd::MoveAside;
 
-/// Recovers the quorum with the most advanced server, if the spec confirms exactly this server and
-/// situation.
+/// Recovers the quorum from the server with the most recent log, if the spec confirms this server and this outage.
 ///
 /// # Errors
-/// The recovery that can be confirmed, if a survivor exists.
+/// If the spec does not confirm it: the recovery to offer to the user, or None if no server has survived.
 pub(super) fn recover_quorum(state: &ClusterState<'_>) -> Result<Step, Option<RecoveryOffer>> {
     let recovery = survivor(state).ok_or(None)?;
     let code = code(state, &recovery);
@@ -37,9 +36,8 @@ pub(super) fn recover_quorum(state: &ClusterState<'_>) -> Result<Step, Option<Re
     }))
 }
 
-/// The remaining peer with the highest last term, then index. By the rules of Raft it has every
-/// entry that any of the others knows to be committed. Learners count, because they may have the
-/// only copy; of equals, a voter is chosen.
+/// The remaining peer with the highest last term, then index. By the rules of Raft it has every entry that any of the others
+/// knows to be committed. Learners count, because they may have the only copy. Voters win ties.
 fn survivor(state: &ClusterState<'_>) -> Option<QuorumRecovery> {
     let cluster = state.cluster?;
     let left = state
@@ -75,16 +73,16 @@ fn survivor(state: &ClusterState<'_>) -> Option<QuorumRecovery> {
     })
 }
 
-/// Hash of the situation: the survivor's folder and the configuration that lost its quorum. The
-/// recovery sets a configuration with a higher index, so the same situation never returns. The end
-/// of the log is not included, because a leader without followers still appends entries.
+/// The confirmation code: a hash of the survivor's Raft ID and the configuration that lost its quorum. The recovery writes a
+/// configuration with a higher index, so a code is never valid twice. The last log index is not included, because a leader
+/// without followers still appends entries.
 fn code(state: &ClusterState<'_>, recovery: &QuorumRecovery) -> String {
     let slot = state.slot(&recovery.server);
     let set_at = slot.and_then(|slot| Some(state.server(slot).raft()?.configuration_index));
     let voters = state.configuration().iter().filter(|peer| peer.voter);
     let mut voters: Vec<_> = voters.map(|peer| (&peer.name, &peer.node_id)).collect();
     voters.sort();
-    // Lost machines may return, and a code that was not used must not fit their next outage.
+    // Lost machines may return, and an unused code must not be valid for their next outage.
     let lost: String = state.servers().filter_map(Agent::lost).collect();
     hash(&format!(
         "{} {} {set_at:?} {voters:?}{lost}",
@@ -115,7 +113,7 @@ pub(super) fn move_aside(state: &ClusterState<'_>) -> Option<Step> {
     };
     // Data of another cluster is only moved if there is a leader to join.
     let stranger = state.foreign(slot).is_some() && state.leader.is_some_and(|l| l.slot != slot);
-    // Such a server may vote or lead. Until it can be spared, the other stages go on.
+    // A damaged server may still vote or lead, so wait until it is safe to stop. The other stages continue meanwhile.
     let differs = state.damage(slot).is_some()
         && state.voters() > 1
         && may_stop(state, slot, StopMode::Stop).is_ok();

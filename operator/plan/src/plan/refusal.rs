@@ -1,18 +1,18 @@
-//! What a step that cannot be carried out says about the cluster. The planner is then asked again,
-//! so that the other steps need not wait for this one.
+//! Feeds the refusal of a step back into the observation. The planner then runs again, so that the refused step does not block
+//! the others.
 
 use serde::Deserialize;
 
 use super::Step;
 use crate::observe::{ImageCheckState, Observed};
 
-/// Why a step cannot be carried out until somebody changes something.
+/// A permanent error of a step, which needs outside intervention.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Refusal {
     /// The error.
     pub error: String,
-    /// What cannot be applied, if an object is the cause.
+    /// The kind of objects that cannot be applied, if an object is the cause.
     #[serde(default)]
     pub objects: Option<RefusedObjects>,
     /// Whether an agent answered with 403.
@@ -27,14 +27,13 @@ pub struct Refusal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum RefusedObjects {
-    /// Among them are some that servers need for a start.
+    /// They include objects that servers need to start.
     OfServers,
     /// Servers can start without them.
     Others,
 }
 
-/// Most steps that are planned from one observation: the first one, and one after each of the six
-/// kinds of refusal.
+/// Maximum number of steps planned from one observation: the first step, and one after each of the six kinds of refusal.
 pub const STEPS_PER_OBSERVATION_MAX: usize = 7;
 
 /// A new observation that includes the refusal of `step`. None if no other step can take its place.
@@ -45,11 +44,11 @@ pub fn after_refusal(observed: &Observed, step: &Step, refusal: &Refusal) -> Opt
         (Step::CheckImage { .. } | Step::CheckConfig { .. }, _) => {
             next.image_check.as_mut()?.state = ImageCheckState::Blocked(refusal.error.clone());
         }
-        // A check that cannot run holds up no rollback.
+        // A check that cannot run must not block the rollback.
         (Step::CheckRollback { role }, Some(_)) => {
             next.rollout.workloads.get_mut(role)?.rollback_check = None;
         }
-        // What Kubernetes refuses for one server, it refuses for all. They restart instead.
+        // If Kubernetes refuses to resize one server, it will refuse for all, so restart them instead.
         (Step::Resize { .. }, Some(RefusedObjects::Others)) => next.resize_refused = true,
         (Step::TransferLeader { .. }, _) if refusal.is_forbidden && !observed.transfer_refused => {
             next.transfer_refused = true

@@ -1,16 +1,16 @@
-//! Changed settings that running agents take over without a restart.
+//! Applies changed settings to running agents by a reload, without a restart.
 
 use super::cluster_state::ClusterState;
 use super::rollout::{Role, Target};
 use super::{Slot, Step};
 
-/// Maximum number of clients that are told at once.
+/// Maximum number of clients that are reloaded in one step.
 const CLIENTS_MAX: usize = 10;
 
-/// Tells agents with former settings to reload: one server at a time, so that a value that the
-/// agents refuse is refused once, and then the clients.
+/// Reloads the agents with outdated settings: first the servers, one at a time so that an invalid value is rejected only once,
+/// and then the clients.
 ///
-/// Agents that have to restart anyway load all settings then.
+/// Agents that have to restart anyway are skipped, because they load all settings at startup.
 pub(super) fn reload(state: &ClusterState<'_>) -> Option<Step> {
     reload_server(state).or_else(|| {
         let clients = state.desired.client_slots.iter();
@@ -21,8 +21,8 @@ pub(super) fn reload(state: &ClusterState<'_>) -> Option<Step> {
     })
 }
 
-/// A reload stops nobody, so it need not wait for a healthy cluster: somebody may have changed the log level to find
-/// out what is wrong.
+/// Replaces a wait with a pending reload. A reload stops no agent, so it need not wait for a healthy cluster, and the user may
+/// have changed the log level to debug the problem.
 pub(super) fn instead_of_waiting(state: &ClusterState<'_>, step: Step) -> Step {
     match step {
         Step::Wait(_) => reload(state).unwrap_or(step),
@@ -30,8 +30,8 @@ pub(super) fn instead_of_waiting(state: &ClusterState<'_>, step: Step) -> Step {
     }
 }
 
-/// Takes back the settings of a failed or interrupted change. They may be why the cluster is not healthy, and no other
-/// server should get a change while this one has unproven settings.
+/// Reverts the settings of a failed or interrupted change. They may be why the cluster is not healthy, and no other server should
+/// get a change while this one has untested settings.
 pub(super) fn roll_back(state: &ClusterState<'_>) -> Option<Step> {
     let mut servers = state.slots().iter().rev();
     let server = servers.find(|slot| {
@@ -50,8 +50,8 @@ pub(super) fn reload_server(state: &ClusterState<'_>) -> Option<Step> {
     Some(Step::Reload { agents })
 }
 
-/// Whether a running agent uses other settings than its files have. The files do not change until the servers are back
-/// from a hibernation.
+/// Whether a running agent uses settings that differ from its configuration files. Always false during a hibernation, when the
+/// files do not change.
 fn is_behind(state: &ClusterState<'_>, role: Role, slot: &Slot) -> bool {
     let Some(agent) = state.agent_of(role, &slot.name) else {
         return false;

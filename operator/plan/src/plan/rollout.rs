@@ -1,7 +1,7 @@
 //! Rules 19, 22 and 24: a change is checked, reaches one agent at a time, and is rolled back if an agent fails.
 //!
-//! 1. [`health`] says how each agent is doing.
-//! 2. [`facts`] collects that, and the results of the [`check`]s, for one role.
+//! 1. [`health`] classifies the health of each agent.
+//! 2. [`facts`] collects the health of one role's agents, and the results of the [`check`]s.
 //! 3. [`machine`] computes the next state of that role's rollout, and the target revision of each agent.
 //! 4. The planner's stages restart, resize or reload agents that differ from their targets, and [`report`] explains a wait.
 //! 5. The driver stores the [`Record`] before it acts on the targets.
@@ -46,16 +46,16 @@ impl From<Mode> for Role {
     }
 }
 
-/// What an agent runs with.
+/// The template and the settings that an agent runs with.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revision {
     /// Hash of everything that needs a restart or a resize.
     pub template: String,
-    /// Hash of the reloadable settings. None if the agents share one file, which cannot change in turns.
+    /// Hash of the reloadable settings. None if the agents share one file, which cannot be changed for one agent at a time.
     pub settings: Option<String>,
 }
 
-/// What a driver observes about a role whose agents get changes in turns.
+/// The observed state of a role whose agents are updated one at a time.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Workload {
@@ -164,8 +164,8 @@ impl Rollouts {
         }
     }
 
-    /// As [`Self::target`], for an agent that starts now. While `updatePolicy.pauseBefore` holds its restart, an agent
-    /// that happens to stop does not get a new template either.
+    /// Like [`Self::target`], for an agent that is starting now. While `updatePolicy.pauseBefore` pauses the update, an agent
+    /// that restarts for another reason keeps its old template, too.
     pub fn target_at_start(&self, role: Role, agent: &str) -> Target {
         if self.is_paused_before_updating
             && let Some(RoleRollout { facts, .. }) = self.roles.get(&role)
@@ -209,8 +209,8 @@ impl Rollouts {
         }
     }
 
-    /// Kubernetes gives the template of a DaemonSet to all of its agents. So unlike that of a StatefulSet, it only
-    /// changes to a revision that has passed its check.
+    /// The target of the DaemonSet's template. Kubernetes applies that template to all pods, so unlike a StatefulSet's template
+    /// it only changes to a revision that has passed its check.
     fn daemon_set_target(&self, state: &State, facts: &Facts) -> Target {
         let is_checked_revert = !facts.changes_template() && !self.is_unchecked;
         let may_roll_back = facts.rollback_check == Check::Passed;
@@ -227,49 +227,49 @@ impl Rollouts {
         }
     }
 
-    /// Whether `updatePolicy.pauseBefore` holds the node agents. An update that Kubernetes has begun goes on.
+    /// Whether `updatePolicy.pauseBefore` pauses the update of the node agents. An update that Kubernetes has begun continues.
     fn pauses_daemon_set(&self, facts: &Facts) -> bool {
         let mut members = facts.members.iter();
         self.is_paused_before_updating && !members.any(|member| facts.has_spec_template(member))
     }
 
-    /// Hashes of the last good revision, and of the change. None if the role gets changes without turns.
+    /// Hashes of the last good revision and of the change. None if the role is not updated by a rollout.
     pub(super) fn revisions(&self, role: Role) -> Option<(&Revision, &machine::Change)> {
         let facts = &self.roles.get(&role)?.facts;
         Some((&facts.good, &facts.change))
     }
 
-    /// Whether the agents of this role get changes in turns.
+    /// Whether the agents of this role are updated by a rollout, one at a time.
     pub fn has_turns(&self, role: Role) -> bool {
         self.roles.contains_key(&role)
     }
 
-    /// Whether the spec asks for another template than the last good one of this role.
+    /// Whether the spec's template differs from the last good template of this role.
     pub fn changes_template(&self, role: Role) -> bool {
         let rollout = self.roles.get(&role);
         rollout.is_some_and(|rollout| rollout.facts.changes_template())
     }
 
-    /// Whether the agents of this role get other reloadable settings in turns.
+    /// Whether the rollout of this role changes reloadable settings.
     fn changes_settings(&self, role: Role) -> bool {
         let rollout = self.roles.get(&role);
         rollout.is_some_and(|rollout| rollout.facts.changes_settings())
     }
 
-    /// Whether the spec is kept from all agents, because it has not passed its check or has failed on a server.
+    /// Whether the spec is withheld from all agents, because it has not passed its check or has failed on a server.
     pub fn holds_spec(&self) -> bool {
         let servers = self.state(Role::Servers);
         self.is_unchecked || !matches!(servers, State::Idle | State::Updating(_))
     }
 
-    /// Whether all servers work with what the spec asks for, so that the other roles may follow.
+    /// Whether all servers run the current spec successfully, so that the other roles may be updated.
     pub fn are_servers_updated(&self) -> bool {
         !self.is_unchecked
             && *self.state(Role::Servers) == State::Idle
             && self.have_servers_template
     }
 
-    /// Whether the agents of this role return to the last good revision, or have done so.
+    /// Whether this role is being rolled back, or has been.
     pub fn is_rolled_back(&self, role: Role) -> bool {
         matches!(
             self.state(role),
@@ -296,7 +296,7 @@ impl Rollouts {
         facts.changes_template() && !member.is_some_and(|member| facts.has_new_template(member))
     }
 
-    /// Whether agents of any role are getting a change.
+    /// Whether a rollout is updating the agents of any role.
     pub fn is_updating(&self) -> bool {
         let mut roles = self.roles.keys();
         roles.any(|role| matches!(self.state(*role), State::Updating(_)))

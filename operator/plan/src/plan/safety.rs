@@ -1,4 +1,4 @@
-//! Checks whether a server may be stopped now. The reason against it carries the numbers.
+//! Checks whether a server may be stopped now. A refusal includes the voter counts that explain it.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,9 +8,9 @@ use super::{MAX_SERVERS_DOWN, Slot};
 /// How a server is stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StopMode {
-    /// It leaves the Raft configuration first.
+    /// The server leaves the Raft configuration first.
     Leave,
-    /// It stays in the Raft configuration and is missing until it restarts.
+    /// The server stays in the Raft configuration and is unavailable until it restarts.
     Stop,
 }
 
@@ -57,11 +57,11 @@ pub enum Unsafe {
 /// Safety rule 4: one server at a time, and only while the others keep a quorum of caught-up
 /// voters.
 ///
-/// A server without a vote may always be stopped. So may the only server of a cluster of one, which
-/// returns with its own log.
+/// A non-voter may always be stopped. The server of a single-server cluster may also be stopped, because it restarts with its own
+/// log.
 ///
 /// # Errors
-/// Why not, with the numbers.
+/// The reason why the server may not be stopped.
 pub fn may_stop(state: &ClusterState<'_>, slot: &Slot, how: StopMode) -> Result<(), Unsafe> {
     let server = slot.name.clone();
     if state.leader.is_none() {
@@ -74,11 +74,12 @@ pub fn may_stop(state: &ClusterState<'_>, slot: &Slot, how: StopMode) -> Result<
     if voters == 1 && state.desired.servers == 1 && how == StopMode::Stop {
         return Ok(());
     }
+
     // Counted from the Raft configuration: a voter that is not in this resource counts as not
     // caught up.
     let others = || state.slots().iter().filter(|other| *other != slot);
     let caught_up = others().filter(|other| state.caught_up(other)).count();
-    // The server to be stopped is the one that may be missing, so all others must be available.
+    // The server to be stopped uses up the allowance of one unavailable voter, so all others must be available.
     let down = voters - 1 - caught_up.min(voters - 1);
     if down + 1 > MAX_SERVERS_DOWN {
         let missing = others().find(|other| state.votes(other) && !state.caught_up(other));
@@ -89,6 +90,7 @@ pub fn may_stop(state: &ClusterState<'_>, slot: &Slot, how: StopMode) -> Result<
             });
         }
     }
+
     let outvote = match how {
         StopMode::Leave => voters - 1,
         StopMode::Stop => voters,

@@ -5,8 +5,8 @@ use super::rollout::Role;
 use super::{Stall, Step, Waiting, reconfigure, reload};
 use crate::observe::{Agent, SafetySnapshot, SafetySnapshotState};
 
-/// Takes the place of the step that would begin the change. So it comes after every repair, after
-/// `updatePolicy.pauseBefore`, and when the snapshot misses the fewest writes.
+/// Replaces the step that would begin the change. The snapshot is therefore taken after every repair and after
+/// `updatePolicy.pauseBefore`, when it misses the fewest writes.
 pub(super) fn take(state: &Healthy<'_>) -> Option<Step> {
     let SafetySnapshot {
         name,
@@ -20,12 +20,12 @@ pub(super) fn take(state: &Healthy<'_>) -> Option<Step> {
         SafetySnapshotState::Running(problem) => Step::Wait(Waiting::Snapshot { name, problem }),
         SafetySnapshotState::Failed(error) => Step::Stalled(Stall::SnapshotFailed { name, error }),
     };
-    // These stop nobody, and more memory may be what the snapshot needs.
+    // Resizes and reloads may proceed: they stop no server, and the snapshot may need more memory.
     let harmless = reconfigure::resize(state).or_else(|| reload::reload(state));
     Some(harmless.unwrap_or(held))
 }
 
-/// Whether the next step acts on a healthy server. The removal of one that is dead or silent is a repair.
+/// Whether the next step acts on a healthy server. Removing a dead or unresponsive server is a repair, not a change.
 fn begins_change(state: &Healthy<'_>) -> bool {
     let roll = reconfigure::roll(state).filter(|_| !state.rollouts.is_rolled_back(Role::Servers));
     let next = reconfigure::scale_down(state).or(roll);

@@ -1,4 +1,4 @@
-//! The steps, with everything that a driver needs to carry them out. Their sentences are in `text`.
+//! The steps, with everything that a driver needs to carry them out. Their messages are in `text`.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub struct QuorumRecovery {
     pub node_id: String,
     /// Cluster ID, which does not change.
     pub cluster: Uuid,
-    /// Raft ID of its folder.
+    /// Raft ID of the server's `raft/` directory.
     pub raft_id: String,
     /// Term of its last log entry.
     pub last_log_term: u64,
@@ -103,19 +103,19 @@ pub enum Step {
         leave: bool,
     },
     /// Stop a server that was started without `-bootstrap` before a cluster existed, and move its
-    /// empty `raft/` folder aside, so that it can start with `-bootstrap`.
+    /// empty `raft/` directory aside, so that it can start with `-bootstrap`.
     StopUnformed {
         /// Node name.
         server: String,
     },
-    /// Stop an accidental second bootstrap server and move its `raft/` folder aside.
+    /// Stop an accidental second bootstrap server and move its `raft/` directory aside.
     RepairSecondBootstrap {
         /// Node name.
         server: String,
         /// ID of the cluster that it formed.
         cluster: Uuid,
     },
-    /// Stop a server and move its `raft/` folder aside, as `spec.recovery.moveAside` asks for.
+    /// Stop a server and move its `raft/` directory aside, as `spec.recovery.moveAside` asks for.
     MoveAside {
         /// Node name.
         server: String,
@@ -126,9 +126,9 @@ pub enum Step {
     ReplaceLostServer {
         /// Node name.
         server: String,
-        /// The platform's node.
+        /// Name of the Kubernetes node.
         node: String,
-        /// The volume that cannot move, and is given up.
+        /// The local volume that is discarded because it cannot move to another node.
         discarded_volume: Option<String>,
     },
     /// Recover the quorum with one server, as `spec.recovery` confirms.
@@ -159,7 +159,7 @@ pub enum Step {
         /// Consul node ID of the next leader.
         to_id: String,
     },
-    /// Let a server leave that is no longer in the spec.
+    /// Gracefully remove a server that is no longer in the spec.
     RemoveServer {
         /// Node name.
         server: String,
@@ -192,7 +192,7 @@ pub enum Step {
     },
     /// Check the last good revision before agents return to it.
     CheckRollback {
-        /// The agents.
+        /// The role that is being rolled back.
         role: Role,
     },
     /// Stop a server without leaving, so that it restarts with its target revision.
@@ -205,8 +205,7 @@ pub enum Step {
         /// Node name.
         server: String,
     },
-    /// Tell agents to reload, because a setting has changed that needs no restart. Without effect
-    /// until the agent's files have the change.
+    /// Tell agents to reload, because a reloadable setting has changed. Has no effect until the change reaches the agents' files.
     Reload {
         /// Node names.
         agents: Vec<String>,
@@ -230,7 +229,7 @@ pub enum Step {
     },
     /// Start clients.
     StartClients(Vec<Launch>),
-    /// Let a client leave that is no longer in the spec or has an outdated configuration.
+    /// Gracefully stop a client that is no longer in the spec or has an outdated configuration.
     StopClient {
         /// Node name.
         client: String,
@@ -243,11 +242,11 @@ pub enum Step {
         /// Number of servers, counted from the first one.
         servers: usize,
     },
-    /// Remove the record of the stopped servers, so that changes of the spec are taken up.
+    /// Remove the hibernation record, so that spec changes are applied again.
     EndHibernation,
     /// All agents are stopped, as `spec.hibernate` asks for.
     Hibernated {
-        /// Whether there is a cluster. Otherwise it is formed when the field is false.
+        /// Whether the cluster has been formed. If not, it is formed once `spec.hibernate` is false.
         formed: bool,
     },
     /// The cluster matches the desired state.
@@ -274,7 +273,7 @@ impl Step {
 pub enum Waiting {
     /// `spec.paused` is true.
     Paused,
-    /// `spec.updatePolicy.pauseBefore` holds this kind of step.
+    /// `spec.updatePolicy.pauseBefore` pauses this kind of step.
     PausedBefore(PauseBefore),
     /// A running agent does not respond yet.
     Answer(String),
@@ -309,7 +308,7 @@ pub enum Waiting {
     NotReady {
         /// Node name.
         server: String,
-        /// Why not, in its own words or those of the leader.
+        /// The reason, as reported by the server or the leader.
         reason: String,
     },
     /// An agent was told to stop and is still running.
@@ -318,7 +317,7 @@ pub enum Waiting {
     Token {
         /// Node name of the leader.
         server: String,
-        /// Its answer.
+        /// The leader's error message.
         error: String,
     },
     /// The request for the leader's Raft configuration fails for another reason.
@@ -345,15 +344,15 @@ pub enum Waiting {
     ImageCheck(String),
     /// The configuration is being checked.
     ConfigCheck,
-    /// An agent has a change, and has yet to show that it works.
+    /// An agent has been updated and is on trial.
     Trial {
         /// Node name.
         agent: String,
-        /// How long it must work without a break.
+        /// How long the agent must work without interruption.
         seconds: u64,
         /// What the platform reports about its pod. Empty if no problem is known.
         problem: String,
-        /// How long such a problem may last.
+        /// How long a pod problem may last before the rollback.
         deadline_seconds: u64,
     },
     /// A change has failed, and the last good revision is being checked.
@@ -362,7 +361,7 @@ pub enum Waiting {
     Retry(Box<Failure>),
     /// The servers match the spec, but gossip encryption, TLS or ACLs do not yet.
     Security,
-    /// Agents of the DaemonSet do not have the settings of the spec yet, as the text says.
+    /// Agents of the DaemonSet do not have the settings of the spec yet. Holds the message.
     NodeAgents(String),
     /// Pods of the DaemonSet are outdated or not ready.
     DaemonSet {
@@ -379,18 +378,18 @@ pub enum Waiting {
     Replacement {
         /// Node name.
         server: String,
-        /// The platform's node.
+        /// Name of the Kubernetes node.
         node: String,
         /// When the server is replaced.
         at: k8s_openapi::jiff::Timestamp,
-        /// The time until then, rounded up.
+        /// Minutes until the replacement, rounded up.
         minutes_left: u64,
     },
     /// A running server does not have its changed resources yet.
     Resize {
         /// Node name.
         server: String,
-        /// What the platform says.
+        /// The reason that the platform reports.
         reason: String,
     },
     /// This snapshot or restore is running, and the agents are stopped after it.
@@ -415,12 +414,11 @@ pub enum Waiting {
     Address(String),
     /// A new secondary datacenter has not passed this check yet.
     Federation(FederationCheck),
-    /// The cause of this stall may end by itself. The stall is reported if it lasts for
-    /// `updatePolicy.progressDeadlineSeconds`.
+    /// A stall that may resolve on its own. It is reported as a stall if it lasts for `updatePolicy.progressDeadlineSeconds`.
     Blocked(Box<Stall>),
 }
 
-/// Why the operator needs an administrator: at once, or after a deadline, as `evidence` decides.
+/// Why the operator needs an administrator. `evidence` decides whether a stall is reported at once or after a deadline.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Stall {
@@ -460,7 +458,7 @@ pub enum Stall {
     ForeignVolumes {
         /// `NAMESPACE/NAME` of that ConsulCluster.
         from: String,
-        /// The server whose data a clone would start with. Absent if the spec leaves none.
+        /// The server whose data a clone would start with. Absent if no server in the spec qualifies.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         voter: Option<String>,
         /// Value of `spec.recovery.token` that confirms a clone.
@@ -497,12 +495,12 @@ pub enum Stall {
         image: String,
         /// The image that the servers keep.
         current: String,
-        /// What is wrong, in the words of the platform or the agent.
+        /// Error message of the platform or the agent.
         error: String,
     },
     /// Agents cannot change to the configuration in the spec.
     ConfigRefused {
-        /// What is wrong, in the words of the platform or the agent.
+        /// Error message of the platform or the agent.
         error: String,
     },
     /// A change has failed its trial.
@@ -511,14 +509,14 @@ pub enum Stall {
     NotRolledBack {
         /// The failure.
         failure: Box<Failure>,
-        /// Why they cannot.
+        /// What prevents the rollback.
         obstacle: Obstacle,
     },
-    /// The data of another cluster cannot be copied. It is tried again all the same.
+    /// The data of another cluster cannot be copied. The copy is still retried.
     CopyFailed {
         /// URL of the other cluster.
         from: String,
-        /// What is wrong, in the words of the platform or the agent.
+        /// Error message of the platform or the agent.
         error: String,
     },
     /// The snapshot before a change of the image or a scale-down has failed.
@@ -549,18 +547,18 @@ pub enum Stall {
     },
     /// A wait has lasted too long.
     Overdue {
-        /// What is waited for.
+        /// The overdue wait.
         waiting: Waiting,
         /// Why the awaited agent does not respond. Empty if that is unknown, or the wait is for something else.
         silence: String,
-        /// The limit.
+        /// The time limit that was exceeded.
         limit: Duration,
     },
     /// A step has been repeated for too long.
     WithoutEffect {
         /// The step.
         step: String,
-        /// The limit.
+        /// The time limit that was exceeded.
         limit: Duration,
     },
     /// A request of a step failed, and may succeed later.
@@ -570,14 +568,14 @@ pub enum Stall {
         /// Error message of the platform or the agent.
         error: String,
     },
-    /// A step is impossible until somebody changes something.
+    /// A step was refused with a permanent error.
     Refused {
         /// The step.
         step: String,
         /// Error message of the platform.
         error: String,
     },
-    /// An agent repeatedly ends before it responds.
+    /// An agent repeatedly exits before it responds.
     StartFails {
         /// Node name.
         agent: String,

@@ -1,4 +1,4 @@
-//! The sentences of steps, waits and stalls, for the status, Events and the log. No code reads them back.
+//! The messages of steps, waits and stalls, for the status, Events and the log. No code parses them.
 
 mod explain;
 mod stall;

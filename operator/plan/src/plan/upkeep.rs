@@ -8,11 +8,11 @@ use crate::observe::Replication;
 use crate::security::{self, ClusterSecrets, Stages, UserSecrets, token_rotation};
 use operator_api::crd::ConsulCluster;
 
-/// The input of the choice.
+/// The input for choosing the upkeep tasks.
 pub struct Upkeep<'a> {
     /// The resource.
     pub cluster: &'a ConsulCluster,
-    /// What the step was planned from.
+    /// The state that the step was planned from.
     pub state: ClusterState<'a>,
     /// Keys, certificates and tokens, if the cluster has any.
     pub secrets: Option<&'a ClusterSecrets>,
@@ -35,7 +35,7 @@ pub enum Task {
     RevokeFormerTokens,
     /// Carry out the next security action within this scope.
     Secure(Scope),
-    /// Save these secrets, which have a changed export or the record that all checks have passed.
+    /// Save these secrets, which contain a changed export or mark the federation as verified.
     SaveFederation(Box<ClusterSecrets>),
     /// Tell the leader of a secondary datacenter to join the primary.
     JoinPrimary,
@@ -65,17 +65,17 @@ impl Upkeep<'_> {
     pub fn tasks(&self, step: &Step) -> Vec<Task> {
         let tasks = match step {
             _ if !self.may_change => vec![],
-            // The deadline only changes the status.
+            // Treat a blocked wait like its stall: the deadline only affects the status.
             Step::Wait(Waiting::Blocked(stall)) => {
                 return self.tasks(&Step::Stalled((**stall).clone()));
             }
-            // The agents match the spec in all of these.
+            // In all of these cases, the agents match the spec.
             Step::Steady
             | Step::Wait(
                 Waiting::Copy { .. } | Waiting::Federation(FederationCheck::Certificates),
             )
             | Step::Stalled(Stall::CopyFailed { .. }) => self.when_steady(),
-            // The cluster may serve like this for months, but no server gets a new template.
+            // The cluster may keep serving in this state for months, but no server can get a new template.
             Step::Stalled(
                 Stall::ImageRefused { .. }
                 | Stall::ConfigRefused { .. }
@@ -94,11 +94,11 @@ impl Upkeep<'_> {
             Step::Wait(Waiting::Federation(_)) => {
                 vec![self.store_export(), self.reconnect(), self.renew()]
             }
-            // A former token may be the only way in, so it is revoked afterwards.
+            // Do not revoke yet: a previous token may be the only one that still has access.
             Step::Wait(Waiting::Token { .. }) => vec![Some(Task::RegainAccess), self.renew()],
             Step::Wait(_) | Step::Stalled(_) => vec![self.revoke(), self.renew()],
             Step::Hibernated { .. } => vec![Some(Task::Secure(Scope::Hibernated))],
-            // The step has outdated the observation.
+            // Any other step has changed the cluster, so the observation is stale.
             _ => vec![],
         };
         tasks.into_iter().flatten().collect()
@@ -170,7 +170,8 @@ impl Upkeep<'_> {
         vec![self.revoke(), secure, reload, self.reconnect(), poll]
     }
 
-    /// A change of a stage needs restarts and comes before any rotation, so it leaves only the renewal.
+    /// Only certificates are renewed if there is no leader or a stage change is pending, because a stage change needs restarts
+    /// and precedes any rotation.
     fn secure_if_serving(&self, scope: Scope) -> Option<Task> {
         let next_stages = security::next(&self.cluster.spec, self.secrets?.stages);
         if self.state.leader.is_none() || next_stages.is_some() {

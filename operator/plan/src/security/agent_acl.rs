@@ -1,4 +1,4 @@
-//! The ACL settings that agents get past `spec.acl`, from their configuration in the spec. Pure.
+//! The ACL settings that the spec's agent configuration sets directly, without `spec.acl`. Pure.
 
 use agent_types::Secret;
 use serde_json::Value;
@@ -6,14 +6,14 @@ use serde_json::Value;
 use crate::agent_config::{configurations, field};
 use operator_api::crd::ConsulClusterSpec;
 
-/// What the operator must know about them to get answers.
+/// The ACL settings that the operator needs to know to query the agents.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AgentAcl {
     /// Whether agents have ACLs.
     pub enabled: bool,
     /// Whether the default policy is `deny`.
     pub is_closed: bool,
-    /// Whether agents have a token for requests without one.
+    /// Whether agents have a default token, for requests that carry none.
     pub has_default_token: bool,
     /// Token for requests that the servers answer.
     pub management: Option<Secret>,
@@ -43,7 +43,7 @@ impl AgentAcl {
         let acl = field(config, "acl").unwrap_or(&Value::Null);
         let tokens = field(acl, "tokens").unwrap_or(&Value::Null);
         let enabled = field(acl, "enabled").map(|enabled| *enabled == Value::Bool(true));
-        // This former key turns ACLs on.
+        // The deprecated key `acl_datacenter` also enables ACLs.
         let has_legacy = field(config, "acl_datacenter").is_some();
         self.enabled = has_legacy || enabled.unwrap_or(self.enabled);
         let policy = field(acl, "default_policy").or_else(|| field(config, "acl_default_policy"));

@@ -34,6 +34,7 @@ pub fn data(secrets: &ClusterSecrets, server: bool) -> BTreeMap<String, ByteStri
     let mut put = |name: &str, text: &str| {
         all.insert(name.to_owned(), ByteString(text.into()));
     };
+
     let (pair, authorities) = secrets.tls_files(server);
     put(AUTHORITIES, &authorities);
     if let Some(config) = secrets.federation.server_config().filter(|_| server) {
@@ -51,6 +52,7 @@ pub fn data(secrets: &ClusterSecrets, server: bool) -> BTreeMap<String, ByteStri
             put(token_rotation::FILE, &json!(state).to_string());
         }
     }
+
     for stage in STAGES {
         put(&gossip_file(stage), &gossip(secrets, stage).to_string());
         put(&acl_file(stage), &acl(secrets, stage, server).to_string());

@@ -6,7 +6,7 @@ use operator_api::names::CA_OF;
 
 use super::{Action, ClusterSecrets, Evidence, NextCertificates, certificates};
 
-/// Time that is kept for the agents to switch before their certificates expire.
+/// Time reserved for the agents to switch certificates before the old ones expire.
 const SWITCH_SECONDS: i64 = 3600;
 
 /// A ConfigMap with the CA certificates.
@@ -16,11 +16,11 @@ pub struct Published {
     pub namespace: String,
     /// Its certificates.
     pub text: String,
-    /// Time since they changed. None if they never have, so that no pod can have older ones.
+    /// Time since the certificates changed. None if they never have, in which case no pod can have older ones.
     pub age_seconds: Option<i64>,
 }
 
-/// The text to publish: certificates alone, even if a user's `ca.crt` also has a private key.
+/// The PEM text to publish. It contains only certificates, even if a user's `ca.crt` also has a private key.
 pub fn text(secrets: &ClusterSecrets) -> String {
     let parts = certificates(&secrets.authorities);
     parts
@@ -57,7 +57,7 @@ pub(super) fn wait_for_applications(
     let wanted = text(secrets);
     let is_copy =
         |bundle: &Published| cluster.metadata.namespace.as_ref() != Some(&bundle.namespace);
-    // A recent change of a copy is only worth naming once the cluster's own ConfigMap is old enough.
+    // Report a recently changed copy only after the delay for the cluster's own ConfigMap has passed.
     let awaited = published
         .iter()
         .filter(|bundle| bundle.text != wanted || bundle.age_seconds.is_some_and(|age| age < delay))

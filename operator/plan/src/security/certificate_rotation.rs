@@ -1,5 +1,4 @@
-//! Rotation of certificates: trust the new authority everywhere, then use the new certificates, then
-//! stop trusting the old authority.
+//! Rotation of certificates: trust the new CA everywhere, then use the new certificates, then stop trusting the old CA.
 
 use operator_api::agent::tls::digest_of;
 use operator_api::agent::tls::issue::Pair;
@@ -11,14 +10,14 @@ use super::{
 };
 use operator_api::crd::{ConsulCluster, Stage};
 
-/// Annotation that requests new certificates from the same authority.
+/// Annotation that requests new certificates from the same CA.
 pub(super) const ROTATE_CERTIFICATES: &str = "consulcluster.dev/rotate-certificates";
 /// Annotation that requests a new certificate authority.
 pub(super) const ROTATE_AUTHORITY: &str = "consulcluster.dev/rotate-authority";
 
 /// A rotation that has to start.
 struct DueRotation<'a> {
-    /// The authority that signs the new certificates. None for a new one, or for certificates of the user.
+    /// The CA that signs the new certificates. None if a new CA is needed, or the user provides the certificates.
     signer: Option<&'a Pair>,
     why: &'static str,
     /// The requests that it fulfils.
@@ -106,8 +105,8 @@ fn due<'a>(
     })
 }
 
-/// Agents with outdated certificates reload them, and those with expired ones restart as soon as there is a valid one.
-/// During a change, agents that do not respond are waited for, unless it is a renewal that is due.
+/// Reloads agents with outdated certificates, and restarts those with expired ones once a valid certificate exists. During a
+/// change, waits for unresponsive agents, unless the change is a renewal that is due.
 pub(super) fn reload_outdated(secrets: &ClusterSecrets, evidence: &Evidence) -> Option<Action> {
     if !evidence.expired.is_empty() {
         let client = secrets.client.as_ref();
@@ -115,6 +114,7 @@ pub(super) fn reload_outdated(secrets: &ClusterSecrets, evidence: &Evidence) -> 
             return Some(Action::Restart(evidence.expired.clone()));
         }
     }
+
     let expected = |server: bool| {
         let (pair, authorities) = secrets.tls_files(server);
         digest_of(Some(&authorities), pair.map(|pair| pair.cert.as_str()))
@@ -130,6 +130,7 @@ pub(super) fn reload_outdated(secrets: &ClusterSecrets, evidence: &Evidence) -> 
     if !behind.is_empty() {
         return Some(Action::Reload(behind));
     }
+
     // An agent with its old certificate is still trusted after a renewal.
     let is_due = (expires_soon(&secrets.server.cert, evidence.now)
         || has_expired(secrets, &secrets.server.cert, evidence.now))
@@ -143,8 +144,8 @@ pub(super) fn reload_outdated(secrets: &ClusterSecrets, evidence: &Evidence) -> 
     }
 }
 
-/// All agents have the current certificates, so the next phase of the replacement can start. Both
-/// authorities are trusted while both kinds of certificates are in use.
+/// Starts the next phase of a rotation. Call it once all agents have the current certificates. Both CAs are trusted while old and
+/// new certificates are in use.
 pub(super) fn continue_rotation(secrets: &ClusterSecrets, next: &NextCertificates) -> Action {
     let mut kept = secrets.clone();
     let why = if secrets.server != next.server || secrets.client != next.client {
@@ -167,14 +168,14 @@ pub(super) fn continue_rotation(secrets: &ClusterSecrets, next: &NextCertificate
     Action::save(kept, why)
 }
 
-/// Whether the certificates are due, or being replaced under the same authority. Expired ones are replaced under any:
-/// the cluster cannot become steady with them.
+/// Whether the certificates are due for renewal, or are being replaced under the same CA. Replacing expired certificates counts
+/// under any CA, because the cluster cannot become steady with them.
 pub fn is_renewing(secrets: &ClusterSecrets, now: i64) -> bool {
     match &secrets.next {
         _ if secrets.stages.tls < Stage::Full => false,
         _ if has_expired(secrets, &secrets.server.cert, now) => true,
         Some(next) if drops_expired_authorities(secrets, next, now) => true,
-        // Among several authorities of the user, another one may have signed the new certificates.
+        // If the user provides several CAs, a different one may have signed the new certificates.
         Some(next) => {
             next.authorities == secrets.authorities
                 && (next.signer.is_some() || super::certificates(&next.authorities).len() == 1)
@@ -188,7 +189,7 @@ fn has_expired(secrets: &ClusterSecrets, certificate: &str, now: i64) -> bool {
     pem::trusted_until(&secrets.authorities, certificate).is_ok_and(|end| end < now)
 }
 
-/// Whether the rotation removes CAs, and all of them have expired. Agents that still have only those reach nobody.
+/// Whether the rotation removes CAs, and all of them have expired. Agents that trust only those CAs cannot connect to any peer.
 fn drops_expired_authorities(secrets: &ClusterSecrets, next: &NextCertificates, now: i64) -> bool {
     let mut dropped = super::certificates(&secrets.authorities);
     dropped.retain(|one| !holds_all(&next.authorities, one));

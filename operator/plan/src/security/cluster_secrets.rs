@@ -21,7 +21,7 @@ const DONE: &str = "consulcluster.dev/done-";
 /// Annotation that records that the Secret was lost and rebuilt.
 const MADE_AGAIN: &str = "consulcluster.dev/made-again";
 
-/// Whether the Secret has this key only for a time, for example while something is being replaced.
+/// Whether this key of the Secret is temporary, for example during a rotation.
 pub fn is_temporary(key: &str) -> bool {
     key.starts_with("next-")
         || matches!(key, "gossip-next.key" | "gossip-old.key" | federation::FILE)
@@ -56,12 +56,12 @@ pub struct ClusterSecrets {
     pub done: BTreeMap<String, String>,
     /// Whether the Secret was rebuilt.
     pub rebuild: RebuildState,
-    /// What it has of other datacenters.
+    /// State of the federation with other datacenters.
     pub federation: federation::State,
 }
 
-/// Whether the Secret is the original one or was rebuilt from the Secrets that pods mount. The
-/// annotation is never removed again, because an apply does not remove what the creation has set.
+/// Whether the Secret is the original one or was rebuilt from the Secrets that pods mount. The annotation is never removed,
+/// because a server-side apply does not remove fields that were set at creation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RebuildState {
     /// The original Secret.
@@ -116,7 +116,7 @@ impl fmt::Debug for ClusterSecrets {
 #[error("{0}")]
 pub struct InvalidSecret(pub String);
 
-/// Data of a Secret, by key. People edit Secrets, so values are read as any editor or shell saves them.
+/// Data of a Secret, by key. Secrets may be edited by hand, so the encodings of common editors and shells are accepted.
 pub(super) struct SecretData<'a>(pub(super) &'a BTreeMap<String, Vec<u8>>);
 
 impl SecretData<'_> {
@@ -140,7 +140,7 @@ impl SecretData<'_> {
         Ok(self.text(key)?.trim().to_owned())
     }
 
-    /// The parser's error is not used, because it may quote a token.
+    /// Parses a JSON value. The parser's error is dropped, because it may quote a token.
     pub(super) fn json<T: serde::de::DeserializeOwned>(
         &self,
         key: &str,

@@ -54,7 +54,7 @@ pub enum Action {
     Token(TokenOp),
     /// Change the gossip keyring.
     Keyring(KeyOp, String),
-    /// Tell the operators of other datacenters about this one.
+    /// Publish this datacenter's record to the operators of the others.
     Publish(Record),
     /// Tell these agents to reload their files.
     Reload(Vec<String>),
@@ -122,12 +122,14 @@ pub fn decide(
     if let Some(next) = federation::follow(cluster, secrets, user_secrets, evidence) {
         return next;
     }
-    // Another datacenter may be away for longer than the certificates are valid.
+
+    // Defer a wait for the key rotation: another datacenter may be down for longer than the certificates are valid.
     let key_wait = match continue_key_rotation(cluster, secrets, evidence) {
         Some(wait @ Action::Wait(_)) if federation::is_active(cluster, Some(secrets)) => Some(wait),
         Some(next) => return next,
         None => None,
     };
+
     if stages.tls > Stage::Disabled
         && let Some(next) = certificate_rotation::reload_outdated(secrets, evidence)
     {
@@ -141,6 +143,7 @@ pub fn decide(
             None => certificate_rotation::continue_rotation(secrets, next),
         };
     }
+
     if let Some(stages) = next(&cluster.spec, stages) {
         return advance_stages(cluster, secrets, stages, evidence);
     }
@@ -155,7 +158,7 @@ pub fn decide(
         .unwrap_or(Action::Nothing)
 }
 
-/// The next action of a gossip key rotation. The primary datacenter rotates the key of all.
+/// The next action of a gossip key rotation. The primary datacenter rotates the key for all datacenters.
 fn continue_key_rotation(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,
@@ -185,8 +188,8 @@ fn continue_key_rotation(
     }
 }
 
-/// Decides on the next action for a cluster that is not steady, while [`certificate_rotation::is_renewing`]. It may stay
-/// like that until its certificates expire.
+/// Decides on the next action for a cluster that is not steady, while [`certificate_rotation::is_renewing`]. Renewal cannot wait,
+/// because the cluster may stay unsteady until its certificates expire.
 pub fn decide_renewal(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,

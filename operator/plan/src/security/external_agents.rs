@@ -17,9 +17,8 @@ pub(super) const OUTSIDE_READY: &str = "consulcluster.dev/outside-agents-ready";
 /// characters, and the end of the message says what to do.
 const NAMES_BYTES_MAX: usize = 400;
 
-/// Names the external agents that the next stages might disconnect. Agents need the gossip key as
-/// soon as others encrypt, and everything as soon as it is enforced. Disabling a feature never
-/// disconnects anybody.
+/// Returns a message that names the external agents that the next stages might disconnect. Agents need the gossip key as soon as
+/// others encrypt, and each credential as soon as it is enforced. Disabling a feature never disconnects an agent.
 pub(super) fn at_risk(
     cluster: &ConsulCluster,
     now: Stages,
@@ -34,6 +33,7 @@ pub(super) fn at_risk(
     ];
     let lacks = lacks.into_iter().filter(|(asked, _)| *asked);
     let lacks: Vec<_> = lacks.map(|(_, what)| what).collect();
+
     let ready = cluster.annotations().get(OUTSIDE_READY);
     let ready = ready.map_or("", String::as_str);
     let outside = evidence
@@ -44,6 +44,7 @@ pub(super) fn at_risk(
     if lacks.is_empty() || outside.is_empty() {
         return None;
     }
+
     let mut bytes = 0;
     let fits = |name: &&&str| {
         bytes += name.len();
@@ -54,6 +55,7 @@ pub(super) fn at_risk(
         0 => String::new(),
         more => format!(" and {more} more"),
     };
+
     Some(format!(
         "external agents: {}{more} are not pods of this cluster and may not have {} yet: configure them with the values in Secret {}, so that they encrypt and still accept unencrypted traffic, then list their names, separated by commas, in the annotation {OUTSIDE_READY}",
         shown.join(", "),

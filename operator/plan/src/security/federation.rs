@@ -1,8 +1,8 @@
-//! Keeps keys and certificates in step between the datacenters of a federation.
+//! Synchronizes keys and certificates between the datacenters of a federation.
 //!
-//! Each datacenter has a CA of its own, and its servers trust those of all others. All share the gossip
-//! key of the primary. Their operators cannot reach each other, so each publishes a [`Record`] in Consul,
-//! and a rotation only goes on when the records of the others show that they have followed.
+//! Each datacenter has its own CA, and its servers trust the CAs of all others. All share the gossip key of the primary. The
+//! operators cannot reach each other, so each publishes a [`Record`] in Consul, and a rotation only advances when the other
+//! records show that those datacenters have caught up.
 
 mod export;
 mod record;
@@ -25,7 +25,7 @@ use operator_api::crd::ConsulCluster;
 /// Key of [`State`] in the cluster's Secret, and name of the servers' configuration file.
 pub(super) const FILE: &str = "federation.json";
 
-/// What a cluster's Secret has of the federation.
+/// The federation state that is stored in a cluster's Secret.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct State {
@@ -35,7 +35,7 @@ pub struct State {
     pub primary_addresses: Vec<String>,
     /// Whether a secondary datacenter has once passed all checks.
     pub verified: bool,
-    /// SHA-256 of the gossip key in the last export that fitted. Empty if that is unknown.
+    /// SHA-256 of the gossip key in the last export whose key matched the agents' key. Empty if unknown.
     pub exported_key: String,
     /// The CAs of the other datacenters.
     pub trusted: BTreeMap<String, Trusted>,
@@ -50,7 +50,7 @@ pub struct Trusted {
     pub authorities: String,
 }
 
-/// The records that the leader has.
+/// The records of all datacenters, as read from the leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Records {
     /// By datacenter, including this one.
@@ -66,13 +66,13 @@ impl State {
     pub(super) fn server_config(&self) -> Option<Value> {
         let token = self.replication_token.as_ref()?;
         Some(json!({
-            // With its own copy of the tokens, it serves without the primary.
+            // With its own copy of the tokens, a secondary datacenter keeps serving without the primary.
             "acl": {"enable_token_replication": true, "tokens": {"replication": token}},
             "retry_join_wan": self.primary_addresses,
         }))
     }
 
-    /// What that configuration shows of a lost state. The records have the rest.
+    /// Recovers a lost state from the servers' configuration. The rest is recovered from the records.
     pub(super) fn from_server_config(config: &Value) -> Self {
         let token = config["acl"]["tokens"]["replication"].as_str();
         State {
@@ -101,8 +101,7 @@ pub fn is_active(cluster: &ConsulCluster, secrets: Option<&ClusterSecrets>) -> b
         || secrets.is_some_and(|secrets| !secrets.federation.trusted.is_empty())
 }
 
-/// Takes over what has changed elsewhere: the CAs of other datacenters, and in a secondary one the
-/// gossip key and the exported Secret.
+/// Adopts outside changes: the CAs of other datacenters and, in a secondary datacenter, the gossip key and the exported Secret.
 pub(super) fn follow(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,
@@ -135,8 +134,8 @@ pub(super) fn follow(
     (kept != *secrets).then(|| Action::save(kept, why))
 }
 
-/// The CAs of the others. A restored snapshot has old records, or none, so it takes no trust away from a
-/// datacenter that is alive.
+/// The CAs of the other datacenters. A live datacenter stays trusted even if its record is old or missing, as happens after a
+/// snapshot restore.
 fn trusted(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,
@@ -172,7 +171,7 @@ pub fn awaited_key<'a>(
     (primary.gossip_key != digest_of(&secrets.gossip_key)).then_some(&primary.gossip_key)
 }
 
-/// That key, once all agents here have it. It arrives through their keyrings.
+/// The primary's new gossip key, once it has reached the keyrings of all local agents.
 fn key_of_primary(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,
@@ -209,8 +208,8 @@ pub(super) fn publish(
             .map(|record| record.next_key.clone()),
         None => secrets.gossip_next.as_deref().map(digest_of),
     };
-    // Agents that start with the next key cannot gossip until it is in use. So no datacenter stores it
-    // before all have shown that they are ready to.
+    // Agents that start with the next key cannot gossip until it is in use, so no datacenter stores the key before all have
+    // accepted it.
     let is_accepted = wait_for_acceptance(cluster, secrets, Some(records)).is_none();
     let key = secrets.gossip_next.as_ref().filter(|_| is_accepted);
     let record = Record {
@@ -246,8 +245,8 @@ pub(super) fn wait_for_trust(
     wait_for_others(cluster, secrets, records, trusts, "to trust the new CA")
 }
 
-/// The wait before the primary uses a gossip key that another datacenter does not start its agents with.
-/// These would never join again.
+/// The wait until every other datacenter starts its agents with the new gossip key. Once the primary uses that key, agents that
+/// start with the old one could never rejoin.
 pub(super) fn wait_for_key(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,
@@ -273,7 +272,8 @@ fn wait_for_acceptance(
         .or_else(|| wait_for_presence(cluster, secrets, records))
 }
 
-/// The wait before a change of the keyring. That succeeds without a datacenter which gossip has forgotten.
+/// The wait until all datacenters are alive. A keyring change would otherwise succeed without a datacenter that gossip has
+/// reaped.
 pub(super) fn wait_for_presence(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,

@@ -39,8 +39,7 @@ pub enum KeyOp {
     Remove,
 }
 
-/// Whether a rotation is in progress, or may have been when the Secret was lost, so that the
-/// keyring has to be read.
+/// Whether the keyring has to be read: a rotation is in progress, or may have been when the Secret was lost.
 pub fn rotation_in_progress(secrets: &ClusterSecrets) -> bool {
     secrets.gossip_next.is_some()
         || secrets.gossip_old.is_some()
@@ -105,6 +104,7 @@ pub(super) fn next(secrets: &ClusterSecrets, pools: &[Keyring], now: i64) -> Opt
             .iter()
             .all(|pool| count(pool).get(key).copied().unwrap_or(0) >= pool.num_nodes)
     };
+
     let mut kept = secrets.clone();
     if let Some(next) = kept.gossip_next.take() {
         if !all(|pool| &pool.keys, &next) {
@@ -116,6 +116,7 @@ pub(super) fn next(secrets: &ClusterSecrets, pools: &[Keyring], now: i64) -> Opt
         kept.gossip_key_created = now;
         return Some(Action::save(kept, "all agents have the new gossip key"));
     }
+
     let Some(old) = &secrets.gossip_old else {
         return left_over(secrets, pools);
     };
@@ -133,8 +134,8 @@ pub(super) fn next(secrets: &ClusterSecrets, pools: &[Keyring], now: i64) -> Opt
     Some(Action::save(kept, "the gossip key rotation is complete"))
 }
 
-/// A key in the keyring that a rebuilt Secret does not have is left over from a rotation. Agents
-/// start with the key in the Secret, so the other one is removed.
+/// Schedules the removal of a key that is in the keyring but not in a rebuilt Secret. Such a key is left over from a rotation,
+/// and agents start with the key in the Secret.
 fn left_over(secrets: &ClusterSecrets, pools: &[Keyring]) -> Option<Action> {
     let mut known = pools.iter().flat_map(|pool| pool.keys.keys());
     let other = known.find(|key| **key != secrets.gossip_key)?;

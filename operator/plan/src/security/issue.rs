@@ -102,7 +102,7 @@ pub fn issue(
     })
 }
 
-/// Issues certificates with the given authority or a new one, or uses those of the user.
+/// Issues certificates with the given CA or a new one, or returns the user's certificates.
 ///
 /// # Errors
 /// As for [`issue`].
@@ -142,7 +142,7 @@ pub(super) fn user_certificates(
 
     let UserCertificate { authorities, pair } = servers.clone()?;
     let clients = user_secrets.clients.clone().transpose()?;
-    // Servers and clients trust both authorities.
+    // Servers and clients trust both CAs.
     let more = clients.as_ref().map_or("", |clients| &clients.authorities);
     Ok(Some(NextCertificates {
         authorities: super::bundle(&authorities, more),
@@ -152,7 +152,7 @@ pub(super) fn user_certificates(
     }))
 }
 
-/// The Secret of an earlier cluster with new certificates, if its own are for another datacenter or domain.
+/// Reissues the certificates in an earlier cluster's Secret if they are for another datacenter or domain. Otherwise None.
 ///
 /// # Errors
 /// As for [`issue()`].
@@ -220,15 +220,15 @@ fn external_names(cluster: &ConsulCluster) -> (Vec<IpAddr>, Vec<String>) {
     (ips.collect(), dns.cloned().collect())
 }
 
-/// Whether a certificate of the servers has all of them.
+/// Whether a server certificate covers all [`external_names`].
 pub(super) fn has_external_names(cluster: &ConsulCluster, certificate: &str) -> bool {
     let (ips, dns) = external_names(cluster);
     let mut names = ips.iter().map(IpAddr::to_string).chain(dns);
-    // No listed name has an underscore, so only the wildcard matches one.
+    // Test a wildcard with `_`: no listed name contains one, so only a wildcard in the certificate can match.
     names.all(|name| pem::has_dns_name(certificate, &name.replace('*', "_")))
 }
 
-/// All servers share one certificate, and so do all clients, because pods come and go.
+/// Issues the certificate that all servers, or all clients, share. It is not per pod, because pods are replaced often.
 fn certificate(
     cluster: &ConsulCluster,
     signer: &Pair,

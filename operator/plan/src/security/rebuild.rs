@@ -34,6 +34,7 @@ pub fn rebuild(
     let [server_name, client_name] = [true, false].map(|server| names::agent_secrets(own, server));
     let servers = Rendered::new(&server_name, servers)?;
     let clients = Rendered::new(&client_name, clients)?;
+
     let management = servers.text(TOKEN)?.trim().to_owned();
     let server_acl = servers.tokens()?;
     let client_acl = clients.tokens()?;
@@ -44,6 +45,7 @@ pub fn rebuild(
         } else {
             None
         };
+
     let secrets = ClusterSecrets {
         stages,
         gossip_key: servers.gossip_key()?,
@@ -51,8 +53,7 @@ pub fn rebuild(
         gossip_old: None,
         // Unknown, so the key counts as old if the spec limits its age.
         gossip_key_created: 0,
-        // The two Secrets are written one after the other. During a rotation, trusting both
-        // authorities is always correct.
+        // The two Secrets are not written atomically, so they may differ during a rotation. Trusting both CAs is always correct.
         authorities: match (servers.authorities()?, clients.authorities()?) {
             (one, other) if one == other => one,
             (one, other) => bundle(&one, &other),
@@ -80,6 +81,7 @@ pub fn rebuild(
             federation::State::default()
         },
     };
+
     let check = secrets.check();
     check
         .map_err(|why| InvalidSecret(format!("Secrets {server_name} and {client_name}: {why}")))?;
@@ -88,7 +90,7 @@ pub fn rebuild(
     Ok(secrets)
 }
 
-/// One of the two Secrets.
+/// One of the two Secrets that pods mount.
 struct Rendered<'a> {
     name: &'a str,
     data: &'a Data,
@@ -135,7 +137,7 @@ impl<'a> Rendered<'a> {
         })
     }
 
-    /// The files of all stages have the same key.
+    /// Reads the gossip key. The files of all stages have the same key.
     fn gossip_key(&self) -> Result<String, InvalidSecret> {
         let file = agent_files::gossip_file(Stage::Full);
         let key = self.json(&file)?["encrypt"].as_str().map(str::to_owned);
@@ -152,7 +154,7 @@ impl<'a> Rendered<'a> {
         token.ok_or_else(|| self.broken(format!("{file} has no token \"{name}\"")))
     }
 
-    /// Checks that a restored Secret matches the other one.
+    /// Checks that this Secret's certificate is signed by the CAs, in case the Secret was restored from another point in time.
     fn vouched(
         &self,
         authorities: &str,

@@ -232,7 +232,7 @@ impl World {
         true
     }
 
-    /// What the operator waits for after all possible actions. None if it is done.
+    /// Runs all possible actions, and returns the wait that follows. None if nothing is left to do.
     fn waits(&mut self) -> Option<String> {
         loop {
             let next = self.next_action();
@@ -341,7 +341,7 @@ fn a_damaged_secret_names_the_key_without_its_value() {
         assert!(why.contains(key.as_str()), "{key}: {why}");
         assert!(!why.contains("Z2Vk"), "{key}: {why}");
     }
-    // Each of them is valid, but they do not match.
+    // The certificate and the key are both valid, but do not match.
     let mut mixed = data.clone();
     mixed.insert("server.key".into(), data["client.key"].clone());
     let why = error(&mixed);
@@ -383,7 +383,7 @@ fn every_stage_has_valid_configuration_files() {
         let acl = text(server, "acl-full.json");
         assert_eq!(acl.contains(&secrets.tokens.management), server);
         assert_eq!(acl.contains(&secrets.tokens.recovery), server);
-        // Clients have neither the key of the authority nor that of the servers.
+        // Clients have neither the CA's key nor the servers' key.
         let pems = files.keys().filter(|file| file.ends_with(".pem"));
         let all: String = pems.map(|file| text(server, file)).collect();
         assert!(!all.contains(&secrets.signer.as_ref().unwrap().key));

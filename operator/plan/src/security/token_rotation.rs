@@ -1,7 +1,7 @@
 //! Rotation of the management token, together with the operator's own.
 //!
-//! A leader creates the token that it was started with if no token has that secret. So the old one is first left without
-//! permissions, then the servers restart with the new one, and only then is the old one deleted.
+//! A leader recreates the token that it was started with if no token has that secret. So the old token first loses its
+//! permissions, then the servers restart with the new token, and only then is the old one deleted.
 
 use agent_types::Secret;
 use operator_api::agent::Random;
@@ -17,17 +17,17 @@ pub(super) const FILE: &str = "tokens.json";
 /// Annotation that requests a new management token.
 const ROTATE_TOKEN: &str = "consulcluster.dev/rotate-token";
 
-/// Number of revoked secrets that are remembered, two of each rotation. Each costs a request in a full reconcile.
+/// Number of revoked secrets that are remembered. Each rotation adds two, and each costs a request in a full reconcile.
 const REVOKED_MAX: usize = 16;
 
-/// The tokens with all permissions.
+/// The rotation state of the management tokens.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
-    /// Those in effect. The key `token` differs from them after somebody has edited it.
+    /// The tokens in effect. The Secret's key `token` differs from them after a manual edit.
     pub current: Pair,
-    /// Those that are being created.
+    /// The tokens that are being created.
     next: Option<Pair>,
-    /// Former ones, which the restore of a snapshot may bring back.
+    /// Secret IDs of previous tokens, which a snapshot restore may bring back.
     pub revoked: Vec<String>,
     /// The value of `spec.acl.tokenSecretRef` that was last acted on.
     given: Option<String>,
@@ -37,11 +37,11 @@ pub struct State {
     pub serial: u32,
 }
 
-/// Secret IDs. Either token can read the other, so they are replaced together.
+/// Secret IDs of the management token and the operator's token. Either can read the other, so they are replaced together.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pair {
     management: String,
-    /// Only the operator uses it, so no limit on an application's token applies to it.
+    /// The operator's token. No application uses it, so limits on an application's token do not affect the operator.
     pub operator: String,
 }
 
@@ -56,7 +56,7 @@ pub struct KnownToken {
     pub has_permissions: bool,
     /// Whether it has the policy `global-management`.
     pub is_management: bool,
-    /// Whether this secondary datacenter has it from another one, which may still need it.
+    /// Whether the token was replicated from another datacenter, which may still need it.
     pub is_borrowed: bool,
 }
 
@@ -113,7 +113,7 @@ impl State {
         }
     }
 
-    /// The revoked tokens that exist, and are this datacenter's.
+    /// The revoked tokens that still exist and belong to this datacenter.
     fn left_over<'a>(&self, known: &'a [KnownToken]) -> Vec<&'a KnownToken> {
         let own = known.iter().filter(|token| !token.is_borrowed);
         own.filter(|token| self.revoked.contains(&token.secret.0))
@@ -184,7 +184,7 @@ pub(super) fn is_reference_unused(secrets: &ClusterSecrets, user_secrets: &UserS
         && given(user_secrets).is_some_and(|given| *given != secrets.tokens.management)
 }
 
-/// The next action, in a cluster whose servers all run with the present template.
+/// The next action of a token rotation. Requires that all servers run with the current template.
 pub(super) fn next(
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,
@@ -194,6 +194,7 @@ pub(super) fn next(
 ) -> Option<Action> {
     let known = evidence.management_tokens.as_ref()?;
     let find = |secret: &String| known.iter().find(|token| token.secret.0 == *secret);
+
     let mut kept = secrets.clone();
     let Some(mut state) = kept.tokens.rotation.take() else {
         kept.tokens.rotation = Some(State::new(&kept.tokens.management, user_secrets, random));
@@ -202,6 +203,7 @@ pub(super) fn next(
     if let Some(op) = state.repairs(known).into_iter().next() {
         return Some(Action::Token(op));
     }
+
     let lacks_permissions =
         |next: &mut Pair| find(&next.management).is_some_and(|token| !token.is_management);
     let why = if let Some(refused) = state.next.take_if(lacks_permissions) {
@@ -248,6 +250,7 @@ pub(super) fn next(
         let left = *state.left_over(known).first()?;
         return Some(Action::Token(TokenOp::Delete(left.accessor.clone())));
     };
+
     kept.tokens.rotation = Some(state);
     Some(Action::save(kept, why))
 }

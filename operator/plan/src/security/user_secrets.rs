@@ -54,7 +54,7 @@ fn clients(cluster: &ConsulCluster) -> Option<&SecretRef> {
     own_tls(cluster)?.client_secret_ref.as_ref()
 }
 
-/// Certificate with its key and authorities.
+/// A certificate with its key and CAs.
 #[derive(Clone, PartialEq, Eq)]
 pub struct UserCertificate {
     /// Certificate authorities, in PEM format.
@@ -75,7 +75,7 @@ pub struct UserSecrets {
     pub clients: Option<Result<UserCertificate, String>>,
     /// Management token.
     pub management: Option<Result<String, String>>,
-    /// What the primary datacenter has exported.
+    /// The Secret that the primary datacenter has exported.
     pub federation: Option<Result<Export, String>>,
 }
 
@@ -101,6 +101,7 @@ impl UserSecrets {
                 Err(why) => Err(format!("Secret {}: {why}", of.name)),
             }
         };
+
         UserSecrets {
             gossip_key: key(cluster).map(|of| {
                 let (text, key) = one(of, "key")?;

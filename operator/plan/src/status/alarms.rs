@@ -7,7 +7,7 @@ use agent_types::alarm::AlarmKind;
 use crate::plan::ClusterState;
 use operator_api::crd::{Alarm, ConsulClusterStatus, Remedy, condition};
 
-/// Most alarms in a status. One wrong join can raise one for each agent of another cluster.
+/// Maximum number of alarms in a status. One wrong join can raise an alarm for each agent of another cluster.
 const ALARMS_MAX: usize = 10;
 /// Limits of the schema. An agent of another cluster chooses its own name, and must not make the
 /// API server reject the status.
@@ -38,8 +38,9 @@ pub(super) fn alarms(state: &ClusterState<'_>) -> (Vec<Alarm>, Vec<Remedy>) {
     let damaged: Vec<_> = damaged
         .filter_map(|slot| Some((state.damage(slot)?, slot.name.as_str())))
         .collect();
+
     for alarm in state.alarms() {
-        // Both sides name each other, and only one of them should lose its data.
+        // Both sides raise alarms about each other. Report only the damaged side, whose data should be replaced.
         if !damaged.iter().any(|(kind, _)| *kind == alarm.kind) {
             let entry = found.entry((alarm.kind, alarm.node));
             entry.or_insert_with(|| (alarm.text.replace('\n', " "), None));
@@ -49,6 +50,7 @@ pub(super) fn alarms(state: &ClusterState<'_>) -> (Vec<Alarm>, Vec<Remedy>) {
         let remedy = move_aside(kind, server);
         found.insert((kind, server), (remedy.to_string(), Some(remedy)));
     }
+
     let mut alarms = Vec::new();
     let mut remedies = Vec::new();
     for ((kind, node), (message, remedy)) in found.into_iter().take(ALARMS_MAX) {
@@ -78,8 +80,8 @@ fn move_aside(kind: AlarmKind, server: &str) -> Remedy {
 
 /// Whether a stored status has reported this alarm.
 ///
-/// An older operator or an older CRD leaves the list out. Then only the most severe kind is known,
-/// from the condition, and all alarms up to that kind count as reported.
+/// An older operator or CRD omits the list of alarms. Then only the most severe kind is known, from the condition, and all alarms
+/// of that or a lower severity count as reported.
 pub fn is_reported(stored: &ConsulClusterStatus, alarm: &Alarm) -> bool {
     if !stored.alarms.is_empty() {
         let mut known = stored.alarms.iter();

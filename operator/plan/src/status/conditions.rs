@@ -123,8 +123,8 @@ fn to_condition(
     }
 }
 
-/// Adds the condition that lists what is impossible. While that is not known, the last one stays.
-/// The cluster serves as before, but is not ready while the API server refuses a part of its spec.
+/// Adds the condition `ObjectsApplied`, or keeps the previous one if the problems are unknown. While the API server refuses a
+/// part of the spec, the cluster keeps serving but is not ready.
 pub fn add_problems(
     status: &mut ConsulClusterStatus,
     before: Option<&ConsulClusterStatus>,
@@ -139,6 +139,7 @@ pub fn add_problems(
         status.conditions.extend(last.cloned());
         return;
     };
+
     let stamp = |name, said| to_condition(name, said, before, now, status.observed_generation);
     let found = stamp(condition::OBJECTS_APPLIED, objects_applied(problems));
     let mut all = status.conditions.iter_mut();
@@ -151,6 +152,7 @@ pub fn add_problems(
         steady.message.clone_from(&message);
         status.message = Some(message);
     }
+
     if let Some(refused) = problems
         .iter()
         .find(|problem| problem.kind == ProblemKind::Refused)
@@ -166,7 +168,8 @@ pub fn add_problems(
     status.conditions.push(found);
 }
 
-/// Adds the deadline of a wait to the condition `Reconciling`. It is a time, so that the status does not change meanwhile.
+/// Adds the deadline of a wait to the condition `Reconciling`. It is an absolute time, so that the status does not change during
+/// the wait.
 pub fn add_deadline(status: &mut ConsulClusterStatus, deadline: Timestamp) {
     let mut conditions = status.conditions.iter_mut();
     if let Some(reconciling) = conditions.find(|found| found.type_ == condition::RECONCILING) {
@@ -194,7 +197,7 @@ pub fn deletion_protected(
     to_condition(condition::DELETION_PROTECTED, said, before, now, generation)
 }
 
-/// The condition that lists what is impossible, one problem on each line.
+/// The value of `ObjectsApplied`, which lists one problem per line.
 fn objects_applied(problems: &[Problem]) -> ConditionValue {
     match problems {
         [] => yes("AllApplied", "all objects were applied"),
@@ -210,7 +213,7 @@ fn objects_applied(problems: &[Problem]) -> ConditionValue {
     }
 }
 
-/// The first condition that is not `True` decides.
+/// The value of `Ready`: that of the first needed condition that is not `True`, or else derived from the step.
 fn ready(step: &Step, needed: [&ConditionValue; 4]) -> ConditionValue {
     if let Some(unmet) = needed.into_iter().find(|said| said.status != "True") {
         return unmet.clone();
@@ -251,8 +254,8 @@ fn stalled(step: &Step) -> ConditionValue {
     }
 }
 
-/// What is said of a cluster whose servers were told to stop, or never started, because the spec
-/// asks for it. Nobody has to look for missing servers then.
+/// The value of `Available` for a cluster whose servers were stopped, or never started, because of `spec.hibernate`. It tells the
+/// user that the servers are missing on purpose.
 fn hibernated(state: &ClusterState<'_>, step: &Step) -> Option<ConditionValue> {
     let runs = |slot: &Slot| state.server(slot).running().is_some();
     let told = state.observed.hibernation.is_some() || !state.slots().iter().any(runs);
@@ -267,7 +270,7 @@ fn silent(state: &ClusterState<'_>) -> bool {
     running().next().is_some() && running().all(|agent| agent.answers.is_none())
 }
 
-/// What to say then.
+/// The message for a cluster in which no server responds.
 fn silence(state: &ClusterState<'_>) -> String {
     let mut reasons = state
         .slots()

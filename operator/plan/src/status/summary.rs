@@ -8,7 +8,7 @@ use operator_api::crd::{ConsulClusterStatus, condition};
 /// Length above which a message is given only once. Shorter ones take about one line of a terminal.
 const LONG_MESSAGE_BYTES: usize = 140;
 
-/// Length to which a long `status.message` is cut, so that it is no longer long with its reference.
+/// Length to which a long `status.message` is truncated, leaving room for the reference to a condition.
 const CUT_MESSAGE_BYTES: usize = 100;
 
 /// Sets `status.reason`, and leaves each long message in only one condition. Call this after all other changes.
@@ -18,7 +18,8 @@ pub fn summarize(status: &mut ConsulClusterStatus, step: &Step) {
     refer_to_repeated_messages(&mut status.conditions);
 }
 
-/// The reason of `Ready` often names only a symptom, such as `NoLeader`, so a known cause comes first.
+/// The value of `status.reason`. Prefers a known cause, because the reason of `Ready` often names only a symptom, such as
+/// `NoLeader`.
 fn reason<'a>(status: &'a ConsulClusterStatus, step: &Step) -> Option<&'a str> {
     let ready = status.condition(condition::READY)?;
     if ready.status == "True" {
@@ -40,7 +41,7 @@ fn reason<'a>(status: &'a ConsulClusterStatus, step: &Step) -> Option<&'a str> {
 /// Cuts a long `status.message`. Its beginning stays, because `kubectl get -o wide` and Argo CD show no condition.
 fn cut_message(status: &mut ConsulClusterStatus, step: &Step) {
     let source = match step {
-        // What follows these short messages comes from several conditions.
+        // These messages are short. Any text appended to them comes from several conditions, so no single reference fits.
         Step::Steady | Step::Hibernated { .. } => return,
         Step::Stalled(_) => condition::STALLED,
         _ => condition::RECONCILING,

@@ -149,7 +149,7 @@ fn a_hibernated_cluster_is_not_ready_and_nobody_has_to_act() {
     assert!(asleep.is_hibernated());
     desired.paused = true;
     assert!(planned(&desired, &observed).is_hibernated(), "it still is");
-    // Somebody wakes it.
+    // Resume the cluster.
     (desired.paused, desired.hibernate) = (false, false);
     observed.hibernation = Some(Hibernation {
         servers: 3,
@@ -227,7 +227,7 @@ fn what_is_impossible_shows_in_one_condition_and_only_a_refusal_ends_the_readine
     );
     let condition = status.conditions.last().unwrap();
     assert_eq!(condition.message, format!("{}\n{}", two[0], two[1]));
-    // Nobody looked, for example because the operator is paused.
+    // The problems are unknown, for example because the operator is paused.
     let later = with(Some(&status), None);
     assert_eq!(later.conditions.last(), Some(condition));
     assert_eq!(with(None, None).conditions.len(), 7);
@@ -262,7 +262,7 @@ fn transition_times_and_the_cluster_id_are_preserved() {
     );
 }
 
-/// The answers of a server, to be changed.
+/// Mutable access to the answers of a server.
 fn answers(observed: &mut Observed, number: usize) -> &mut Answers {
     let agent = observed.servers.get_mut(&format!("d-server-{number}"));
     agent.unwrap().answers.as_mut().unwrap()

@@ -1,4 +1,4 @@
-//! A Job checks a revision before any agent gets it. A check that cannot run leaves the decision to the trial.
+//! Checks a revision in a Job before any agent gets it. If the check cannot run, the trial on the first agent decides.
 
 use agent_types::formats::Formats;
 
@@ -9,13 +9,13 @@ use crate::plan::{ClusterState, Stall, Step, Waiting};
 /// The resources of a check's pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CheckSize {
-    /// Few, so that it fits beside large agents.
+    /// Small resources, so that the pod fits next to large agents.
     Small,
-    /// Those of the agents, which every LimitRange accepts that accepts them.
+    /// The same resources as the agents, so that any LimitRange that admits the agents also admits the pod.
     OfAgents,
 }
 
-/// What the Job of a check and its pod say.
+/// The result of a check, derived from its Job and pod.
 #[derive(Debug, Clone, PartialEq)]
 pub enum CheckResult {
     /// There is no Job, or one that ended without a result.
@@ -24,31 +24,31 @@ pub enum CheckResult {
     Open,
     /// The agent runs, accepts the configuration, and understands these formats.
     Understands(Formats),
-    /// The command of a Job without a report has succeeded.
+    /// The Job's command succeeded without producing a report.
     Succeeded,
     /// An agent with this revision would not start.
     Refused(String),
     /// The pod lacks something that only this revision needs, and that may appear: a node, an image, a Secret.
     Lacks(String),
-    /// The pod does not get past this obstacle, which may stop the pods of all revisions.
+    /// The pod is blocked by this obstacle, which may block the pods of all revisions.
     Blocked(Obstacle, String),
     /// There will be no result, for a reason that has nothing to do with the change.
     Impossible(String),
 }
 
-/// What keeps a pod from running, in the order in which Kubernetes decides.
+/// The reason why a pod cannot run, in the order in which Kubernetes checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
-    /// Admission refuses it.
+    /// Admission control rejects the pod.
     Admission,
-    /// A quota has no room for it.
+    /// The pod would exceed a ResourceQuota.
     Quota,
-    /// No node takes it.
+    /// The pod cannot be scheduled on any node.
     Scheduling,
 }
 
 impl CheckResult {
-    /// Whether a pod with the agents' resources may get further than the small one with this result.
+    /// Whether, given this result of a small pod, a pod with the agents' resources might get further.
     pub fn depends_on_size(&self) -> bool {
         matches!(
             self,
@@ -58,7 +58,8 @@ impl CheckResult {
         )
     }
 
-    /// Whether the change may be what blocks the pod. An agent frees its own room in a quota and on a node.
+    /// Whether the change may be what blocks the pod, so that a control Job is needed. A lack of quota or node capacity does not
+    /// count, because a restarting agent frees its own share.
     pub fn needs_control(&self, size: CheckSize) -> bool {
         matches!(
             (self, size),
@@ -86,16 +87,16 @@ impl CheckResult {
     }
 }
 
-/// Starts the check. It stops nobody, so it does not wait for a healthy cluster: the change may be
-/// the remedy. A cluster that is about to hibernate gets another image after it has woken up.
+/// Starts the check. It stops no agent, so it does not wait for a healthy cluster, and the change may be the fix. If the cluster
+/// is about to hibernate, a new image is checked after the cluster has resumed.
 pub(crate) fn start(state: &ClusterState<'_>) -> Option<Step> {
     let check = state.observed.image_check.as_ref()?;
     let is_later = state.desired.hibernate && check.subject == CheckSubject::Image;
     result(state).filter(|_| check.state == ImageCheckState::Due && !is_later)
 }
 
-/// Servers hibernate with one revision that all of them have run. So they wait for the check of a new configuration, and
-/// for that of an image which has interrupted a rollout.
+/// Delays a hibernation for the check of a new configuration, or of an image that has interrupted a rollout. The servers must
+/// hibernate with a single revision that all of them have run.
 pub(crate) fn before_hibernation(state: &ClusterState<'_>) -> Option<Step> {
     let check = state.observed.image_check.as_ref()?;
     let is_interrupted = state
@@ -107,8 +108,8 @@ pub(crate) fn before_hibernation(state: &ClusterState<'_>) -> Option<Step> {
     None
 }
 
-/// What servers and clients wait for until they may have the change. In a cluster that is about to
-/// hibernate the check of an image is still due. It starts if a server does not: another image may be the remedy.
+/// The step, wait or stall for a check that has not passed. If the cluster is about to hibernate, an image check is still due. It
+/// is started here when a server fails to start, because the new image may be the fix.
 pub(crate) fn result(state: &ClusterState<'_>) -> Option<Step> {
     let check = state.observed.image_check.as_ref()?;
     let image = check.image.clone();

@@ -70,7 +70,7 @@ pub(super) fn collect(
     }
 }
 
-/// The result of a check. There is none to observe once it has passed.
+/// Converts the observed state of a check. A check that has passed is no longer observed, so None means passed.
 pub(super) fn check_result(state: Option<&ImageCheckState>) -> Check {
     match state {
         None => Check::Passed,
@@ -143,7 +143,7 @@ fn client<'a>(state: &ClusterState<'a>, slot: &'a Slot) -> Listed<'a> {
     }
 }
 
-/// Node agents are too many to query, so their probes count.
+/// Lists a node agent by its probe results, because there are too many node agents to query.
 fn node_agent<'a>(name: &'a str, agent: &'a Agent) -> Listed<'a> {
     let responds = agent.is(|running| running.start == Start::Complete);
     Listed {
@@ -205,8 +205,8 @@ fn member(
     })
 }
 
-/// Whether a sidecar has exited at once while its agent was new. Many do so until the agent serves, and the kubelet may
-/// report the exit only afterwards.
+/// Whether a sidecar exited immediately while its agent was still starting. Many sidecars do so until the agent serves, and the
+/// kubelet may report the exit only afterwards.
 fn is_early_sidecar_exit(crash: &Crash, agent: &Agent, now: Timestamp) -> bool {
     let age_seconds = now.duration_since(crash.at).as_secs_f64();
     let was_agent_new =

@@ -1,4 +1,4 @@
-//! How an agent is doing, in the same terms for pods and processes of all roles.
+//! Classifies the health of an agent, in the same way for pods and processes of all roles.
 
 use std::time::Duration;
 
@@ -11,57 +11,58 @@ use crate::observe::{Agent, Crash, Process, Resize, Running, SILENCE_MAX, Start}
 pub struct Member {
     /// Node name.
     pub name: String,
-    /// Hash of its template. None if it no longer matches any template, for example after half a resize.
+    /// Hash of the agent's template. None if it matches no template, for example after a partial resize.
     pub template: Option<String>,
-    /// Hash of the reloadable settings that it reports. None if it is silent, or its role gets settings without a trial.
+    /// Hash of the reloadable settings that the agent reports. None if it does not respond, or its role gets settings without a
+    /// trial.
     pub settings: Option<String>,
-    /// How it is doing.
+    /// The agent's health.
     pub health: Health,
     /// Whether it responds and serves.
     pub presence: Presence,
     /// The last crash of the agent, or of a sidecar that the change adds or alters. Deletions, evictions and reboots
     /// are not crashes.
     pub crash: Option<Crash>,
-    /// The error with which it has just refused to reload.
+    /// The error from the agent's last reload, if the reload has just failed.
     pub reload_error: Option<String>,
 }
 
-/// How an agent is doing. The texts are causes, for the status.
+/// The health of an agent. The strings are causes to show in the status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Health {
-    /// It has served, with all containers of its pod ready, for this long.
+    /// The agent has been serving, with all containers of its pod ready, for this long.
     Working(Duration),
-    /// It has just started, loads its state, catches up, waits for a quorum, or is being resized.
+    /// The agent has just started, is loading its state, catching up, waiting for a quorum, or being resized.
     Starting,
-    /// It was evicted, deleted or told to stop.
+    /// The agent was evicted, deleted or told to stop.
     Stopping,
-    /// Its node does not report.
+    /// The agent's node is unreachable.
     Lost,
     /// Its pod or container is being created, and Kubernetes reports no problem.
     Pending(String),
     /// Its pod is refused, or lacks a node, an image, a volume or a Secret, possibly only for a sidecar. Or the
     /// other servers cannot reach its address.
     Blocked(String),
-    /// It has had the time to start, but does not serve, or another container of its pod is not ready.
+    /// The agent is past its startup time but does not serve, or another container of its pod is not ready.
     Unready(String),
-    /// It exits again and again.
+    /// The agent is in a crash loop.
     Broken(String),
 }
 
 /// Whether an agent responds and serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {
-    /// It is a caught-up voter, or a client that has joined.
+    /// The agent is a caught-up voter, or a client that has joined.
     Serving,
-    /// It responds, but does not serve.
+    /// The agent responds, but does not serve.
     Responding,
-    /// It has not responded to one query.
+    /// The agent did not respond to the last query.
     Silent,
-    /// It does not respond, and the platform or another server confirms that it is missing.
+    /// The agent does not respond, and the platform or another server confirms that it is down.
     Down,
 }
 
-/// What the rest of the observation says about an agent.
+/// The parts of the observation, outside of the agent's own entry, that its health depends on.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Context<'a> {
     pub responds: bool,
@@ -71,9 +72,9 @@ pub(super) struct Context<'a> {
     pub has_quorum: bool,
     /// Whether a server reports that it cannot take part in a write.
     pub is_any_server_unfit: bool,
-    /// Whether its pod has to be ready. Not if all pods were unready before the change.
+    /// Whether the agent's pod must be ready. False if all pods were unready before the change.
     pub needs_ready_pod: bool,
-    /// Why the other servers cannot reach it with its present template.
+    /// Why the other servers cannot reach the agent with its current template.
     pub unreachable: Option<&'a str>,
 }
 
@@ -83,7 +84,7 @@ impl Member {
         matches!(self.presence, Presence::Serving | Presence::Responding)
     }
 
-    /// Whether its last crash is that of a sidecar, and the agent does not serve. Many sidecars exit until it does.
+    /// Whether the last crash was a sidecar's while the agent is not serving. Many sidecars exit until the agent serves.
     pub fn sidecar_waits_for_agent(&self) -> bool {
         let crash = self.crash.as_ref();
         let is_of_sidecar = crash.is_some_and(|crash| crash.container != names::CONTAINER);
@@ -97,7 +98,7 @@ impl Health {
         matches!(self, Health::Blocked(_) | Health::Broken(_))
     }
 
-    /// Why the agent does not work, unless that needs no explanation.
+    /// Why the agent is not working. None for states that need no explanation.
     pub fn cause(&self) -> Option<&str> {
         match self {
             Health::Working(_) | Health::Starting | Health::Stopping | Health::Lost => None,
@@ -108,7 +109,7 @@ impl Health {
         }
     }
 
-    /// Says how an agent is doing. This is the only function that a rollout relies on for that.
+    /// Classifies the health of an agent. Rollouts use no other source of health.
     pub(super) fn of(agent: &Agent, context: Context<'_>) -> Health {
         let running = match &agent.process {
             Process::Running(running) => running,

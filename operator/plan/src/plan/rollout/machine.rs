@@ -23,7 +23,7 @@
 //! | `CheckingRollback`, `Stuck` | the last good revision has failed its check | `Stuck` |
 //! | `RollingBack` | every agent is back | `Failed` |
 //!
-//! - A change in `Refused` goes on by itself if the cause goes away.
+//! - A change in `Refused` continues automatically if the cause goes away.
 //! - After a complete rollout, the driver makes the change the last good revision.
 //! - A revert needs no turns. The planner still waits for its check before it stops a working agent.
 //! - A retry does not wait for the end of a rollback, because the change may be the only revision that can start.
@@ -64,15 +64,15 @@ const SINGLE_SERVER_RETRIES_MAX: u32 = 1;
 /// The rollout of one change in one role.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Rollout {
-    /// The change that the state is about.
+    /// The change that is being rolled out.
     pub change: Change,
     /// Number of automatic retries of this change so far.
     pub retries: u32,
-    /// How far the rollout is.
+    /// The state of the rollout.
     pub state: State,
 }
 
-/// What the user asks for. Any difference makes it another change, which starts from the beginning.
+/// The revision that the user requests. If any field differs, it is a new change and the rollout starts over.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Change {
@@ -93,8 +93,8 @@ pub enum State {
     Idle,
     /// No agent gets the change before it has passed its check.
     Checking {
-        /// The agent that had its turn, or had failed, when this change or retry came. It is rolled back in `Refused`,
-        /// and gets the first turn of a reload if it is silent.
+        /// The agent that was being updated, or had failed, when this change or retry arrived. It is rolled back in `Refused`,
+        /// and is reloaded first if it does not respond.
         interrupted: Option<String>,
     },
     /// The change has failed its check. The interrupted agent returns to the last good revision once that has passed
@@ -103,26 +103,26 @@ pub enum State {
         /// As in `Checking`.
         interrupted: Option<String>,
     },
-    /// One agent after the other gets the change.
+    /// The agents get the change one at a time.
     Updating(Progress),
     /// The change has failed. The agents keep it until the last good revision has passed its check.
     CheckingRollback {
-        /// What has failed.
+        /// The failure that ended the update.
         failure: Failure,
     },
     /// The change has failed, and the agents return to the last good revision.
     RollingBack {
-        /// What has failed.
+        /// The failure that ended the update.
         failure: Failure,
     },
     /// The change has failed, and all agents have the last good revision.
     Failed {
-        /// What has failed.
+        /// The failure that ended the update.
         failure: Failure,
     },
-    /// The change has failed, and cannot be rolled back. Every agent keeps what it has.
+    /// The change has failed, and cannot be rolled back. Every agent keeps its current revision.
     Stuck {
-        /// What has failed.
+        /// The failure that ended the update.
         failure: Failure,
         /// What prevents the rollback.
         obstacle: Obstacle,
@@ -135,13 +135,13 @@ pub enum State {
 pub struct Failure {
     /// Node name of the agent.
     pub agent: String,
-    /// What happened.
+    /// Description of the failure.
     pub cause: String,
-    /// The crash, if that is what happened.
+    /// The crash, if the turn failed because of one.
     pub crash: Option<Crash>,
     /// Whether the agent was only late: its pod was pending or blocked.
     pub was_late: bool,
-    /// What the failure says about the change.
+    /// Whether the change is to blame.
     pub verdict: Verdict,
     /// When the turn failed.
     pub at: Timestamp,
@@ -149,17 +149,17 @@ pub struct Failure {
     pub retry_at: Option<Timestamp>,
 }
 
-/// What a failed turn says about the change.
+/// Whether a failed turn is blamed on the change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Verdict {
     /// There is evidence against the change: the agent crashed, refused it, or ran and stayed unready. The cluster is
     /// `Stalled` until a person edits the spec or asks for a retry.
     Broken,
-    /// There is no such evidence, but the deadline has passed, or the change was postponed too often. The cluster is
-    /// `Stalled` until the automatic retry. For a single server, none is scheduled if there has been one already.
+    /// There is no evidence against the change, but the deadline has passed, or the change was postponed too often. The cluster
+    /// is `Stalled` until the automatic retry. A single server gets only one such retry.
     Overdue,
-    /// The turn ended early without such evidence. The cluster is `Reconciling` until the automatic retry.
+    /// The turn ended early, without evidence against the change. The cluster is `Reconciling` until the automatic retry.
     Postponed,
 }
 
@@ -180,7 +180,7 @@ pub enum Target {
     Good,
     /// The revision of the spec. Without a change, that is also the last good one.
     Change,
-    /// Whatever it has now.
+    /// The revision that the agent has now.
     Current,
 }
 
@@ -205,7 +205,7 @@ pub struct Facts {
     /// What the spec asks for.
     pub change: Change,
     /// The check of the change. For clients and node agents, it includes the rollout of the servers.
-    /// It is always about the present spec, but does not yet know of an automatic retry that begins now.
+    /// It always refers to the current spec, but does not yet reflect an automatic retry that starts in this call.
     pub check: Check,
     /// The check of the last good revision.
     pub rollback_check: Check,
@@ -263,7 +263,7 @@ impl Rollout {
             };
         }
 
-        // This ends, because no transition leads back to an earlier state, and each agent can pass only once in a call.
+        // The loop terminates because no transition leads back to an earlier state, and each agent can pass only once per call.
         loop {
             let next = self.transition(facts);
             if next == self.state {
@@ -291,7 +291,8 @@ impl Rollout {
                 let is_working = matches!(member.health, Health::Working(_));
                 failure.was_late && is_working && facts.has_spec_template(member)
             }
-            // The check before a rollback cannot always run. In an outage, even a failed change is worth another attempt.
+            // The rollback check cannot always run, so the old revision may be blocked, too. In an outage, retry even a failed
+            // change.
             State::RollingBack { .. } => {
                 let is_blocked = matches!(member.health, Health::Blocked(_));
                 let has_paused = facts.now.duration_since(failure.at) >= self.retry_pause();
@@ -370,7 +371,7 @@ impl Rollout {
     fn decide_rollback(&self, failure: &Failure, facts: &Facts) -> State {
         let failure = failure.clone();
 
-        // Settings are taken back by a reload, which stops no agent and needs no check.
+        // Settings are reverted by a reload, which stops no agent and needs no check.
         if !facts.changes_template() {
             return State::RollingBack { failure };
         }
@@ -406,7 +407,8 @@ impl Rollout {
             // In all remaining cases, an agent with the last good template keeps it, with the last good settings.
             _ if facts.has_good_template(member) => Target::Good,
             _ if !facts.can_restore_template => Target::Current,
-            // An earlier edit keeps this agent from starting, so it has nothing to lose. The check may take long.
+            // This agent cannot start because of an earlier edit, so roll it back without waiting for the check, which may be
+            // slow.
             State::Checking { .. } | State::Refused { .. }
                 if member.health.cannot_start() && !member.responds() =>
             {
@@ -421,8 +423,8 @@ impl Rollout {
     }
 }
 
-/// Whether the rollback begins without a passed check, because the quorum needs the failed server. All targets become
-/// `Good`, but the planner stops no working server before that one is back, so its start takes the place of the check.
+/// Whether the rollback starts without a passed check, because the quorum needs the failed server. All targets become `Good`, but
+/// the planner stops no working server until the failed server is back, so its start serves as the check.
 fn skips_rollback_check(failure: &Failure, facts: &Facts) -> bool {
     let Some(member) = facts.member(&failure.agent) else {
         return false;
@@ -495,7 +497,7 @@ impl Facts {
         self.change.template != self.good.template
     }
 
-    /// Whether the change has other reloadable settings. False for agents that share one file, and so have no turns for them.
+    /// Whether the change affects reloadable settings. False for agents that share one file, which are not reloaded by a rollout.
     pub fn changes_settings(&self) -> bool {
         let good = self.good.settings.as_ref();
         good.is_some_and(|good| *good != self.change.settings)
@@ -509,7 +511,7 @@ impl Facts {
         self.members.iter().find(|member| member.name == name)
     }
 
-    /// Whether the agent has the template of the spec. If only the settings change, so has an unchanged agent.
+    /// Whether the agent has the spec's template. True for a not yet updated agent if only the settings change.
     pub(super) fn has_spec_template(&self, member: &Member) -> bool {
         member.template.as_ref() == Some(&self.change.template)
     }

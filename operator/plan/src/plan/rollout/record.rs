@@ -1,4 +1,4 @@
-//! What a driver stores about a role's rollout, so that it survives the operator.
+//! The state of a role's rollout that a driver persists across operator restarts.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -23,7 +23,7 @@ pub struct Record {
     pub(super) baseline: Baseline,
 }
 
-/// What was true before the change, and can no longer be observed once the agents have it.
+/// Facts from before the change that can no longer be observed once the agents are updated.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Baseline {
@@ -55,7 +55,7 @@ impl Record {
 }
 
 impl Baseline {
-    /// Notes what the unchanged agents show, and whether a changed agent has written a newer format.
+    /// Records the baseline from agents that are not updated yet, and whether an updated agent has written a newer format.
     pub(super) fn update(&mut self, state: &ClusterState<'_>, role: Role, workload: &Workload) {
         let agents = facts::agents(state, role, workload);
         let is_unchanged = |running: &Running| running.revision == workload.good.template;
@@ -181,7 +181,7 @@ impl Trial {
             };
         }
 
-        // Clients had a trial while they waited for the servers.
+        // In release 0.6.0, clients had a trial without turns while they waited for the servers.
         if self.turns.is_empty() {
             return State::Checking { interrupted: None };
         }

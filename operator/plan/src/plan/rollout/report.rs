@@ -8,7 +8,7 @@ use crate::observe::{Agent, ImageCheckState};
 use crate::plan::{ClusterState, Stall, Step, Waiting};
 
 impl Step {
-    /// Whether its text has the failure of a rollout.
+    /// Whether this step's message reports the failure of a rollout.
     pub fn reports_failure(&self) -> bool {
         matches!(
             self,
@@ -85,7 +85,7 @@ fn awaits_step(state: &ClusterState<'_>, role: Role, member: &Member) -> bool {
     agent.is_none_or(|agent| agent.running().is_none() || state.is_outdated(role, &member.name))
 }
 
-/// What the rollout says about a server that does not start. None if the rollout is not the cause.
+/// The rollout's wait or stall for a server that does not start. None if the rollout is not the cause.
 pub(crate) fn explain_stuck_server(state: &ClusterState<'_>, server: &str) -> Option<Step> {
     let agent = match state.rollouts.state(Role::Servers) {
         State::Updating(progress) => progress.agent()?,

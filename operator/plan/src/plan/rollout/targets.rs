@@ -74,7 +74,7 @@ impl<'a> ClusterState<'a> {
         }
     }
 
-    /// Whether failed settings have silenced this server. It cannot be told to reload, so it has to restart.
+    /// Whether failed settings have made this server unresponsive. It cannot be told to reload, so it has to restart.
     fn is_silenced_by_settings(&self, role: Role, name: &str, agent: &Agent) -> bool {
         let State::RollingBack { failure } = self.rollouts.state(role) else {
             return false;

@@ -9,13 +9,13 @@ use operator_api::crd::Remedy;
 use operator_api::names;
 
 impl Stall {
-    /// This step is impossible until somebody changes something.
+    /// The stall for a step that was refused with a permanent error.
     pub fn refused(step: &Step, error: String) -> Self {
         let step = action(step);
         Stall::Refused { step, error }
     }
 
-    /// A request of this step failed, and may succeed later.
+    /// The stall for a step with a failed request that may succeed later.
     pub fn request_failed(step: &Step, error: String) -> Self {
         let step = action(step);
         Stall::RequestFailed { step, error }
@@ -92,7 +92,7 @@ impl Stall {
         })
     }
 
-    /// The agents of a secondary datacenter lack the gossip key of the primary.
+    /// The stall of a secondary datacenter whose agents lack the gossip key of the primary.
     pub(in crate::plan) fn other_gossip_key(primary: &str, cluster: &str) -> Self {
         Stall::Refused {
             step: format!("join the primary datacenter {primary}"),
@@ -134,7 +134,7 @@ impl Display for Failure {
     }
 }
 
-/// The step as the words after "cannot".
+/// Describes the step as a verb phrase that can follow "cannot".
 fn action(step: &Step) -> String {
     match step {
         Step::Wait(_) | Step::Steady | Step::Hibernated { .. } | Step::Stalled(_) => {
@@ -153,7 +153,7 @@ fn action(step: &Step) -> String {
     }
 }
 
-/// A time limit in minutes if they are whole, and otherwise in seconds.
+/// Formats a time limit in minutes if it is a whole number of them, and otherwise in seconds.
 fn duration(limit: Duration) -> String {
     let seconds = limit.as_secs();
     if seconds.is_multiple_of(60) {
@@ -163,7 +163,7 @@ fn duration(limit: Duration) -> String {
     }
 }
 
-/// What leads to another try of a failed change.
+/// Displays when a failed change is retried, and how to request a retry.
 pub(super) struct NextTry<'a>(pub &'a Failure);
 
 impl Display for NextTry<'_> {

@@ -1,4 +1,4 @@
-//! What the operator waits for, and what to do if that takes too long.
+//! The messages of waits, and the advice for a wait that is overdue.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -216,7 +216,7 @@ impl Display for Unsafe {
 }
 
 impl FederationCheck {
-    /// What to do if it does not pass.
+    /// Advice for the user if this check stays failed.
     fn remedy(&self) -> &'static str {
         match self {
             FederationCheck::Join(_) => {

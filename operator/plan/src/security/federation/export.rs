@@ -70,8 +70,8 @@ impl Export {
         })
     }
 
-    /// The record of the datacenter until it has joined. It keeps the primary from retiring what was
-    /// exported. `now` is in seconds since 1970.
+    /// The placeholder record for the datacenter until it has joined. It keeps the primary from retiring the exported key and CA.
+    /// `now` is in seconds since 1970.
     pub fn expected_record(&self, now: i64) -> Record {
         Record {
             serial: now,
@@ -219,8 +219,8 @@ impl Export {
         state
     }
 
-    /// Whether this is a later export with a gossip key that the agents do not have. Their keyrings only get
-    /// one from the primary, over gossip.
+    /// Whether this is a later export with a gossip key that the agents do not have. Their keyrings can only get a new key from
+    /// the primary, over gossip.
     pub fn has_other_key(&self, secrets: &ClusterSecrets) -> bool {
         let known = &secrets.federation.exported_key;
         !known.is_empty()

@@ -1,7 +1,7 @@
-//! What the operator of a datacenter tells the others, as a comment in an ACL policy.
+//! The record that a datacenter's operator publishes to the others, stored as a comment in an ACL policy.
 //!
-//! Whoever can write a record is trusted as a CA. Policies need `acl = "write"`, which tokens of
-//! applications do not have, unlike access to keys. They are also replicated to every datacenter. A record
+//! Write access to a record allows adding a trusted CA. Records are therefore stored in policies, not in KV: writing a policy
+//! needs `acl = "write"`, which application tokens do not have. Policies are also replicated to every datacenter. A record
 //! contains no secret.
 
 use std::collections::BTreeSet;
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// Maximum number of records that are read. Each is one request, and a CA in every handshake.
+/// Maximum number of records that are read. Each costs one request, and adds a CA to every TLS handshake.
 pub const DATACENTERS_MAX: usize = 64;
 
 /// Prefix of the policies' names. The datacenter follows.
@@ -18,7 +18,7 @@ const PREFIX: &str = "consul-operator-federation-";
 /// Start of the line with the record.
 const MARKER: &str = "# record: ";
 
-/// What a secondary datacenter needs to replicate ACLs, config entries and the mesh's CA.
+/// The ACL rules that a secondary datacenter needs to replicate ACLs, config entries and the mesh's CA.
 const REPLICATION_RULES: &str = r#"acl = "write"
 operator = "write"
 service_prefix "" { policy = "read" intentions = "read" }
@@ -28,14 +28,14 @@ service_prefix "" { policy = "read" intentions = "read" }
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Record {
-    /// Grows with each change: the time of it, in seconds since 1970, or more.
-    /// It keeps an older record from a restored snapshot from removing a trusted CA.
+    /// Increases with each change, and is at least the time of the change in seconds since 1970. It keeps an older record from a
+    /// restored snapshot from removing a trusted CA.
     pub serial: i64,
     /// The CAs of its servers' certificates, in PEM format.
     pub authorities: String,
     /// SHA-256 of each CA that all its servers trust.
     pub trusts: BTreeSet<String>,
-    /// SHA-256 of the gossip key that it starts agents with. In the primary: that it is about to.
+    /// SHA-256 of the gossip key that the datacenter starts agents with. For the primary, the key that it is about to use.
     pub gossip_key: String,
     /// SHA-256 of the key that the primary proposes, which a secondary datacenter repeats. Empty if there is none.
     pub next_key: String,
@@ -43,7 +43,7 @@ pub struct Record {
     pub is_expected: bool,
 }
 
-/// Name of the policy of a datacenter. That of a secondary one is also the policy of its replication token.
+/// Name of a datacenter's policy. A secondary datacenter's replication token uses the same policy.
 pub fn policy_name(datacenter: &str) -> String {
     format!("{PREFIX}{datacenter}")
 }
@@ -60,7 +60,7 @@ impl Record {
         })
     }
 
-    /// The record in a policy, unless somebody has damaged it.
+    /// Parses the record in a policy. None if it is missing or damaged.
     pub fn of_policy(policy: &Value) -> Option<Self> {
         let mut lines = policy["Rules"].as_str()?.lines();
         serde_json::from_str(lines.find_map(|line| line.strip_prefix(MARKER))?).ok()

@@ -1,4 +1,4 @@
-//! The operators of several datacenters, which only share the records and the keyring.
+//! Simulates the operators of several datacenters, which share only the records and the keyring.
 
 use kube_core::ResourceExt as _;
 use operator_api::agent::tls::digest_of as files_digest;
@@ -26,7 +26,7 @@ fn cluster(datacenter: &str) -> ConsulCluster {
 struct Site {
     cluster: ConsulCluster,
     secrets: ClusterSecrets,
-    /// What its servers have loaded.
+    /// The CAs and the certificate that the site's servers have loaded.
     files: (String, Pair),
 }
 
@@ -36,7 +36,7 @@ struct World {
     /// The keyring of all agents, with the key in use first.
     keys: Vec<String>,
     random: SeededRandom,
-    /// A datacenter that gossip has forgotten.
+    /// A datacenter that gossip has reaped.
     away: &'static str,
 }
 
@@ -161,7 +161,7 @@ impl World {
         action
     }
 
-    /// Every server accepts every other, and an agent that starts anywhere has a key that all know.
+    /// Asserts that all servers accept each other's certificates, and that each datacenter's startup key is in the keyring.
     fn check(&self) {
         for site in &self.sites {
             let name = [certificate_name(&site.cluster, true)];

@@ -1,4 +1,4 @@
-//! The cluster's Secret is lost at any moment.
+//! Rebuilding the cluster's Secret after it was lost at any moment.
 
 use super::*;
 use crate::security::user_secrets::UserCertificate;
@@ -61,7 +61,7 @@ fn a_rebuild_keeps_user_certificates() {
     assert!(world.secrets.server == before.server && world.secrets.client == before.client);
 }
 
-/// Also while one of the mounted Secrets is one change behind.
+/// Includes the cases where a mounted Secret is one change behind.
 #[test]
 #[ignore = "make test-all"]
 fn a_loss_during_any_rotation_disconnects_nobody() {
@@ -151,7 +151,7 @@ fn a_rebuild_needs_all_values() {
             }
         }
     }
-    // A Secret from another time: valid, but it does not match.
+    // A certificate from another point in time is valid, but does not match the CA.
     let other = rendered(&made(&cluster, all(Stage::Full)), true);
     let mut mixed = servers.clone();
     for file in ["cert.pem", "key.pem"] {

@@ -1,4 +1,4 @@
-//! New keys, certificates and authorities while the agents run.
+//! Rotation of keys, certificates and CAs while the agents run.
 
 use super::*;
 

@@ -62,7 +62,7 @@ fn the_step_limits_the_rotations_and_the_message_names_the_rest() {
 
 #[test]
 fn only_a_pause_holds_up_revocation_and_renewal() {
-    // The change of a stage is pending, too.
+    // A stage change is pending as well.
     let mut world = World::new("{acl: {enabled: false}}", all(Stage::Full));
     world.secrets.tokens.rotation.as_mut().unwrap().revoked = vec!["old".to_owned()];
     world.now += YEAR;

@@ -10,7 +10,7 @@ fn valid_user_secrets_are_applied_and_invalid_ones_change_nothing() {
         "{gossip: {secretRef: {name: mine}}, tls: {mode: Secret, secretRef: {name: servers}, clientSecretRef: {name: clients}}}",
     );
     let other = made(&cluster("{}"), all(Stage::Full));
-    // As an editor of Windows saves files.
+    // Add a BOM and CRLF line endings, as a Windows editor does.
     let saved = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n")).into_bytes();
     let tls = |pair: &Pair, authorities: &str| -> Data {
         [
@@ -33,6 +33,7 @@ fn valid_user_secrets_are_applied_and_invalid_ones_change_nothing() {
     ]
     .map(|(name, data)| (name.to_owned(), data))
     .into();
+
     type Spoil = fn(&mut BTreeMap<String, Data>);
     let bad: [(Spoil, &str); 5] = [
         (|s| drop(s.remove("mine")), "Secret mine is missing"),
@@ -56,6 +57,7 @@ fn valid_user_secrets_are_applied_and_invalid_ones_change_nothing() {
             "is not valid for server.dc1.consul",
         ),
     ];
+
     for (spoil, expected) in bad {
         let mut secrets = good.clone();
         spoil(&mut secrets);
@@ -84,11 +86,13 @@ fn valid_user_secrets_are_applied_and_invalid_ones_change_nothing() {
         world.secrets = before.clone();
         world.start_agents();
     }
+
     world.user_secrets = UserSecrets::read(&world.cluster, &good, world.now);
     assert_eq!(world.user_secrets.problem(), None);
     world.settle();
     assert_eq!(world.secrets.gossip_key, other.gossip_key);
     assert!(world.secrets.server == other.server && world.secrets.signer.is_none());
+
     // A change of ca.crt alone.
     let mut more = good.clone();
     let both = format!("{}{}", other.authorities, before.authorities);
@@ -96,6 +100,7 @@ fn valid_user_secrets_are_applied_and_invalid_ones_change_nothing() {
     world.user_secrets = UserSecrets::read(&world.cluster, &more, world.now);
     world.settle();
     assert!(holds_all(&world.secrets.authorities, &both));
+
     // Back to certificates of the operator.
     world.cluster = cluster("{}");
     world.user_secrets = UserSecrets::default();

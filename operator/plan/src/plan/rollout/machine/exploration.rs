@@ -20,7 +20,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// The present is fixed, and time passes by moving all other timestamps back. That keeps the number of states finite.
 const NOW: Timestamp = Timestamp::constant(3600, 0);
 
-/// No limit of the model is longer than two minutes, so older timestamps are all the same.
+/// No time limit in the model exceeds two minutes, so older timestamps are clamped to this one.
 const OLDEST: Timestamp = Timestamp::constant(3600 - 180, 0);
 
 /// A revision of the spec.
@@ -141,7 +141,7 @@ impl World {
         events
     }
 
-    /// The event by which an undisturbed Kubernetes would go on.
+    /// The next event if no further fault occurs.
     fn calm_event(&self) -> Event {
         for (ordinal, server) in self.servers.iter().enumerate() {
             match server.pod {
@@ -313,7 +313,7 @@ impl World {
         }
     }
 
-    /// Whether a good change has reached every server, or a bad one is rolled back for good.
+    /// Whether a good change has reached every server, or a bad one is permanently rolled back.
     fn has_ended(&self) -> bool {
         let all_work_with = |edit: Edit| {
             let mut servers = self.servers.iter();
@@ -328,7 +328,8 @@ impl World {
         }
     }
 
-    /// The driver would now make the change the last good revision, and the next change would start as the first did.
+    /// Whether the rollout is complete. The driver would now record the change as the last good revision, which is equivalent to
+    /// the initial state.
     fn is_rolled_out(&self) -> bool {
         self.rollout.state == State::Idle && self.rollout.change != Change::default()
     }
@@ -360,7 +361,7 @@ impl Server {
     }
 }
 
-/// Goes through the stored form, which is thereby tested too.
+/// Moves all timestamps back by a minute. Works on the serialized form, which also tests serialization.
 fn one_minute_older(rollout: &Rollout) -> Rollout {
     fn rewind(value: &mut Value) {
         match value {
@@ -382,7 +383,7 @@ fn one_minute_older(rollout: &Rollout) -> Rollout {
     serde_json::from_value(stored).unwrap()
 }
 
-/// Visits every reachable state, and checks that the rollout ends from each one once Kubernetes is calm.
+/// Visits every reachable state, and checks that the rollout terminates from each one once faults stop.
 fn explore(first: Edit, second: Option<Edit>) -> usize {
     let start = World::new(first, second);
     let mut is_known_to_end = HashMap::from([(start.clone(), false)]);

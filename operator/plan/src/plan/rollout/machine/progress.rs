@@ -12,7 +12,7 @@ use super::turn::{Judgement, Purpose, Turn};
 use super::{Facts, Failure};
 use crate::plan::rollout::health::{Health, Member, Presence};
 
-/// How far a change has come.
+/// The progress of a change through the agents of a role.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Progress {
@@ -20,7 +20,7 @@ pub struct Progress {
     passed: BTreeSet<String>,
     /// The present turn.
     turn: Option<Turn>,
-    /// For each agent, the time of its last crash that says nothing about the change.
+    /// For each agent, the time of its last crash that is not attributed to the change.
     excused_crashes: BTreeMap<String, Timestamp>,
 }
 
@@ -32,14 +32,14 @@ pub(super) enum Outcome {
 }
 
 impl Progress {
-    /// No agent has passed, and all crashes so far are excused.
+    /// The initial progress: no agent has passed, and earlier crashes are not attributed to the change.
     pub(super) fn begin(interrupted: Option<&str>, facts: &Facts) -> Progress {
         let mut progress = Progress::default();
         for member in &facts.members {
             progress.excuse_crash(member);
         }
 
-        // A reload skips silent agents, but not one that the interrupted change may have silenced.
+        // A reload skips unresponsive agents, except one that the interrupted change may have broken.
         if !facts.changes_template()
             && let Some(member) = interrupted.and_then(|agent| facts.member(agent))
             && !member.responds()
@@ -71,7 +71,7 @@ impl Progress {
         self.agent() == Some(agent) || self.passed.contains(agent)
     }
 
-    /// Whether the crash of any agent at this time is excused. A driver need not read the log of such a crash.
+    /// Whether a crash at this time is known to be unrelated to the change. A driver need not read the log of such a crash.
     pub fn is_excused(&self, crashed_at: Timestamp) -> bool {
         self.excused_crashes.values().any(|at| *at == crashed_at)
     }
@@ -168,7 +168,7 @@ impl Progress {
         }
     }
 
-    /// One crash that is not excused fails the change, also after the agent has passed.
+    /// Fails the change on any crash that is not excused, even if the agent has already passed.
     fn judge_crash(&self, member: &Member, facts: &Facts) -> Option<Failure> {
         let crash = member.crash.as_ref()?;
         let excused_until = self.excused_crashes.get(&member.name);
@@ -198,8 +198,8 @@ impl Progress {
 
     fn needs_turn(&self, member: &Member, facts: &Facts) -> bool {
         if self.passed.contains(&member.name) {
-            // It gets another turn only if it becomes unready, which may be a late effect of the change. A pod that is
-            // blocked after its agent has worked says nothing about the change.
+            // An agent that has passed gets another turn only if it becomes unready, which may be a late effect of the change. A
+            // pod that is blocked later is not evidence against the change.
             return matches!(member.health, Health::Unready(_));
         }
 
@@ -215,7 +215,7 @@ impl Progress {
 
     /// Whether the rollout is over, given that no agent needs a turn.
     fn is_complete(&self, facts: &Facts) -> bool {
-        // An agent that has missed its reload reads the new settings when it starts, but they must have been tried.
+        // An agent that missed its reload reads the new settings at startup, but at least one agent must have tested them.
         let was_tried = !self.passed.is_empty() || facts.members.is_empty();
         was_tried && !facts.awaits_other_agents
     }
@@ -224,15 +224,15 @@ impl Progress {
 /// How urgent an agent's turn is, in ascending order. Agents that are down or unproven come before healthy ones.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
-    /// Its pod cannot be replaced now.
+    /// The agent's node is unreachable, so its pod cannot be replaced now.
     Lost,
     /// No other case applies, so the ordinal decides. A StatefulSet can only give a template to its highest ordinals.
     Ordinary,
     /// It has the revision of an earlier edit, and only needs a reload, or a restart with the last good template.
     EarlierEdit,
-    /// It cannot start, or serves in an unready pod. No other agent can be stopped now, and the change may be the remedy.
+    /// The agent cannot start, or serves in an unready pod. No other agent can be stopped now, and the change may be the fix.
     Impaired,
-    /// It has the whole change already, for example because of a retry.
+    /// The agent already has the whole change, for example because of a retry.
     Unproven,
 }
 

@@ -27,13 +27,13 @@ pub(super) struct Turn {
     waiting: Stopwatch,
     /// How long the agent has had the chance to work since it was last stopped.
     running: Stopwatch,
-    /// Since when each observation has found the agent working with the change.
+    /// Start of the unbroken series of observations in which the agent worked with the change.
     working_since: Option<Timestamp>,
-    /// Since when the agent refuses to reload, and its answer.
+    /// The time of the agent's first refusal to reload, and its latest error.
     refusal: Option<(Timestamp, String)>,
 }
 
-/// What a turn can show.
+/// The kind of a turn, which decides whether a failure is blamed on the change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum Purpose {
@@ -132,7 +132,7 @@ impl Turn {
         let awaits_reload = facts.reports_other_settings(member);
         self.observe(member, awaits_reload, facts.now);
 
-        // An agent that runs with the new settings has left its earlier settings behind.
+        // Once the agent runs with the new settings, its earlier settings can no longer explain a failure.
         if !facts.changes_template() && member.responds() && !awaits_reload {
             self.purpose = Purpose::Trial;
         }
@@ -145,7 +145,7 @@ impl Turn {
 
         match &member.health {
             Health::Working(unbroken) => {
-                // The platform also knows of breaks between two observations.
+                // `unbroken` comes from the platform, and also covers interruptions between two observations.
                 let observed = self.working_since.map(|since| age(since, facts.now));
                 if observed.is_some_and(|observed| observed.min(*unbroken) >= trial_time) {
                     return Judgement::Passed;
@@ -161,7 +161,7 @@ impl Turn {
                     return Judgement::Passed;
                 }
             }
-            // No deadline applies, because neither says anything about the change. The planner reports a lost node.
+            // No deadline applies, because neither state is evidence against the change. The planner reports a lost node.
             Health::Stopping | Health::Lost => {}
             Health::Pending(cause) | Health::Blocked(cause) => {
                 if self.waiting.elapsed(facts.now) >= facts.deadline {
@@ -215,7 +215,7 @@ impl Turn {
             self.running = Stopwatch::default();
         }
 
-        // The other states say nothing about the change, so their time does not count.
+        // Time in any other health state is unrelated to the change and does not count.
         self.waiting.set_running(is_waiting, now);
         self.running.set_running(is_working || is_failing, now);
 
