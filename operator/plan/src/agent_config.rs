@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn the_quota_joins_the_other_limits() {
+    fn state_quota_is_merged_into_limits() {
         let spec = json!({"stateQuota": "1Gi", "config": {"limits": {"rpc_rate": 5}}});
         let config = file(&serde_json::from_value(spec).unwrap());
         assert_eq!(
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn every_way_to_turn_on_the_web_interface_is_seen() {
+    fn detects_every_way_to_enable_the_web_interface() {
         let of = |spec: Value| web_interface(&serde_json::from_value(spec).unwrap());
         let consul = Some("/consul/".to_owned());
         let plain = Some("/ui/".to_owned());

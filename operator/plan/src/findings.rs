@@ -133,7 +133,7 @@ impl Findings {
                     "The operator renews the certificates that it has issued. Renew those of your own Secrets or files.",
                 )]),
                 kind if kind.changes_agents() => {
-                    let same = || vec![Step::manual("The remedy above also ends this.")];
+                    let same = || vec![Step::manual("The remedy above also resolves this problem.")];
                     problem.set_steps(own.take().unwrap_or_else(same));
                 }
                 _ => problem.connect(&access.agent, &access.flags, |step| step.node.is_empty()),
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn only_remedies_that_leave_the_agents_to_the_operator_are_kept() {
+    fn remedies_that_change_agents_are_replaced_by_the_operator_step() {
         let problems = vec![problem(Kind::ServerDown), problem(Kind::FailedMembers)];
         assert_eq!(
             render(
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decision_becomes_a_command_also_if_no_agent_answers() {
+    fn a_remedy_is_rendered_as_a_command_even_if_no_agent_responds() {
         let status = json!({
             "phase": "Stalled", "conditions": [said("Stalled", "True", "QuorumLost", "in other words")],
             "remedies": [{"reason": "QuorumLost", "message": "to recover, set", "token": "c0de", "note": "writes are lost"}],
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_without_the_lists_shows_the_messages_of_its_conditions() {
+    fn a_status_without_alarms_and_remedies_shows_its_condition_messages() {
         let conditions = [
             said(
                 "Stalled",

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_by_which_the_operator_reaches_agents_need_a_restart() {
+    fn settings_needed_to_reach_agents_require_a_restart() {
         let config = json!({
             "tls": {"https": {"tls_min_version": "TLSv1_3"}},
             "limits": {"https_handshake_timeout": "1s"},
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_follows_the_live_settings_and_nothing_else() {
+    fn the_hash_depends_only_on_the_live_settings() {
         let hash = |config: Value| settings(&config).live_hash();
         let debug = hash(json!({"log_level": "DEBUG"}));
         assert_eq!(debug.len(), 10, "{debug}");
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn an_emptied_block_is_the_same_as_none() {
+    fn an_empty_block_equals_a_missing_block() {
         let rate = settings(&json!({"limits": {"request_limits": {"read_rate": 5}}}));
         for without in [json!({}), json!({"limits": {}})] {
             assert_eq!(settings(&without).restart, rate.restart);

@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_that_cannot_grow_names_the_way_out() {
+    fn a_volume_that_cannot_grow_names_the_remedy() {
         let claims = ["data-web-server-0", "data-web-server-1"].map(str::to_owned);
         let text = |back, class, refusal| {
             Problem::volumes_cannot_grow(&claims, "20Gi", back, class, refusal).to_string()

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_excuses_only_its_own_server_and_nothing_critical() {
+    fn a_planned_restart_hides_only_warnings_about_the_restarting_server() {
         assert_eq!(remaining(restarting("c"), Phase::Updating), []);
         assert_eq!(
             remaining(restarting("b"), Phase::Updating),
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_is_named_once_and_the_tolerance_still_shows() {
+    fn a_restart_is_listed_once_next_to_the_failure_tolerance() {
         let access = Access {
             agent: String::new(),
             flags: Vec::new(),

@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_servers_answers_are_read() {
+    fn parses_the_responses_of_a_server() {
         let members = json!([own()["Member"], {"Name": "b", "Addr": "fd00::2", "Port": 8301, "Status": 3, "Tags": {"role": "node"}}]);
         let configuration = json!({"Servers": [{"ID": "0e3c", "Node": "(unknown)", "Address": "127.0.0.1:8300", "Leader": true, "Voter": true}]});
         let read = answers(&own(), &members, Some(&configuration)).unwrap();
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_says_which_formats_are_in_use() {
+    fn parses_the_formats_that_a_server_uses() {
         let mut own = own();
         let read = |own: &Value| answers(own, &json!([]), None).unwrap().formats;
         assert!(read(&own).is_empty(), "release 0.1.0");
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_something_else_is_an_error_that_names_the_question() {
+    fn an_invalid_response_is_an_error_that_names_the_request() {
         let error = answers(&json!({"hello": "world"}), &json!([]), None).unwrap_err();
         assert!(
             error

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_later_result_of_the_replication_counts() {
+    fn the_latest_replication_result_wins() {
         let never = "0001-01-01T00:00:00Z";
         let early = "2026-01-01T00:00:00Z";
         let late = "2026-01-01T00:00:00.5Z";

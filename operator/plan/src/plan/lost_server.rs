@@ -90,7 +90,7 @@ fn widespread_loss(server: String, lost: &LostNode) -> Stall {
     Stall::NodeLost {
         server,
         remedy: format!(
-            "its node {node} is unreachable, and it is not replaced while most nodes are; bring the nodes back, or delete those that are gone"
+            "its node {node} is unreachable, and it is not replaced while most nodes are unreachable; bring the nodes back, or delete those that are gone"
         ),
     }
 }

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_reloads_who_is_up_to_date_silent_stopping_or_about_to_restart() {
+    fn current_unresponsive_stopping_and_outdated_agents_are_not_reloaded() {
         let desired = desired();
         let mut observed = observed(&desired, "new", "new");
         assert_eq!(told(&desired, &observed), [""; 0]);

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_way_to_deny_requests_is_seen() {
+    fn detects_every_way_to_configure_default_deny() {
         let of = |spec: Value| AgentAcl::of(&serde_json::from_value(spec).unwrap());
         let closed =
             "acl { enabled = true default_policy = \"deny\" tokens { agent_recovery = \"r\" } }";

@@ -220,7 +220,7 @@ impl World {
                     KeyOp::Remove => keys.contains(&key),
                 };
                 let found = self.keys.values_mut().find(|one| lacks(one));
-                let (keys, primary) = found.expect("somebody has it to do");
+                let (keys, primary) = found.expect("an agent needs this operation");
                 match op {
                     KeyOp::Install => drop(keys.insert(key)),
                     KeyOp::Use => *primary = key,
@@ -251,7 +251,7 @@ impl World {
                 return;
             }
         }
-        panic!("never at rest: {:?}", self.story);
+        panic!("did not converge: {:?}", self.story);
     }
 
     /// Deletes the Secret and rebuilds it from the given versions of the mounted ones.
@@ -354,7 +354,7 @@ fn a_damaged_secret_names_the_key_without_its_value() {
 }
 
 #[test]
-fn all_features_are_enabled_and_then_unchanged() {
+fn enabling_all_features_converges() {
     let mut world = World::new("{gossip: {}, tls: {}, acl: {}}", Stages::default());
     world.settle();
     assert_eq!(world.secrets.stages, all(Stage::Full));

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_wait_stays_whole_in_reconciling_and_names_its_cause() {
+    fn a_long_wait_message_is_kept_in_full_only_in_reconciling() {
         let cause = stuck().to_string();
         let with_deadline = format!("{cause}; until noon");
         let status = summarized(
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_hides_its_symptom_but_not_the_list_of_objects() {
+    fn a_stall_sets_the_reason_and_objects_applied_keeps_its_full_message() {
         let cause = stuck().to_string();
         let status = summarized(
             &Step::Stalled(stuck()),
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_explained_by_available() {
+    fn only_available_keeps_the_full_message_if_no_server_responds() {
         let silence = "no server responds; ".repeat(10);
         let conditions = ["Ready", "SingleCluster", "Available", "Consistent"]
             .map(|name| [name, "Unknown", "NoAnswer", &silence]);

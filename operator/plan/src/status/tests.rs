@@ -131,7 +131,7 @@ fn conditions_are_unknown_while_no_server_responds() {
 }
 
 #[test]
-fn a_hibernated_cluster_is_not_ready_and_nobody_has_to_act() {
+fn a_hibernated_cluster_is_neither_ready_nor_stalled() {
     let mut observed = healthy();
     for agent in observed.servers.values_mut() {
         (agent.process, agent.answers) = (Process::Absent, None);
@@ -148,7 +148,10 @@ fn a_hibernated_cluster_is_not_ready_and_nobody_has_to_act() {
     }
     assert!(asleep.is_hibernated());
     desired.paused = true;
-    assert!(planned(&desired, &observed).is_hibernated(), "it still is");
+    assert!(
+        planned(&desired, &observed).is_hibernated(),
+        "still hibernated"
+    );
     // Resume the cluster.
     (desired.paused, desired.hibernate) = (false, false);
     observed.hibernation = Some(Hibernation {
@@ -203,7 +206,7 @@ fn a_stall_shows_in_three_conditions() {
 }
 
 #[test]
-fn what_is_impossible_shows_in_one_condition_and_only_a_refusal_ends_the_readiness() {
+fn problems_show_in_objects_applied_and_only_a_refusal_clears_ready() {
     let refuse = |object: &str| Problem::refused(object.into(), "no", Blocks::Nothing);
     let with = |before: Option<&ConsulClusterStatus>, problems: Option<&[Problem]>| {
         let mut status = of(&healthy());
@@ -269,7 +272,7 @@ fn answers(observed: &mut Observed, number: usize) -> &mut Answers {
 }
 
 #[test]
-fn only_servers_that_could_take_part_in_a_write_count() {
+fn only_servers_that_can_write_count_as_ready_and_available() {
     let mut observed = healthy();
     let full = "no room on the disk: 0 bytes";
     answers(&mut observed, 2).not_ready = Some(full.to_owned().into());
@@ -294,7 +297,7 @@ fn only_servers_that_could_take_part_in_a_write_count() {
 }
 
 #[test]
-fn of_two_histories_only_the_server_apart_from_the_leader_is_to_be_moved_aside() {
+fn diverged_histories_offer_to_move_aside_only_the_server_that_left_the_leader() {
     let mut observed = healthy();
     for (by, about) in [(0, 2), (1, 2), (2, 0), (2, 1)] {
         let key = format!("diverged_history.d-server-{about}");
@@ -325,7 +328,7 @@ fn of_two_histories_only_the_server_apart_from_the_leader_is_to_be_moved_aside()
 }
 
 #[test]
-fn alarms_fit_the_schema_and_the_most_severe_stay() {
+fn alarms_are_truncated_to_the_schema_and_keep_the_most_severe() {
     use kube_core::CustomResourceExt as _;
     let mut observed = healthy();
     let alarms = &mut answers(&mut observed, 1).alarms;
@@ -401,7 +404,7 @@ fn a_stall_that_needs_a_confirmation_has_the_token_in_its_remedy_and_its_message
 }
 
 #[test]
-fn a_refused_contact_is_one_warning_and_the_cluster_stays_ready() {
+fn a_foreign_cluster_alarm_warns_once_and_keeps_the_cluster_ready() {
     use crate::events::status_changes;
     let with = |text: &str| {
         let mut observed = healthy();
@@ -426,7 +429,7 @@ fn a_refused_contact_is_one_warning_and_the_cluster_stays_ready() {
 }
 
 #[test]
-fn a_repair_is_an_event_for_an_hour() {
+fn a_repair_is_reported_as_an_event_for_one_hour() {
     use agent_types::repair::{Repair, RepairKind};
     let mut observed = healthy();
     answers(&mut observed, 1).last_repair = Some(Repair {

@@ -105,7 +105,7 @@ fn each_outage_of_each_agent_has_its_own_deadline() {
 }
 
 #[test]
-fn a_short_progress_deadline_does_not_hurry_an_election() {
+fn a_short_progress_deadline_does_not_shorten_the_wait_for_a_leader() {
     let spec = json!({"updatePolicy": {"progressDeadlineSeconds": 60}});
     for (step, expected) in [
         (pending("a", ""), Some("Stuck")),
@@ -118,7 +118,7 @@ fn a_short_progress_deadline_does_not_hurry_an_election() {
 }
 
 #[test]
-fn a_long_wait_is_a_stall_with_its_cause_and_a_pause_is_not() {
+fn a_long_wait_becomes_a_stall_but_a_pause_does_not() {
     let mut operator = Operator::new();
     let agent = Agent {
         silence: "no response within 3 s".to_owned(),
@@ -141,7 +141,7 @@ fn a_long_wait_is_a_stall_with_its_cause_and_a_pause_is_not() {
 }
 
 #[test]
-fn only_a_new_step_is_progress() {
+fn repeating_a_step_does_not_count_as_progress() {
     let mut operator = Operator::new();
     let wait = Step::Wait(Waiting::Leader);
     for round in 0..10 {
@@ -155,7 +155,7 @@ fn only_a_new_step_is_progress() {
 }
 
 #[test]
-fn requests_stall_a_cluster_only_while_they_have_failed_for_the_whole_deadline() {
+fn failing_requests_become_a_stall_only_after_the_deadline() {
     let mut operator = Operator::new();
     let step = restart("a");
     assert_eq!(operator.record(0, &step, failed()).deadline, Some(at(10)));
@@ -180,7 +180,7 @@ fn a_failed_request_does_not_hide_a_stall() {
 }
 
 #[test]
-fn a_new_operator_keeps_the_stall_of_the_same_spec_and_reason() {
+fn a_restarted_operator_keeps_a_stall_with_the_same_generation_and_reason() {
     let restarted = |reason: &str, generation: i64| {
         let stalled = json!({
             "type": "Stalled", "status": "True", "reason": reason, "message": "",

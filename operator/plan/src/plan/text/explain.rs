@@ -6,33 +6,33 @@ use crate::plan::{Step, Waiting};
 pub fn explain(step: &Step) -> &'static str {
     match step {
         Step::Reserve { .. } => {
-            "no server has Raft data and no cluster ID is recorded; the only server that may bootstrap it is recorded before it starts"
+            "no server has Raft data and no cluster ID is recorded; one server is reserved for the bootstrap before any starts"
         }
         Step::StartFirst(_) => {
-            "the bootstrap is reserved for it, no server has Raft data, and no server runs with -bootstrap"
+            "the bootstrap is reserved for this server, no server has Raft data, and no server runs with -bootstrap"
         }
         Step::Record { .. } => {
             "the first server is the leader; once this is recorded, no server is started with -bootstrap"
         }
         Step::StartServers(_) => {
-            "they are in the spec and have never run, and the leader and its peers are healthy"
+            "these servers are in the spec and have never run, and the leader and its peers are healthy"
         }
         Step::StartAgain(_) => {
-            "it left the cluster gracefully, it is in the spec, and all other servers are caught-up voters"
+            "this server left the cluster gracefully, it is in the spec, and all other servers are caught-up voters"
         }
         Step::RestartDead(_) => {
-            "it belongs to the cluster and is not running; restarts come before all other steps"
+            "this server belongs to the cluster and is not running; restarts come before all other steps"
         }
-        Step::Join { .. } => "the leader does not see it in gossip",
+        Step::Join { .. } => "the leader does not see this agent in gossip",
         Step::Wait(waiting) => wait(waiting),
         Step::RestartFirstWithoutBootstrap { .. } => {
             "all servers are voters that have caught up with the leader, so the others form a quorum without it"
         }
         Step::StopUnformed { .. } => {
-            "the bootstrap is reserved for it, and it needs -bootstrap to form the cluster"
+            "the bootstrap is reserved for this server, and it needs -bootstrap to form the cluster"
         }
         Step::RepairSecondBootstrap { .. } => {
-            "it formed a separate cluster with no other members; no data is deleted, and it joins with an empty data directory"
+            "this server formed a separate cluster with no other members; no data is deleted, and it joins with an empty data directory"
         }
         Step::MoveAside { .. } => {
             "spec.recovery.moveAside requests it, and the server does not start, or its data differs from that of the others; no data is deleted"
@@ -44,7 +44,7 @@ pub fn explain(step: &Step) -> &'static str {
             "too few voters are left to elect a leader, and spec.recovery confirms this survivor"
         }
         Step::StopCopies { .. } => {
-            "they have the node IDs and peer addresses of another cluster's agents"
+            "the agents have the node IDs and peer addresses of another cluster's agents"
         }
         Step::CloneVolumes { .. } => {
             "spec.recovery confirms that the volumes are a copy; no data is deleted"
@@ -74,13 +74,13 @@ pub fn explain(step: &Step) -> &'static str {
             "no working agent is stopped for a revision that can no longer start"
         }
         Step::ReplaceServer { .. } => {
-            "it has an outdated configuration, and the others form a quorum of caught-up voters or cannot reach it"
+            "this server has an outdated configuration, and the others form a quorum of caught-up voters or cannot reach it"
         }
         Step::Resize { .. } => {
-            "only its resources differ from the spec, and the pod may be resizable in place"
+            "only the server's resources differ from the spec, and the pod may be resizable in place"
         }
         Step::Reload { .. } => {
-            "its configuration is outdated, and the changed settings are reloadable"
+            "the agents' configuration is outdated, and the changed settings are reloadable"
         }
         Step::SetMinQuorum { .. } => {
             "after the bootstrap, autopilot settings can only be changed through the API"
@@ -89,13 +89,13 @@ pub fn explain(step: &Step) -> &'static str {
             "all servers are healthy, and the data has not been copied yet; nothing is written to the other cluster"
         }
         Step::TakeSnapshot { .. } => {
-            "another image or fewer servers are next, and the cluster has a schedule with a destination"
+            "an image change or a scale-down is next, and the cluster has a schedule with a destination"
         }
         Step::StartClients(_) => {
             "the manual bootstrap is complete: the first server is back, and none runs with -bootstrap"
         }
         Step::StopClient { .. } => {
-            "it is no longer in the spec, has an outdated configuration, or belongs to another cluster"
+            "this client is no longer in the spec, has an outdated configuration, or belongs to another cluster"
         }
         Step::StopClients => {
             "all servers are caught-up voters, so the cluster can hibernate; clients leave while there is a leader to record it"
@@ -104,7 +104,7 @@ pub fn explain(step: &Step) -> &'static str {
             "every acknowledged write is on the disks of a majority, and the voters stay the same, so the order does not matter"
         }
         Step::EndHibernation => {
-            "the servers were started as they had been stopped, and are back or cannot start that way"
+            "the servers have resumed with their previous configuration, or cannot start with it"
         }
         Step::Hibernated { .. } => "requested by the spec",
         Step::Steady => {
@@ -117,7 +117,7 @@ pub fn explain(step: &Step) -> &'static str {
 fn wait(waiting: &Waiting) -> &'static str {
     match waiting {
         Waiting::Paused | Waiting::PausedBefore(_) => "requested by the spec",
-        Waiting::Answer(_) => "its response may change the next step",
+        Waiting::Answer(_) => "the agent's response may change the next step",
         Waiting::Leader => "only a leader knows which servers belong to the cluster",
         Waiting::Peer(_) | Waiting::Voters { .. } => "a server is ready only once it is a voter",
         Waiting::Replication { .. } => {
@@ -136,12 +136,12 @@ fn wait(waiting: &Waiting) -> &'static str {
         Waiting::Start { .. } | Waiting::Member(_) => "a client is ready once it is a member",
         Waiting::Trial { .. } => "a bad change must not reach a second agent",
         Waiting::RollbackCheck(_) => {
-            "the agents keep what they have until the former revision is known to start"
+            "the agents keep their current revision until the former revision is known to start"
         }
         Waiting::Retry(_) => "each attempt may keep an agent down, so the pauses between them grow",
         Waiting::ConfigCheck => "no agent gets a configuration before its check has passed",
         Waiting::Security | Waiting::NodeAgents(_) | Waiting::DaemonSet { .. } => {
-            "the servers match the spec, but it asks for more"
+            "the servers match the spec, but security settings or node agents do not yet"
         }
         Waiting::ImageCheck(_) => "the servers keep running their current image meanwhile",
         Waiting::Replacement { .. } => "the node may only be rebooting",
@@ -154,10 +154,10 @@ fn wait(waiting: &Waiting) -> &'static str {
         Waiting::Federation(_) => {
             "a new secondary datacenter is ready when its federation is verified"
         }
-        Waiting::Blocked(_) => "the cause may end by itself before the progress deadline",
+        Waiting::Blocked(_) => "the problem may resolve on its own before the progress deadline",
         Waiting::Address(_) => "a server advertises its external address from its start",
         Waiting::Snapshot { .. } => "the change begins when the snapshot is verified",
-        Waiting::Backup(_) => "it needs the cluster until it is complete",
+        Waiting::Backup(_) => "a snapshot or restore needs the cluster until it is complete",
         Waiting::Copy { .. } => "the cluster is ready for applications when it has all the data",
         Waiting::Hibernation(_) => {
             "the servers stop after the clients, and the cluster is hibernated when nothing runs"

@@ -138,7 +138,7 @@ impl Display for Waiting {
             ),
             Waiting::Retry(failure) => write!(
                 f,
-                "{failure}; the cause may be another one than the change; {}",
+                "{failure}; the change may not be the cause; {}",
                 NextTry(failure)
             ),
             Waiting::NodeAgents(text) | Waiting::DaemonSet { text, .. } => f.write_str(text),

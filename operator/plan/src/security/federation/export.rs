@@ -192,7 +192,7 @@ impl Export {
             ),
             None => (
                 own,
-                "the primary has certificates of your own, so set spec.tls.mode: Secret with some of the same CA",
+                "the primary uses your own certificates, so set spec.tls.mode: Secret with certificates from the same CA",
             ),
         };
         let name = [certificate_name(cluster, true)];

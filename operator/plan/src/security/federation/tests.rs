@@ -191,12 +191,12 @@ impl World {
                 return actions.iter().map(Action::to_string).collect();
             }
         }
-        panic!("the operators never rest")
+        panic!("the operators never converge")
     }
 }
 
 #[test]
-fn rotations_in_any_order_keep_the_federation_and_retire_what_was_replaced() {
+fn rotations_in_any_order_keep_the_federation_connected_and_retire_old_keys() {
     for seed in 0..2 {
         let mut world = World::new(seed);
         let key = world.keys[0].clone();
@@ -224,7 +224,7 @@ fn rotations_in_any_order_keep_the_federation_and_retire_what_was_replaced() {
 }
 
 #[test]
-fn an_export_stays_usable_until_its_datacenter_has_joined_or_is_given_up() {
+fn an_export_stays_usable_until_its_datacenter_joins_or_is_removed() {
     for what in ["authority", "gossip-key"] {
         let mut world = World::new(1);
         let exported = world.export("dc2");
@@ -244,7 +244,7 @@ fn an_export_stays_usable_until_its_datacenter_has_joined_or_is_given_up() {
 }
 
 #[test]
-fn a_datacenter_that_is_away_holds_up_no_renewal() {
+fn an_unavailable_datacenter_does_not_block_certificate_renewal() {
     let mut world = World::with_secondary();
     let before = world.sites[0].files.1.cert.clone();
     world.request(0, "gossip-key");
@@ -255,7 +255,7 @@ fn a_datacenter_that_is_away_holds_up_no_renewal() {
 }
 
 #[test]
-fn old_or_missing_records_take_no_trust_away() {
+fn old_or_missing_records_do_not_remove_trusted_cas() {
     let mut world = World::new(1);
     world.add("dc2");
     let old = world.records.clone();
@@ -282,7 +282,7 @@ fn a_hibernated_datacenter_does_not_switch_to_a_ca_that_others_lack() {
 }
 
 #[test]
-fn a_secret_for_another_datacenter_is_refused_and_none_has_the_key_of_the_ca() {
+fn an_export_omits_the_ca_key_and_is_refused_by_other_datacenters() {
     let mut world = World::new(1);
     let exported = world.export("dc2");
     let signer = world.sites[0].secrets.signer.clone().unwrap();
@@ -298,7 +298,7 @@ fn a_secret_for_another_datacenter_is_refused_and_none_has_the_key_of_the_ca() {
 }
 
 #[test]
-fn no_datacenter_starts_agents_with_a_key_while_another_holds_it_up() {
+fn no_datacenter_stores_a_new_gossip_key_until_all_have_accepted_it() {
     let mut world = World::new(1);
     world.add("dc2");
     world.export("dc3");
@@ -309,7 +309,7 @@ fn no_datacenter_starts_agents_with_a_key_while_another_holds_it_up() {
 }
 
 #[test]
-fn the_old_key_stays_for_a_datacenter_that_was_forgotten_after_it_had_confirmed() {
+fn the_old_key_is_kept_while_a_datacenter_that_confirmed_is_missing() {
     let mut world = World::with_secondary();
     let old = world.keys[0].clone();
     world.request(0, "gossip-key");
@@ -327,7 +327,7 @@ fn the_old_key_stays_for_a_datacenter_that_was_forgotten_after_it_had_confirmed(
 }
 
 #[test]
-fn a_primary_keeps_its_secondaries_when_the_field_is_removed() {
+fn a_primary_keeps_its_secondaries_when_spec_federation_is_removed() {
     let mut world = World::with_secondary();
     world.sites[0].cluster.spec.federation = None;
     world.request(0, "authority");
@@ -342,7 +342,7 @@ fn a_primary_keeps_its_secondaries_when_the_field_is_removed() {
 }
 
 #[test]
-fn only_a_later_export_with_an_unknown_key_shows_a_lockout() {
+fn only_a_later_export_with_an_unknown_key_indicates_a_lockout() {
     let mut world = World::new(1);
     let first = world.export("dc2");
     world.create("dc2", &first).unwrap();

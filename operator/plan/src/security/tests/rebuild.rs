@@ -64,7 +64,7 @@ fn a_rebuild_keeps_user_certificates() {
 /// Includes the cases where a mounted Secret is one change behind.
 #[test]
 #[ignore = "make test-all"]
-fn a_loss_during_any_rotation_disconnects_nobody() {
+fn losing_the_secret_during_any_rotation_disconnects_no_agent() {
     let annotations = [
         gossip_key::ROTATE_KEY,
         certificate_rotation::ROTATE_CERTIFICATES,
@@ -92,7 +92,7 @@ fn a_loss_during_any_rotation_disconnects_nobody() {
 }
 
 #[test]
-fn a_loss_during_any_rollout_stage_is_repaired() {
+fn losing_the_secret_during_any_rollout_stage_is_repaired() {
     let mut world = World::new("{gossip: {}, tls: {}, acl: {}}", Stages::default());
     while world.turn() {
         let mut other = world.clone();

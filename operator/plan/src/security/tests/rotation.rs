@@ -185,7 +185,7 @@ fn certificates_follow_the_cluster_domain() {
 }
 
 #[test]
-fn applications_are_not_waited_for_until_the_certificates_expire() {
+fn the_wait_for_applications_ends_shortly_before_the_certificates_expire() {
     let mut world = World::settled("{tls: {certificateDays: 1, caBundle: {}}}");
     world.annotate(certificate_rotation::ROTATE_AUTHORITY, "1");
     assert!(world.waits().is_some());
@@ -197,7 +197,7 @@ fn applications_are_not_waited_for_until_the_certificates_expire() {
 }
 
 #[test]
-fn a_private_key_among_the_authorities_is_not_published() {
+fn a_private_key_in_the_ca_bundle_is_not_published() {
     let mut secrets = World::settled("{}").secrets;
     let certificate = secrets.authorities.clone();
     let key = &secrets.server.key;

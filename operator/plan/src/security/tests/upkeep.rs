@@ -40,7 +40,7 @@ fn upkeep(world: &World, step: &Step) -> (Vec<Task>, String) {
 }
 
 #[test]
-fn the_step_limits_the_rotations_and_the_message_names_the_rest() {
+fn the_step_limits_rotations_and_the_message_lists_the_deferred_ones() {
     let mut world = World::new("{}", all(Stage::Full));
     assert_eq!(upkeep(&world, &WAIT), (vec![], String::new()));
 
@@ -61,7 +61,7 @@ fn the_step_limits_the_rotations_and_the_message_names_the_rest() {
 }
 
 #[test]
-fn only_a_pause_holds_up_revocation_and_renewal() {
+fn only_a_pause_blocks_revocation_and_renewal() {
     // A stage change is pending as well.
     let mut world = World::new("{acl: {enabled: false}}", all(Stage::Full));
     world.secrets.tokens.rotation.as_mut().unwrap().revoked = vec!["old".to_owned()];

@@ -109,7 +109,7 @@ fn valid_user_secrets_are_applied_and_invalid_ones_change_nothing() {
 }
 
 #[test]
-fn edited_tokens_and_keys_are_read_as_shells_and_editors_save_them() {
+fn edited_tokens_and_keys_may_have_a_bom_crlf_or_utf16() {
     let secrets = made(&cluster("{}"), all(Stage::Full));
     let (annotations, mut data) = written(&secrets);
     for key in ["token", "agent.token", "gossip.key"] {

@@ -425,7 +425,7 @@ const CHANGES: [Edit; 4] = [
 ];
 
 #[test]
-fn every_good_change_arrives_and_every_bad_change_is_undone() {
+fn every_good_change_completes_and_every_bad_change_is_rolled_back() {
     for edit in CHANGES {
         let states = explore(edit, None);
         println!("{edit:?}: {states} states");
@@ -434,7 +434,7 @@ fn every_good_change_arrives_and_every_bad_change_is_undone() {
 
 #[test]
 #[ignore = "takes a minute; `make soak` runs it"]
-fn a_second_edit_may_come_at_any_moment() {
+fn rollouts_terminate_after_a_second_edit_at_any_moment() {
     for first in CHANGES {
         let others = CHANGES.into_iter().filter(|edit| *edit != first);
         for second in others.chain([Edit::Original]) {
