@@ -247,7 +247,7 @@ fn sentence(part: &str) -> String {
         .split(' ')
         .next()
         .is_some_and(|first| first.chars().all(char::is_alphabetic));
-    if let Some(first) = text.get_mut(..1).filter(|_| is_word) {
+    if is_word && let Some(first) = text.get_mut(..1) {
         first.make_ascii_uppercase();
     }
     text

@@ -128,7 +128,11 @@ pub fn template(cluster: &ConsulCluster, pod: Pod) -> Template {
         annotations: job_annotations,
         env: job_env,
         resources: job_resources,
-    } = jobs.clone().filter(|_| is_job).unwrap_or_default();
+    } = if is_job {
+        jobs.clone().unwrap_or_default()
+    } else {
+        JobPods::default()
+    };
 
     let role = match pod.kind {
         PodKind::Server => server_pods.clone(),

@@ -253,12 +253,12 @@ impl Problem {
             None => "their StorageClass".to_owned(),
         };
         // A quota can also prevent the expansion.
-        let mut remedy = match refusal.contains("quota") {
-            true => "raise the quota".to_owned(),
-            false if is_static => {
-                "replace the volumes, which have no StorageClass, with larger ones".to_owned()
-            }
-            false => format!("set allowVolumeExpansion: true in {class}"),
+        let mut remedy = if refusal.contains("quota") {
+            "raise the quota".to_owned()
+        } else if is_static {
+            "replace the volumes, which have no StorageClass, with larger ones".to_owned()
+        } else {
+            format!("set allowVolumeExpansion: true in {class}")
         };
         if let Some(back) = back {
             remedy.push_str(&format!(", or set storage.size back to {back}"));

@@ -148,9 +148,9 @@ fn name_in_datacenter(cluster: &ConsulCluster, datacenter: &str, server: bool) -
 }
 
 /// Combines two PEM texts without duplicates.
-fn bundle(one: &str, other: &str) -> String {
-    let mut all = certificates(one);
-    for cert in certificates(other) {
+fn bundle(first: &str, second: &str) -> String {
+    let mut all = certificates(first);
+    for cert in certificates(second) {
         if !all.contains(&cert) {
             all.push(cert);
         }

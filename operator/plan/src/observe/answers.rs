@@ -132,10 +132,12 @@ pub fn answers(
 fn quota_use(state: &Value) -> Option<QuotaUse> {
     let bytes = |name: &str| state[name].as_str()?.parse::<u64>().ok();
     let is_reached = bytes("bytes")? >= bytes("quota_bytes")?;
-    Some(match state["near_quota"] == "true" {
-        true if is_reached && state["quota_enforced"] == "true" => QuotaUse::Full,
-        true => QuotaUse::High,
-        false => QuotaUse::Low,
+    Some(if state["near_quota"] != "true" {
+        QuotaUse::Low
+    } else if is_reached && state["quota_enforced"] == "true" {
+        QuotaUse::Full
+    } else {
+        QuotaUse::High
     })
 }
 

@@ -70,7 +70,9 @@ impl Datacenter {
         let mut all: BTreeMap<String, Datacenter> = BTreeMap::new();
         for member in members.as_array().into_iter().flatten() {
             let names = (member["Tags"]["dc"].as_str(), member["Name"].as_str());
-            if let ((Some(datacenter), Some(name)), true) = (names, member["Status"] == 1) {
+            if let (Some(datacenter), Some(name)) = names
+                && member["Status"] == 1
+            {
                 let node = name.strip_suffix(&format!(".{datacenter}")).unwrap_or(name);
                 let servers = &mut all.entry(datacenter.to_owned()).or_default().servers;
                 servers.push(node.to_owned());

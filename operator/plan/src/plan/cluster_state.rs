@@ -129,7 +129,7 @@ impl<'a> ClusterState<'a> {
         let is_seen_alive = |slot: &Slot| {
             let servers = self.observed.servers.values();
             let mut answers = servers.filter_map(|agent| agent.answers.as_ref());
-            answers.any(|one| one.sees_alive(&slot.name))
+            answers.any(|answers| answers.sees_alive(&slot.name))
         };
         // A machine may be cut off only from the platform, so gossip must confirm that its server is gone.
         let unknown = |slot: &Slot| {
@@ -280,10 +280,10 @@ impl<'a> ClusterState<'a> {
                 && !peer.node_id.is_empty()
                 && peer.node_id != id
         };
-        self.configuration()
-            .iter()
-            .find(stale_peer)
-            .filter(|_| !id.is_empty())
+        if id.is_empty() {
+            return None;
+        }
+        self.configuration().iter().find(stale_peer)
     }
 
     fn node_id(&self, slot: &Slot) -> &'a str {

@@ -84,8 +84,8 @@ fn unreachable<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
     let lost = state.slots().iter();
     let lost = lost.filter(|slot| is_lost(state, slot) && !awaits_turn(state, slot));
     let leads = |slot: &&Slot| state.leader.is_some_and(|leader| leader.slot == *slot);
-    lost.min_by_key(leads)
-        .filter(|_| state.slots().iter().any(is_cut_off))
+    let slot = lost.min_by_key(leads)?;
+    state.slots().iter().any(is_cut_off).then_some(slot)
 }
 
 /// The leader, if it is the last server with a lost address and a scale-down is pending. Such a leader may be unable to commit
@@ -100,7 +100,11 @@ fn leader_of_scale_down<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
 /// Returns a wait to replace `step` if the step would start a server that has no external address yet.
 pub(super) fn wait_for_address(step: &Step, observed: &Observed) -> Option<Step> {
     let adds = matches!(step, Step::StartServers(_) | Step::StartAgain(_));
-    let for_new = observed.addresses.missing_for_new.as_ref().filter(|_| adds);
+    let for_new = if adds {
+        observed.addresses.missing_for_new.as_ref()
+    } else {
+        None
+    };
     let missing = observed.addresses.missing.as_ref().or(for_new)?;
     let starts = matches!(
         step,

@@ -58,7 +58,11 @@ pub(super) fn verify(state: &ClusterState<'_>) -> Option<Step> {
             ))
         })
         .or_else(|| {
-            wait(FederationCheck::Certificates).filter(|_| federation.has_exported_certificates)
+            if federation.has_exported_certificates {
+                wait(FederationCheck::Certificates)
+            } else {
+                None
+            }
         })
 }
 

@@ -31,7 +31,9 @@ pub(super) fn await_confirmation(state: &ClusterState<'_>) -> Option<Step> {
     if wanted.token.as_ref() == Some(&move_code) {
         return Some(Step::MoveVolumes { from });
     }
-    if let Some(voter) = voter.filter(|_| wanted.token.as_ref() == Some(&clone_code)) {
+    if let Some(voter) = voter
+        && wanted.token.as_ref() == Some(&clone_code)
+    {
         let voter = voter.clone();
         return Some(Step::CloneVolumes { from, voter });
     }

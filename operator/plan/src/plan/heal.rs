@@ -152,16 +152,16 @@ pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
             }));
         }
         let wanted = state.desired.wanted().contains(slot);
-        if let (true, Some(step)) = (wanted, start_fails(agent, slot)) {
+        if wanted && let Some(step) = start_fails(agent, slot) {
             return Some(step);
         }
     }
 
     let stuck = |slot: &Slot| {
-        let error = state
-            .stuck(slot)
-            .filter(|_| !outdated(state, slot))?
-            .to_owned();
+        let error = state.stuck(slot)?.to_owned();
+        if outdated(state, slot) {
+            return None;
+        }
         if let Some(step) = report::explain_stuck_server(state, &slot.name) {
             return Some(step);
         }
@@ -230,7 +230,9 @@ fn quorum_lost(state: &ClusterState<'_>) -> Option<Step> {
     // A machine may be cut off only from the platform, and its server may still be the leader.
     let lives = |slot: &Slot| {
         state.server(slot).lost().is_some()
-            && state.responses().any(|one| one.sees_alive(&slot.name))
+            && state
+                .responses()
+                .any(|answers| answers.sees_alive(&slot.name))
     };
     if state.slots().iter().any(lives) {
         return None;

@@ -27,7 +27,11 @@ pub(super) fn take(state: &Healthy<'_>) -> Option<Step> {
 
 /// Whether the next step acts on a healthy server. Removing a dead or unresponsive server is a repair, not a change.
 fn begins_change(state: &Healthy<'_>) -> bool {
-    let roll = reconfigure::roll(state).filter(|_| !state.rollouts.is_rolled_back(Role::Servers));
+    let roll = if state.rollouts.is_rolled_back(Role::Servers) {
+        None
+    } else {
+        reconfigure::roll(state)
+    };
     let next = reconfigure::scale_down(state).or(roll);
     let acts = !matches!(
         next,

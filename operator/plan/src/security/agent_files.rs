@@ -37,7 +37,7 @@ pub fn data(secrets: &ClusterSecrets, server: bool) -> BTreeMap<String, ByteStri
 
     let (pair, authorities) = secrets.tls_files(server);
     put(AUTHORITIES, &authorities);
-    if let Some(config) = secrets.federation.server_config().filter(|_| server) {
+    if server && let Some(config) = secrets.federation.server_config() {
         put(federation::FILE, &config.to_string());
     }
     if let Some(pair) = pair {

@@ -192,11 +192,11 @@ fn has_expired(secrets: &ClusterSecrets, certificate: &str, now: i64) -> bool {
 /// Whether the rotation removes CAs, and all of them have expired. Agents that trust only those CAs cannot connect to any peer.
 fn drops_expired_authorities(secrets: &ClusterSecrets, next: &NextCertificates, now: i64) -> bool {
     let mut dropped = super::certificates(&secrets.authorities);
-    dropped.retain(|one| !holds_all(&next.authorities, one));
+    dropped.retain(|ca| !holds_all(&next.authorities, ca));
     !dropped.is_empty()
         && dropped
             .iter()
-            .all(|one| pem::validity(one).is_ok_and(|valid| valid.ends < now))
+            .all(|ca| pem::validity(ca).is_ok_and(|valid| valid.ends < now))
 }
 
 /// Whether less than a third of the lifetime is left.

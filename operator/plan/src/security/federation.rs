@@ -211,7 +211,11 @@ pub(super) fn publish(
     // Agents that start with the next key cannot gossip until it is in use, so no datacenter stores the key before all have
     // accepted it.
     let is_accepted = wait_for_acceptance(cluster, secrets, Some(records)).is_none();
-    let key = secrets.gossip_next.as_ref().filter(|_| is_accepted);
+    let key = if is_accepted {
+        secrets.gossip_next.as_ref()
+    } else {
+        None
+    };
     let record = Record {
         serial,
         authorities: secrets.authorities.clone(),

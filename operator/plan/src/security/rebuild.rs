@@ -55,8 +55,8 @@ pub fn rebuild(
         gossip_key_created: 0,
         // The two Secrets are not written atomically, so they may differ during a rotation. Trusting both CAs is always correct.
         authorities: match (servers.authorities()?, clients.authorities()?) {
-            (one, other) if one == other => one,
-            (one, other) => bundle(&one, &other),
+            (of_servers, of_clients) if of_servers == of_clients => of_servers,
+            (of_servers, of_clients) => bundle(&of_servers, &of_clients),
         },
         signer: None,
         server: servers.pair()?,

@@ -54,7 +54,7 @@ impl Stages {
 
     /// Whether the stages differ by at most one step.
     pub fn is_near(self, other: Self) -> bool {
-        let near = |one: Stage, other: Stage| (one as i8 - other as i8).abs() <= 1;
+        let near = |left: Stage, right: Stage| (left as i8 - right as i8).abs() <= 1;
         // ACLs have no stage `Outgoing`.
         let both = self.acl.min(other.acl) > Stage::Disabled;
         near(self.gossip, other.gossip)

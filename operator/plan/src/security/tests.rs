@@ -219,7 +219,7 @@ impl World {
                     KeyOp::Use => *primary != key,
                     KeyOp::Remove => keys.contains(&key),
                 };
-                let found = self.keys.values_mut().find(|one| lacks(one));
+                let found = self.keys.values_mut().find(|keyring| lacks(keyring));
                 let (keys, primary) = found.expect("an agent needs this operation");
                 match op {
                     KeyOp::Install => drop(keys.insert(key)),

@@ -82,7 +82,7 @@ pub struct UserSecrets {
 impl UserSecrets {
     /// Checks the Secrets, given by name. `now` is in seconds since 1970.
     pub fn read(cluster: &ConsulCluster, secrets: &BTreeMap<String, Data>, now: i64) -> Self {
-        let one = |of: &SecretRef, usual: &str| {
+        let read_value = |of: &SecretRef, usual: &str| {
             let key = of.key.as_deref().unwrap_or(usual).to_owned();
             text(secrets, &of.name, &key).map(|text| (text.trim().to_owned(), key))
         };
@@ -104,7 +104,7 @@ impl UserSecrets {
 
         UserSecrets {
             gossip_key: key(cluster).map(|of| {
-                let (text, key) = one(of, "key")?;
+                let (text, key) = read_value(of, "key")?;
                 match text.parse::<GossipKey>() {
                     Ok(_) => Ok(text),
                     Err(why) => Err(format!("Secret {}: {key}: {why}", of.name)),
@@ -117,7 +117,7 @@ impl UserSecrets {
             servers: servers(cluster).map(|of| certified(of, true)),
             clients: clients(cluster).map(|of| certified(of, false)),
             management: token(cluster).map(|of| {
-                let (text, key) = one(of, "token")?;
+                let (text, key) = read_value(of, "token")?;
                 match Uuid::parse_str(&text) {
                     Ok(_) => Ok(text),
                     Err(_) => Err(format!("Secret {}: {key}: a token must be a UUID", of.name)),

@@ -88,7 +88,7 @@ fn within_quota(state: &ClusterState<'_>, before: &[Condition]) -> Option<Condit
     let remedy = "`agent operator usage state` shows what fills it: delete that, or raise the memory limit in spec.resources, or spec.stateQuota";
     let was_reported = before
         .iter()
-        .any(|one| one.type_ == condition::WITHIN_QUOTA);
+        .any(|old| old.type_ == condition::WITHIN_QUOTA);
     Some(match state.leader.and_then(|leader| leader.answers.quota) {
         Some(QuotaUse::Low) => yes("WithinQuota", "the state is well below its quota"),
         Some(QuotaUse::High) => no(
@@ -144,7 +144,9 @@ pub fn add_problems(
     let found = stamp(condition::OBJECTS_APPLIED, objects_applied(problems));
     let mut all = status.conditions.iter_mut();
     let steady = all.find(|c| c.type_ == condition::RECONCILING && c.reason == "UpToDate");
-    if let (Some(steady), false) = (steady, problems.is_empty()) {
+    if let Some(steady) = steady
+        && !problems.is_empty()
+    {
         let message = format!(
             "steady: the cluster matches the spec, except as reported in the condition {}",
             condition::OBJECTS_APPLIED

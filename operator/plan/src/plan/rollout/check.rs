@@ -92,7 +92,10 @@ impl CheckResult {
 pub(crate) fn start(state: &ClusterState<'_>) -> Option<Step> {
     let check = state.observed.image_check.as_ref()?;
     let is_later = state.desired.hibernate && check.subject == CheckSubject::Image;
-    result(state).filter(|_| check.state == ImageCheckState::Due && !is_later)
+    if check.state != ImageCheckState::Due || is_later {
+        return None;
+    }
+    result(state)
 }
 
 /// Delays a hibernation for the check of a new configuration, or of an image that has interrupted a rollout. The servers must

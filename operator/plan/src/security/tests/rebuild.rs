@@ -172,7 +172,7 @@ fn arguments_contain_the_stages() {
         let mut cluster = cluster(spec);
         for (gossip, tls) in STAGES
             .into_iter()
-            .flat_map(|one| STAGES.map(|other| (one, other)))
+            .flat_map(|gossip| STAGES.map(|other| (gossip, other)))
         {
             let acl = gossip;
             let status = cluster.status.get_or_insert_default();

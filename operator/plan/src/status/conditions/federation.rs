@@ -37,7 +37,7 @@ pub(super) fn federated(state: &ClusterState<'_>, step: &Step) -> ConditionValue
         }
     }
     let problems: Vec<String> = others()
-        .filter_map(|(name, one)| problem(name, one))
+        .filter_map(|(name, datacenter)| problem(name, datacenter))
         .collect();
     if !problems.is_empty() {
         return no("DatacenterUnreachable", problems.join("; "));
