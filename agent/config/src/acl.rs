@@ -24,7 +24,7 @@ pub enum DownPolicy {
 }
 
 impl DownPolicy {
-    /// Its name in a configuration.
+    /// The name used in configuration files.
     pub fn name(self) -> &'static str {
         match self {
             Self::Allow => "allow",
@@ -35,13 +35,13 @@ impl DownPolicy {
     }
 }
 
-/// Which ACL objects a datacenter copies from the primary one.
+/// Which ACL objects a datacenter replicates from the primary datacenter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AclReplication {
-    /// None: it has ACLs of its own.
+    /// Nothing is replicated: the datacenter has its own ACLs.
     None,
-    /// Policies and roles, and tokens are resolved in the primary datacenter. A datacenter that has tokens keeps its own
-    /// ACLs.
+    /// Policies and roles are replicated, and tokens are resolved in the primary datacenter. A datacenter that already has tokens
+    /// keeps its own ACLs.
     Policies,
     /// Policies, roles and tokens.
     Tokens,
@@ -52,28 +52,28 @@ pub enum AclReplication {
 pub struct Acl {
     /// Whether requests are authorized by token. Default false.
     pub enabled: bool,
-    /// Access where no rule matches. Keys `default_policy`, `acl_default_policy`. Default allow, as in Consul.
+    /// The policy that applies when no rule matches. Keys `default_policy`, `acl_default_policy`. Default allow, as in Consul.
     pub default_policy: DefaultPolicy,
     /// See [`DownPolicy`]. Keys `down_policy`, `acl_down_policy`. Default `extend-cache`.
     pub down_policy: DownPolicy,
-    /// How long a client caches a token. Keys `token_ttl`, `acl_ttl`. Default 30s. Its policies and roles are cached
-    /// with it, so a shorter `policy_ttl` or `role_ttl` takes its place.
+    /// How long a client caches a token. Keys `token_ttl`, `acl_ttl`. Default 30s. A token's policies and roles are cached with
+    /// it, so the shortest of `token_ttl`, `policy_ttl` and `role_ttl` applies.
     pub token_ttl: Duration,
     /// Whether listing keys requires the permission `list`. Default false.
     pub enable_key_list_policy: bool,
-    /// Whether tokens set through the API are saved in the data folder. Default false.
+    /// Whether tokens set through the API are saved in the data directory. Default false.
     pub enable_token_persistence: bool,
-    /// Whether this datacenter's leader copies policies, roles and tokens of the primary datacenter. Keys
+    /// Whether this datacenter's leader replicates policies, roles and tokens of the primary datacenter. Keys
     /// `enable_token_replication`, `enable_acl_replication`. Default false.
     pub enable_token_replication: bool,
     /// Whether auth methods may fetch keys over plain HTTP from other machines. Default false.
     pub enable_insecure_jwks: bool,
-    /// The tokens of this agent. Apply live.
+    /// The tokens of this agent. Reloadable.
     pub tokens: Tokens,
 }
 
 impl Acl {
-    /// What a secondary datacenter with these settings copies.
+    /// Which objects a secondary datacenter with these settings replicates.
     pub(super) fn replication_in_secondary(&self) -> AclReplication {
         let tokens = &self.tokens;
         if self.enable_token_replication {
@@ -92,7 +92,7 @@ impl Acl {
 pub struct Tokens {
     /// Secret of the management token that the first leader creates. Keys `initial_management`, `master`.
     pub initial_management: Secret,
-    /// May always be used to query this agent about itself, even if no server is reachable. Keys `agent_recovery`,
+    /// Token that always grants access to this agent's own endpoints, even if no server is reachable. Keys `agent_recovery`,
     /// `agent_master`.
     #[serde(alias = "agent_master")]
     pub agent_recovery: Secret,
@@ -174,12 +174,14 @@ pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Result<Acl, Er
             ));
         }
     };
+
     let enabled = acl.enabled.unwrap_or(false);
     if !enabled && default_policy == DefaultPolicy::Deny {
         return invalid(
             "acl.default_policy = \"deny\" has no effect without acl.enabled = true: the API would be open to everybody",
         );
     }
+
     let tokens = tokens(&acl.tokens)?;
     if enabled && !tokens.initial_management.0.is_empty() && !layer.server.unwrap_or(false) {
         warnings.push(
@@ -187,6 +189,7 @@ pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Result<Acl, Er
                 .to_owned(),
         );
     }
+
     let ttl = |key, value, default| at_least(key, value, default, Duration::ZERO);
     let token_ttl = ttl("acl.token_ttl", acl.token_ttl, SECOND * 30)?;
     let policy_ttl = ttl("acl.policy_ttl", acl.policy_ttl, token_ttl)?;

@@ -1,6 +1,6 @@
 //! The block `audit`. Pure.
 //!
-//! Mistakes in it are warnings, because agents of release 0.2.0 start with any content.
+//! Errors in this block are only warnings, because agents of release 0.2.0 start whatever the block contains.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,10 +15,10 @@ use super::layer::{AuditLayer, AuditSinkLayer, Layer, Merge as _, Number};
 use agent_types::document::{Entry, Node, Position, Value};
 use agent_types::duration::GoDuration;
 
-/// Most sinks. Each has a thread and a queue.
+/// Maximum number of sinks. Each sink has a thread and a queue.
 const SINKS_MAX: usize = 8;
 
-/// A file that gets all records of the audit log. Block `audit.sink "NAME"`.
+/// A file that receives all records of the audit log. Block `audit.sink "NAME"`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditSink {
     /// The label of the block.
@@ -27,11 +27,12 @@ pub struct AuditSink {
     pub path: PathBuf,
     /// Permissions of the files. Default 0600.
     pub mode: u32,
-    /// Keys `rotate_bytes`, `rotate_duration` and `rotate_max_files`. Default none; daily with only the last key.
+    /// Keys `rotate_bytes`, `rotate_duration` and `rotate_max_files`. Default: no rotation, or daily rotation if only
+    /// `rotate_max_files` is set.
     pub rotation: LogRotation,
 }
 
-/// Removes the `audit` blocks from the tree of a file, and reads them. Adds the keys that cannot be read to `found`.
+/// Removes the `audit` blocks from a file's tree and parses them. Invalid keys are added to `found`.
 pub(super) fn extract(root: &mut Node, file: &str, found: &mut Vec<Finding>) -> AuditLayer {
     let mut layer = AuditLayer::default();
     let Value::Object(keys) = &mut root.value else {
@@ -94,6 +95,7 @@ pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Vec<AuditSink>
     if layer.audit.enabled != Some(true) {
         return Vec::new();
     }
+
     let mut merged = BTreeMap::<&str, Result<AuditSinkLayer, String>>::new();
     for (name, later) in &layer.audit.sink {
         let earlier = merged
@@ -105,6 +107,7 @@ pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Vec<AuditSink>
             (Err(_), Ok(_)) => {}
         }
     }
+
     let mut paths = Vec::from_iter(path(layer.log_file.as_deref()));
     let mut sinks = Vec::new();
     for (name, sink) in merged {
@@ -124,6 +127,7 @@ pub(super) fn check(layer: &Layer, warnings: &mut Vec<String>) -> Vec<AuditSink>
             "audit.sink {name:?} is ignored, and gets no records: {why}"
         ));
     }
+
     if sinks.is_empty() {
         warnings.push(
             "audit.enabled has no effect here, and no request is recorded: add a valid block sink \"NAME\" { path = \"FILE\" }"
@@ -152,6 +156,7 @@ fn check_sink(name: &str, sink: &AuditSinkLayer) -> Result<AuditSink, String> {
             "path must name a file, such as \"/var/log/consulcluster-agent/audit.json\"".to_owned(),
         );
     };
+
     let mode = sink.mode.as_deref().unwrap_or("0600");
     // The agent must be able to open the file again.
     let is_usable = |mode: &u32| *mode <= 0o777 && mode & 0o200 != 0;
@@ -160,6 +165,7 @@ fn check_sink(name: &str, sink: &AuditSinkLayer) -> Result<AuditSink, String> {
             "mode must be octal permissions that let the owner write, such as \"0640\", not {mode:?}"
         ));
     };
+
     let max_bytes = within("rotate_bytes", sink.rotate_bytes, 0, 0, i64::MAX)
         .map_err(|error| error.to_string())?;
     let max_files = sink.rotate_max_files.map_or(0, |Number(files)| files);

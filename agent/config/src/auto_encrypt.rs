@@ -12,8 +12,8 @@ pub struct AutoEncrypt {
     /// Whether this client requests its certificate from the servers. Needs `ca_file` or `ca_path` to verify them;
     /// implies `verify_outgoing` and `verify_server_hostname`. Key `tls`. Default false.
     pub tls: bool,
-    /// Whether this server issues certificates to clients, and accepts those for `verify_incoming`. Needs a certificate
-    /// of its own. Key `allow_tls`. Default false.
+    /// Whether this server issues certificates to clients, and accepts those certificates for `verify_incoming`. The server needs
+    /// its own certificate. Key `allow_tls`. Default false.
     pub allow_tls: bool,
     /// DNS names in the certificate in addition to `localhost` and `client.DATACENTER.DOMAIN`. Default none.
     pub dns_san: Vec<String>,
@@ -50,6 +50,7 @@ pub(super) fn check(layer: &Layer, server: bool) -> Result<AutoEncrypt, Error> {
             "auto_encrypt.allow_tls needs the Connect CA, which 'connect.enabled = false' disables",
         );
     }
+
     for name in &block.dns_san {
         if !is_valid_name(name) {
             return invalid(format!("auto_encrypt.dns_san: {name:?} is not a DNS name"));
@@ -71,10 +72,10 @@ fn is_valid_name(name: &str) -> bool {
     name.len() < 254 && name.split('.').all(label)
 }
 
-/// Applies what the block implies to the TLS settings.
+/// Applies the TLS settings that `auto_encrypt` implies.
 ///
 /// # Errors
-/// When a certificate or CA is missing that one side needs to verify the other.
+/// When a client has no CA with which to verify the servers.
 pub(super) fn apply_to_tls(
     auto: &AutoEncrypt,
     tls: &mut Tls,

@@ -26,7 +26,7 @@ use agent_types::duration::{self, GoDuration};
 pub struct FlagSettings {
     /// The settings.
     pub layer: Layer,
-    /// Flags that are not applied as they are written.
+    /// Findings about flags that are deprecated, ignored or refused.
     pub findings: Vec<Finding>,
     /// `-hcl` fragments, which override everything else.
     pub hcl: Vec<String>,
@@ -37,14 +37,14 @@ pub struct FlagSettings {
 pub struct Loaded {
     /// The settings.
     pub config: Config,
-    /// One sentence each.
+    /// The warnings, one sentence each.
     pub warnings: Vec<String>,
 }
 
 /// Merges and validates all sources.
 ///
 /// # Errors
-/// The first error, with its place if it is in a file. Nothing is changed on disk.
+/// The first error, with its position if it is in a file. Nothing is changed on disk.
 pub fn load(
     files: &[SourceFile],
     flags: &FlagSettings,
@@ -60,12 +60,14 @@ pub fn load(
             text: text.clone(),
         })
         .collect();
+
     let mut warnings = Vec::new();
     let mut places = Places::default();
     let mut layer = Layer::default();
     for file in files {
         layer.overlay(read_layer(file, &mut places, &mut warnings)?);
     }
+
     for found in &flags.findings {
         report(found, found.name.clone(), &mut warnings)?;
     }
@@ -75,9 +77,11 @@ pub fn load(
         places.forget(key);
     }
     layer.overlay(flags.layer.clone());
+
     for fragment in &fragments {
         layer.overlay(read_layer(fragment, &mut places, &mut warnings)?);
     }
+
     let config = check(layer, machine, &mut warnings).map_err(|error| places.locate(error))?;
     Ok(Loaded { config, warnings })
 }
@@ -161,7 +165,7 @@ pub(super) fn parse_value<T: FromStr>(key: &str, text: &str, wanted: &str) -> Re
     })
 }
 
-/// Parses an IP address. One of version 6 may have brackets: Consul takes `[::]`.
+/// Parses an IP address. An IPv6 address may be in brackets, because Consul accepts `[::]`.
 pub(super) fn parse_ip(key: &str, text: &str) -> Result<IpAddr, Error> {
     let bare = text.trim().strip_prefix('[');
     let bare = bare.and_then(|rest| rest.strip_suffix(']'));
@@ -197,6 +201,7 @@ fn check(layer: Layer, machine: &Machine, warnings: &mut Vec<String>) -> Result<
     let node_name = names::node_name(&layer, machine, warnings)?;
     let tls = super::tls::check(&layer, &node_name, &auto_encrypt, warnings)?;
     ports.grpc = super::grpc::plaintext_port(&layer, &ports, &auto_encrypt, warnings);
+
     Ok(Config {
         server,
         bootstrap,
@@ -302,7 +307,7 @@ fn check_retry(layer: &Layer) -> Result<Duration, Error> {
     at_least("retry_interval", value, SECOND * 30, MILLISECOND)
 }
 
-/// The data folder, and whether it is temporary.
+/// The data directory, and whether it is temporary.
 fn check_data_dir(layer: &Layer, dev: bool, machine: &Machine) -> Result<(PathBuf, bool), Error> {
     match layer.data_dir.as_deref().unwrap_or("") {
         "" if dev => Ok((machine.temporary_dir.clone(), true)),
@@ -337,7 +342,7 @@ fn check_performance(layer: &Layer, dev: bool) -> Result<(Duration, Duration, u3
 /// Consul's default for the size of a request body, in bytes.
 const DEFAULT_BODY_SIZE: usize = 512 << 10;
 
-/// Highest limit for the size of a request body or a KV value, in bytes.
+/// Upper bound for the configurable size limits of request bodies and KV values, in bytes.
 pub(super) const REQUEST_BYTES_MAX: i64 = 16 << 20;
 
 fn check_limits(layer: &Layer) -> Result<Limits, Error> {
@@ -379,7 +384,7 @@ fn check_limits(layer: &Layer) -> Result<Limits, Error> {
         http_max_request_body_size: size(
             "limits.http_max_request_body_size",
             layer.limits.http_max_request_body_size,
-            // Release 0.1.0 had one setting for both.
+            // Release 0.1.0 used `kv_max_value_size` for this limit too.
             value_size.max(DEFAULT_BODY_SIZE),
         )?,
     })
@@ -405,6 +410,7 @@ fn check_bootstrap(
     if expect > 0 && dev {
         return invalid("'bootstrap_expect > 0' not allowed in dev mode");
     }
+
     let bootstrap = layer.bootstrap.unwrap_or(dev && server);
     if bootstrap && !server {
         return invalid("'bootstrap = true' requires 'server = true'");
@@ -424,6 +430,7 @@ fn check_bootstrap(
         }
         return Ok(Bootstrap::Alone);
     }
+
     let Some(number) = NonZeroU32::new(within(
         "bootstrap_expect",
         Some(Number(expect)),
@@ -502,7 +509,7 @@ fn check_addresses(
     Ok((bind, serf, advertise))
 }
 
-/// The public IPv6 address; on a machine without any, that of a private network.
+/// The machine's public IPv6 address, or its private one if it has no public IPv6 address.
 fn own_ipv6(machine: &Machine) -> Result<Ipv6Addr, Error> {
     let private = machine.unique_local_ipv6();
     if machine.public_ipv6.is_empty() && !private.is_empty() {

@@ -95,7 +95,7 @@ mod tests {
               }
             }
             connect { ca_config { LeafCertTTL = "48h" } }"#;
-        // A block that occurs twice in a file is an error, as everywhere.
+        // A block that occurs twice in one file is an error, as for other blocks.
         assert!(loaded(block).is_err());
         let once = block.rsplit_once("connect {").unwrap().0;
         let Loaded { config, warnings } = loaded(once).unwrap();

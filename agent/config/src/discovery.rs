@@ -1,5 +1,5 @@
-//! Addresses to join that a provider lists: `provider=k8s label_selector="app=consul"` in `retry_join`. The providers of
-//! clouds are in `agent-cloud`.
+//! Cloud auto-join: `retry_join` entries whose addresses come from a provider, such as `provider=k8s
+//! label_selector="app=consul"`. The cloud providers are in `agent-cloud`.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ mod kubernetes;
 
 use kubernetes::{ApiServer, PodQuery};
 
-/// Providers of Consul that are not supported.
+/// Consul's auto-join providers that this agent does not support.
 const OTHERS: [&str; 13] = [
     "aliyun",
     "digitalocean",
@@ -28,32 +28,32 @@ const OTHERS: [&str; 13] = [
     "vsphere",
 ];
 
-/// What to use in place of a provider that is not supported.
+/// The advice in errors about an unsupported provider.
 const ALTERNATIVE: &str = "use addresses, a DNS name that resolves to the servers, or one of the providers aws, azure, gce and k8s";
 
-/// Most addresses of one search that are joined. One answer is enough, and each takes a connection.
+/// Maximum number of discovered addresses to join. One successful join is enough, and each address costs a connection.
 const ADDRESSES_MAX: usize = 64;
 
-/// What an entry asks for.
+/// The provider and query of a parsed entry.
 enum Provider {
     Kubernetes(PodQuery),
     Cloud(Box<Search>),
 }
 
-/// Whether an entry names a provider, and is no address.
+/// Whether a `retry_join` entry names a provider rather than an address.
 pub fn has_provider(entry: &str) -> bool {
     entry.contains("provider=") || entry.contains("exec=") || has_secret(entry)
 }
 
-/// Whether an entry has credentials, so that no message may quote it.
+/// Whether an entry contains credentials, in which case no message may quote it.
 pub(crate) fn has_secret(entry: &str) -> bool {
     Arguments::has_secret(entry)
 }
 
-/// Checks an address of `agent join`, which has no providers.
+/// Checks an address for `agent join`, which does not support providers.
 ///
 /// # Errors
-/// It has the arguments of a provider. The message does not quote them.
+/// When the address contains provider arguments. The message does not quote them.
 pub fn check_address(address: &str) -> Result<(), &'static str> {
     if address.contains('=') {
         Err(
@@ -64,7 +64,7 @@ pub fn check_address(address: &str) -> Result<(), &'static str> {
     }
 }
 
-/// The entries for logs and the API, without secrets.
+/// The entries with their secrets redacted, for logs and the API.
 pub fn redacted(entries: &[String]) -> Vec<String> {
     entries.iter().map(|entry| redact(entry)).collect()
 }
@@ -80,12 +80,12 @@ fn redact(entry: &str) -> String {
 /// Checks an entry that names a provider. Messages contain no values, which may be secrets.
 ///
 /// # Errors
-/// What is wrong with it, or what to use instead.
+/// A message that says what is wrong with the entry, or what to use instead.
 pub fn check(entry: &str) -> Result<(), String> {
     parse(entry).map(drop)
 }
 
-/// Says which arguments of an entry are ignored, without their values.
+/// Returns warnings about the ignored arguments of an entry. The warnings omit the values.
 pub fn warnings(entry: &str) -> Vec<String> {
     match parse(entry) {
         Ok(Provider::Cloud(search)) => search.warnings,
@@ -93,8 +93,8 @@ pub fn warnings(entry: &str) -> Vec<String> {
     }
 }
 
-/// The addresses that an entry stands for now: itself, or those that its provider lists. `None` if the search fails,
-/// which is logged.
+/// Resolves an entry: a plain address is returned as is, and a provider is queried for its addresses. Logs the error and returns
+/// `None` if the query fails.
 pub async fn addresses(env: &Env, entry: &str) -> Option<Vec<String>> {
     if !has_provider(entry) {
         return Some(vec![entry.to_owned()]);
@@ -103,7 +103,7 @@ pub async fn addresses(env: &Env, entry: &str) -> Option<Vec<String>> {
         .ok()
         .and_then(|mut found| found.take("provider"));
     let provider = provider.unwrap_or_default();
-    // Boxed, because the task that joins lives as long as the agent.
+    // Box this future to keep the join task small, because that task lives as long as the agent.
     match Box::pin(ask_provider(env, entry)).await {
         Ok(found) => {
             let found = sample(found, &*env.random);
@@ -118,7 +118,7 @@ pub async fn addresses(env: &Env, entry: &str) -> Option<Vec<String>> {
     }
 }
 
-/// Keeps at most [`ADDRESSES_MAX`] addresses. They are random, so that each attempt tries others.
+/// Keeps a random sample of at most [`ADDRESSES_MAX`] addresses, so that each attempt tries different ones.
 fn sample(mut addresses: Vec<String>, random: &dyn Random) -> Vec<String> {
     if addresses.len() > ADDRESSES_MAX {
         for at in 0..ADDRESSES_MAX {

@@ -15,7 +15,7 @@ pub struct Dns {
     /// Listen addresses, UDP and TCP. Keys `client_addr`, `addresses.dns`, `ports.dns`. Default 127.0.0.1:8600; empty
     /// if the port is -1.
     pub addresses: Vec<SocketAddr>,
-    /// A second domain with the same names as `domain`. Key `alt_domain`. Default none.
+    /// An alternative domain that serves the same names as `domain`. Key `alt_domain`. Default none.
     pub alt_domain: Option<String>,
     /// Upstream resolvers for names outside the domain, in this order. Key `recursors`; the default port is 53. Default none: such queries are refused.
     pub recursors: Vec<SocketAddr>,
@@ -25,15 +25,15 @@ pub struct Dns {
     pub recursor_timeout: Duration,
     /// Whether a server answers from its own state, without asking the leader. Default true.
     pub allow_stale: bool,
-    /// With `allow_stale`: ask the leader if the last contact with it is longer ago. Default 87600h.
+    /// With `allow_stale`: query the leader if the last contact with it is older than this. Default 87600h.
     pub max_stale: Duration,
-    /// Whether reads that another agent answers use the agent cache. Default false.
+    /// Whether reads that are forwarded to another agent use the agent cache. Default false.
     pub use_cache: bool,
-    /// With `use_cache`: the age at which the result of a prepared query is no longer used. Default 0s: none.
+    /// With `use_cache`: the maximum age of a cached prepared query result. Default 0s: no limit.
     pub cache_max_age: Option<Duration>,
     /// TTL of answers about nodes. Default 0s.
     pub node_ttl: Duration,
-    /// TTL of answers about services, by name; a name may end in `*`. The longest match counts. Default none: 0s.
+    /// TTL of answers about services, by name; a name may end in `*`. The longest match wins. Default none: 0s.
     pub service_ttl: BTreeMap<String, Duration>,
     /// Whether instances with a warning check are omitted. Default false.
     pub only_passing: bool,

@@ -8,19 +8,19 @@ use agent_types::GossipKey;
 /// Encryption of gossip.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GossipEncryption {
-    /// The initial key: 16, 24 or 32 bytes in base64. Once the keyring exists in the data folder, it is used instead.
+    /// The initial key: 16, 24 or 32 bytes in base64. Once the keyring exists in the data directory, it is used instead.
     /// Key `encrypt`, flag `-encrypt`. Default none: gossip is not encrypted, unless there is a keyring.
     pub key: Option<GossipKey>,
     /// Whether unencrypted messages are dropped. False only while a running cluster is migrated. Default true.
     pub verify_incoming: bool,
     /// Whether outgoing messages are encrypted. False only while a running cluster is migrated. Default true.
     pub verify_outgoing: bool,
-    /// Whether the keys are saved in the data folder. Key and flag `disable_keyring_file` negate it. Default true.
+    /// Whether the keys are saved in the data directory. Key and flag `disable_keyring_file` negate it. Default true.
     pub keyring_file: bool,
 }
 
 /// # Errors
-/// When the key is invalid. The text does not contain it: it may be a real key with a typing error.
+/// When the key is invalid. The message omits the value, which may be a real key with a typo.
 pub(super) fn check(layer: &Layer) -> Result<GossipEncryption, Error> {
     let key = match layer.encrypt.as_deref().map(str::trim).unwrap_or("") {
         "" => None,

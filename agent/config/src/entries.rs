@@ -7,8 +7,8 @@ use agent_types::document::{self, Node, Position, TreeError, Value};
 const BLOCK: &str = "config_entries";
 const KEY: &str = "bootstrap";
 
-/// Removes the config entries from a file's tree and returns them. They are no settings: each kind has its own fields,
-/// in either spelling.
+/// Removes the config entries from a file's tree and returns them. They are parsed separately from the settings, because each
+/// kind has its own fields, in CamelCase or snake_case.
 ///
 /// # Errors
 /// The first invalid entry, with its position.
@@ -20,6 +20,7 @@ pub(super) fn extract(root: &mut Node) -> Result<Vec<ConfigEntry>, TreeError> {
         .into_iter()
         .partition::<Vec<_>, _>(|entry| entry.key.eq_ignore_ascii_case(BLOCK));
     *keys = others;
+
     let mut found = Vec::new();
     for block in blocks.into_iter().flat_map(|entry| items(entry.node)) {
         let at = block.at;

@@ -12,7 +12,7 @@ use agent_types::duration::GoDuration;
 
 /// Replaces the unusable values of the merged settings.
 pub(super) fn apply(layer: &mut Layer, warnings: &mut Vec<String>) {
-    // First, because the later steps would raise zero to their minimum.
+    // Unset zero values first; otherwise the later steps would raise them to their minimum.
     unset_zero_numbers(layer, warnings);
     unset_zero_durations(layer, warnings);
 
@@ -72,7 +72,7 @@ fn unset_zero_durations(layer: &mut Layer, warnings: &mut Vec<String>) {
 fn clamp_numbers(layer: &mut Layer, warnings: &mut Vec<String>) {
     // For these limits, Consul treats a negative number like 0.
     const NOT_NEGATIVE: RangeInclusive<i64> = 0..=i64::MAX;
-    // Lower values than the agent can use are left for the validation.
+    // Only clamp the upper bound. Values that are too low are rejected later by the validation.
     let up_to = |max: i64| i64::MIN..=max;
 
     #[rustfmt::skip]
@@ -135,7 +135,7 @@ fn raise_tls_versions(layer: &mut Layer, warnings: &mut Vec<String>) {
     }
 }
 
-/// Templates write `check {}` for a service without a check.
+/// Removes the empty `check {}` that templates generate for a service without a check.
 fn remove_empty_checks(layer: &mut Layer, warnings: &mut Vec<String>) {
     for service in layer.service.iter_mut().chain(&mut layer.services) {
         if service.raw.0["check"] == json!({})
@@ -150,7 +150,8 @@ fn remove_empty_checks(layer: &mut Layer, warnings: &mut Vec<String>) {
     }
 }
 
-/// Such headers would corrupt every response. A line break at the end of a value is dropped, as in Consul.
+/// Removes invalid response headers, which would corrupt every response. A trailing line break in a value is dropped, as in
+/// Consul.
 fn remove_invalid_headers(layer: &mut Layer, warnings: &mut Vec<String>) {
     let is_token = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c);
     layer.http_config.response_headers.retain(|name, value| {

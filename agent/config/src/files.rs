@@ -46,17 +46,17 @@ impl std::str::FromStr for Format {
 /// A configuration file that has been read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SourceFile {
-    /// Name in messages: its path.
+    /// The name used in messages, which is the file's path.
     pub name: String,
-    /// Its format.
+    /// The file's format.
     pub format: Format,
-    /// Its content.
+    /// The file's content.
     pub text: String,
 }
 
-/// Reads files and folders in the given order; a folder stands for its `.json` and `.hcl` files in lexical order.
+/// Reads files and directories in the given order. A directory expands to its `.json` and `.hcl` files in lexical order.
 ///
-/// `format` overrides the file extensions; files named on the command line then need none.
+/// `format` overrides the file extensions; files named on the command line then need no extension.
 ///
 /// # Errors
 /// [`Error::Text`] and [`Error::UnknownFormat`].
@@ -77,10 +77,10 @@ pub fn read(paths: &[PathBuf], format: Option<Format>) -> Result<Vec<SourceFile>
             .collect::<io::Result<Vec<_>>>()
             .map_err(failed)?;
         entries.sort();
-        // Skip subfolders and other files, such as Kubernetes' `..data`.
+        // Skip subdirectories and other files, such as Kubernetes' `..data`.
         entries.retain(|entry| {
             let is_known = format.is_some() || Format::of(entry).is_some();
-            // A broken link stays, so that reading it fails: its target may be the file that enables ACLs.
+            // Keep a broken symlink, so that reading it fails: its target may be the file that enables ACLs.
             is_known && !is_leftover(entry) && (entry.is_file() || !entry.exists())
         });
         for entry in entries {
@@ -90,7 +90,7 @@ pub fn read(paths: &[PathBuf], format: Option<Format>) -> Result<Vec<SourceFile>
     Ok(files)
 }
 
-/// Endings that editors and package managers add to the name of a copy.
+/// Extensions that editors and package managers add to the name of a backup copy.
 const COPIES: [&str; 9] = [
     "bak",
     "dpkg-dist",
@@ -135,7 +135,8 @@ pub fn parse_single(file: &SourceFile) -> Result<Layer, Error> {
     Ok(layer)
 }
 
-/// Parses a file, and adds its keys to `places`. Returns its settings, and the keys of which the user must know.
+/// Parses a file, and records the positions of its keys in `places`. Returns its settings, and the findings to report to the
+/// user.
 pub(super) fn parse(
     file: &SourceFile,
     places: &mut Places,
@@ -150,20 +151,24 @@ pub(super) fn parse(
         Format::Hcl => document::parse(&file.text),
     }
     .map_err(error)?;
+
     document::remove_repetitions(&mut root);
     let mut found = keys::apply(&mut root).map_err(error)?;
     let audit = super::audit::extract(&mut root, &file.name, &mut found);
     let config_entries = entries::extract(&mut root).map_err(error)?;
+
     let mut layer = Layer::deserialize(&root).map_err(|first| {
         let mut others = keys::unknown(&root, "");
         let own = others.iter().position(|(at, _)| Some(*at) == first.at);
-        // The table knows all blocks of the agent, and the parser also those of services, checks and watches.
+        // The key table covers the agent's own blocks. For keys in services, checks and watches, use the deserializer's
+        // suggestion.
         let meant = match own {
             Some(index) => keys::suggestion(&others.remove(index).1),
             None => first.suggestion(),
         };
         with_unknown_keys(error(first), meant, &others)
     })?;
+
     layer.audit = audit;
     layer.config_entries = config_entries;
     places::mark_definitions(&mut layer, &file.name, &root);
@@ -171,9 +176,9 @@ pub(super) fn parse(
     Ok((layer, found))
 }
 
-/// Adds the key that was meant, and further unknown keys, to the error about a file, so that all can be corrected at once.
+/// Extends a file error with a "did you mean" suggestion and the file's other unknown keys, so that all can be corrected at once.
 fn with_unknown_keys(mut error: Error, meant: Option<&str>, keys: &[(Position, String)]) -> Error {
-    /// Most keys that are named: a file of another program has only unknown ones.
+    /// Maximum number of keys to list. In a file that belongs to another program, every key is unknown.
     const NAMED_MAX: usize = 20;
     if let Error::File { file, message, .. } = &mut error {
         let question = |meant: Option<&str>| meant.map(|key| format!("; did you mean {key}?"));

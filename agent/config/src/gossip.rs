@@ -17,8 +17,8 @@ pub struct GossipTimes {
     /// Timeout of a direct probe, after which indirect ones are sent. Below `probe_interval`. Default 500ms, in the WAN
     /// pool 3s.
     pub probe_timeout: Duration,
-    /// Determines when a suspect counts as failed: after this number, times the logarithm of the number of members,
-    /// times `probe_interval`. At least 1. Default 4, in the WAN pool 6.
+    /// Multiplier for the suspicion timeout: a suspect member is declared failed after this number, times the logarithm of the
+    /// number of members, times `probe_interval`. At least 1. Default 4, in the WAN pool 6.
     pub suspicion_mult: u32,
 }
 
@@ -48,6 +48,7 @@ impl GossipTimes {
         let time = |key: &str, value, default| {
             at_least(&format!("{name}.{key}"), value, default, MILLISECOND)
         };
+
         let interval = time("probe_interval", block.probe_interval, self.probe_interval)?;
         // If only the interval is set, and is short, the default timeout must stay below it.
         let timeout = self
@@ -67,6 +68,7 @@ impl GossipTimes {
                 GoDuration(timeout)
             ));
         }
+
         let mult = block.suspicion_mult;
         Ok(Self {
             gossip_interval: time(

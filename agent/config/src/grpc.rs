@@ -19,8 +19,8 @@ pub struct Grpc {
     pub tls_addresses: Vec<HttpAddress>,
     /// Whether `addresses` are open only because of `-dev`.
     pub is_dev_default: bool,
-    /// How long a connection may be silent before it is pinged. Key `performance.grpc_keepalive_interval`. Less than 1s
-    /// counts as 1s. Default 30s.
+    /// How long a connection may be idle before it is pinged. Key `performance.grpc_keepalive_interval`. Less than 1s counts as
+    /// 1s. Default 30s.
     pub keepalive_interval: Duration,
     /// How long the reply to a ping may take before the connection is closed. Key `performance.grpc_keepalive_timeout`.
     /// Less than 1s counts as 1s. Default 20s.
@@ -50,14 +50,15 @@ pub(super) fn check(layer: &Layer, ports: &Ports) -> Result<Grpc, Error> {
     })
 }
 
-/// The port without TLS that is opened, given the configured `ports`.
+/// Selects the plaintext gRPC port to open, if any, given the configured `ports`.
 pub(super) fn plaintext_port(
     layer: &Layer,
     ports: &Ports,
     auto: &AutoEncrypt,
     warnings: &mut Vec<String>,
 ) -> Option<u16> {
-    // Before Consul 1.14, a certificate meant TLS on `ports.grpc`. Such a configuration must not send keys in the clear.
+    // Before Consul 1.14, a certificate enabled TLS on `ports.grpc`. Keep the port closed, so that such a configuration does not
+    // send private keys unencrypted.
     if layer.ports.grpc_tls.is_none() && super::tls::grpc_has_certificate(layer, auto) {
         if ports.grpc.is_some() {
             warnings.push(
@@ -67,7 +68,7 @@ pub(super) fn plaintext_port(
         }
         return None;
     }
-    // An agent with another HTTP port is probably one of several on its machine.
+    // With `-dev`, open the default port unless the HTTP port was changed, which suggests several agents on one machine.
     let is_default = layer.dev == Some(true)
         && layer.ports.grpc.is_none()
         && layer.ports.http.is_none()

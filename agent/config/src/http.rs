@@ -10,10 +10,10 @@ use super::{Error, HttpAddress, HttpConfig, Tls};
 /// Go's server accepts this many bytes in addition to the configured limit.
 const GO_EXTRA_BYTES: usize = 4096;
 
-/// Maximum of the configurable limit on a request's headers.
+/// Upper bound for the configurable size limit of request headers, in bytes.
 const HEADER_BYTES_MAX: usize = 1 << 20;
 
-/// Default limit. Headers of real clients have a few kilobytes.
+/// Default size limit of request headers, in bytes. Real clients send a few kilobytes.
 const HEADER_BYTES: usize = 64 << 10;
 
 /// Parses the value of a key that lists networks.
@@ -44,8 +44,8 @@ pub(super) fn check(layer: &Layer) -> Result<HttpConfig, Error> {
     })
 }
 
-/// Listen addresses of the HTTPS API. Without a certificate it listens too, as Consul does, and every handshake fails
-/// until a reload brings one.
+/// Listen addresses of the HTTPS API. As in Consul, the agent listens even without a certificate; every handshake then fails
+/// until a reload provides one.
 pub(super) fn https_addresses(
     layer: &Layer,
     port: Option<u16>,
@@ -63,7 +63,7 @@ pub(super) fn https_addresses(
     Ok(addresses)
 }
 
-/// Listen addresses of one protocol: those of its key, or else `client_addr`.
+/// Listen addresses of one protocol, from its own key or else from `client_addr`.
 pub(super) fn addresses(
     layer: &Layer,
     key: &'static str,

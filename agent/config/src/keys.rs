@@ -1,8 +1,8 @@
-//! The table of all configuration keys, which decides what becomes of each one in a file or as a flag. The parser's
-//! messages and `docs/reference/configuration-keys.md` follow from it. Pure.
+//! The table of all configuration keys, which defines how each key is handled in a file or as a flag. The parser's messages and
+//! `docs/reference/configuration-keys.md` are generated from it. Pure.
 //!
-//! A key without effect is refused if starting without it would be less safe than requested. Otherwise the log warns
-//! about it. None is ignored silently, except those that Consul ignores, too.
+//! An unsupported key is refused if ignoring it would be less safe than requested. Otherwise it causes a warning. Only keys that
+//! Consul also ignores are ignored silently.
 
 use std::collections::BTreeSet;
 
@@ -20,52 +20,54 @@ pub use flags::{FlagKind, check_flag, flags};
 pub use reference::page;
 use table::KEYS;
 
-/// What becomes of a key.
+/// How the agent handles a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// It has Consul's meaning.
+    /// The key has the same meaning as in Consul.
     Used,
-    /// It is Consul's former name of this key. The log warns.
+    /// The key is Consul's deprecated name for the given key. It causes a warning.
     Renamed(&'static str),
-    /// It has no effect for this reason. The log warns if it is switched on.
+    /// The key has no effect, for the given reason. It causes a warning if it is enabled.
     Warned(&'static str),
-    /// It no longer has an effect in Consul either, for this reason. The log warns whatever the value is.
+    /// The key no longer has an effect in Consul either, for the given reason. It causes a warning whatever its value.
     Removed(&'static str),
-    /// This version always behaves as if it were true, for this reason. The log warns if it is false.
+    /// The agent always behaves as if the key were true, for the given reason. It causes a warning if it is false.
     AlwaysOn(&'static str),
-    /// It has no effect, for this reason, and nobody has to know.
+    /// The key has no effect, for the given reason, and causes no warning.
     Ignored(&'static str),
-    /// The agent does not start if it is switched on, for this reason.
+    /// The agent refuses to start if the key is enabled, for the given reason.
     Refused(&'static str),
 }
 use Effect::{AlwaysOn, Ignored, Refused, Removed, Renamed, Used, Warned};
 
-/// What a former name sets to true besides its new name. Consul's `acl_replication_token` also enables the replication of
-/// tokens. Not here: at an upgrade, that would delete the ACLs of a secondary datacenter.
+/// Deprecated keys, each with a key that it sets to true in addition to its replacement. In Consul, `acl_replication_token` also
+/// enables token replication. It does not here, because that would delete the ACLs of a secondary datacenter at an upgrade.
 const ALSO_ENABLED: [(&str, &str); 2] = [
     ("acl_datacenter", "acl.enabled"),
     ("start_join", "join_before_bootstrap"),
 ];
 
-/// A key or flag of which the user must know.
+/// A key or flag that must be reported to the user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// The key path or the flag, as the user wrote it.
     pub name: String,
     /// Position in the file.
     pub at: Option<Position>,
-    /// What becomes of it.
+    /// How the agent handles the key or flag.
     pub effect: Effect,
 }
 
-/// Applies the table to a file: moves the values of former names to the new ones, and removes the keys without effect.
+/// Applies the table to a file: moves the values of deprecated keys to their replacements, and removes the keys that have no
+/// effect.
 ///
 /// # Errors
-/// A former name is set twice. The parser finds only the others.
+/// When a deprecated key is set twice. The deserializer detects duplicates only for the other keys.
 pub fn apply(root: &mut Node) -> Result<Vec<Finding>, TreeError> {
     let mut found = Vec::new();
     let mut renamed = Vec::new();
     apply_below(root, "", &mut found, &mut renamed);
+
     for (index, (name, _, entry)) in renamed.iter().enumerate() {
         let mut earlier = renamed[..index].iter();
         if let Some((_, _, first)) = earlier.find(|(other, ..)| other == name) {
@@ -75,6 +77,7 @@ pub fn apply(root: &mut Node) -> Result<Vec<Finding>, TreeError> {
             return Err(TreeError::new(entry.at, message));
         }
     }
+
     for (name, new, entry) in renamed {
         let at = entry.at;
         for (_, enabled) in ALSO_ENABLED.iter().filter(|(old, _)| *old == name) {
@@ -90,7 +93,7 @@ pub fn apply(root: &mut Node) -> Result<Vec<Finding>, TreeError> {
     Ok(found)
 }
 
-/// Former names, each with the new name and its entry.
+/// Entries with a deprecated key, as (deprecated path, replacement path, entry).
 type RenamedEntries = Vec<(String, &'static str, Entry)>;
 
 fn apply_below(
@@ -116,7 +119,7 @@ fn apply_below(
     }
 }
 
-/// Returns the entry if it stays where it is.
+/// Applies the table to one entry. Returns the entry unless it is moved or removed.
 fn apply_to(
     mut entry: Entry,
     prefix: &str,
@@ -147,10 +150,10 @@ fn apply_to(
     None
 }
 
-/// Whether the user must know what becomes of a key with this value.
+/// Whether a key with this value must be reported to the user.
 fn is_noticed(path: &str, effect: Effect, value: &Value) -> bool {
     match (path, value) {
-        // The only supported values.
+        // Only these protocol versions are supported, so they need no report.
         ("raft_protocol", Value::Integer(3)) | ("protocol", Value::Integer(2 | 3)) => false,
         _ => match effect {
             Used | Ignored(_) => false,
@@ -161,28 +164,29 @@ fn is_noticed(path: &str, effect: Effect, value: &Value) -> bool {
     }
 }
 
-/// What happens to a value that the file already has at the same place.
+/// How to resolve a conflict with a value that the file already has at the same key path.
 #[derive(Clone, Copy)]
 enum Conflict {
     Keep,
     Replace,
-    /// Both are lists.
+    /// Concatenate both values as lists.
     Append,
 }
 
-/// Puts a value at a key path, and creates the blocks around it.
+/// Inserts a value at a key path, creating the enclosing blocks as needed.
 fn put(node: &mut Node, path: &str, value: Node, conflict: Conflict) {
     let entries = match &mut node.value {
         Value::Object(entries) => entries,
         // A block in HCL.
         Value::List(nodes) if nodes.len() == 1 => return put(&mut nodes[0], path, value, conflict),
-        // No block: the parser reports the position.
+        // Not a block: the deserializer reports this error with its position.
         _ => return,
     };
     let (key, rest) = match path.split_once('.') {
         Some((key, rest)) => (key, Some(rest)),
         None => (path, None),
     };
+
     let at = value.at;
     let known = entries
         .iter()
@@ -196,6 +200,7 @@ fn put(node: &mut Node, path: &str, value: Node, conflict: Conflict) {
         });
         entries.len() - 1
     });
+
     let existing = &mut entries[index].node;
     let is_free = existing.value == Value::Null;
     match (rest, conflict) {
@@ -219,7 +224,7 @@ fn put(node: &mut Node, path: &str, value: Node, conflict: Conflict) {
     }
 }
 
-/// The keys of a file that are neither known nor a block of known ones, with their positions.
+/// Lists the unknown keys of a file with their positions. A block that contains known keys is searched recursively.
 pub fn unknown(node: &Node, prefix: &str) -> Vec<(Position, String)> {
     let of_entry = |entry: &Entry| {
         let path = format!("{prefix}{}", entry.key.to_ascii_lowercase());
@@ -242,7 +247,8 @@ pub fn unknown(node: &Node, prefix: &str) -> Vec<(Position, String)> {
     }
 }
 
-/// The key or block that an unknown key path probably stands for: a similar one, or the same name in another block.
+/// Suggests the key or block that was probably meant by an unknown key path: a similar name in the same block, or the same name
+/// in another block.
 pub(crate) fn suggestion(path: &str) -> Option<&'static str> {
     let keys = KEYS
         .iter()
@@ -261,7 +267,7 @@ pub(crate) fn suggestion(path: &str) -> Option<&'static str> {
     }
 }
 
-/// What becomes of a key; `None` for a block, and for an unknown key.
+/// Looks up the effect of a key; `None` for a block or an unknown key.
 fn effect(path: &str) -> Option<Effect> {
     KEYS.binary_search_by(|(key, _)| (*key).cmp(path))
         .ok()

@@ -214,7 +214,7 @@ layers! {
     }
     AuditLayer {
         enabled: Option<bool>,
-        // Each block by its label, or why it cannot be read. See `audit::extract`.
+        // Each sink block with its label: the parsed settings, or the parse error. See `audit::extract`.
         #[serde(skip)]
         sink: Vec<(String, Result<AuditSinkLayer, String>)>,
     }
@@ -408,7 +408,7 @@ layers! {
     }
 }
 
-/// Settings of the CA by Consul's names, whatever their spelling in the file.
+/// CA settings under Consul's canonical names, regardless of their spelling in the file.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct CaSettings(pub serde_json::Map<String, Value>);
 
@@ -437,7 +437,7 @@ impl Merge for CaSettings {
 pub struct ServiceDefinition {
     /// The definition as it is written.
     pub raw: RawDefinition,
-    /// Set once the whole file has been parsed.
+    /// Position in the file; set once the whole file has been parsed.
     pub place: Option<Place>,
 }
 
@@ -456,7 +456,7 @@ impl<'de> Deserialize<'de> for ServiceDefinition {
 pub struct CheckDefinition {
     /// The definition as it is written.
     pub raw: RawDefinition,
-    /// Set once the whole file has been parsed.
+    /// Position in the file; set once the whole file has been parsed.
     pub place: Option<Place>,
 }
 
@@ -470,7 +470,7 @@ impl<'de> Deserialize<'de> for CheckDefinition {
     }
 }
 
-/// The name of a definition, for the beginning of an error; empty if it has none.
+/// The name of a definition as a prefix for error messages; empty if it has no name.
 fn name(definition: &Value) -> String {
     let fields = definition.as_object().into_iter().flatten();
     let mut names = fields.filter(|(key, _)| key.eq_ignore_ascii_case("name"));
@@ -478,7 +478,7 @@ fn name(definition: &Value) -> String {
     name.map_or_else(String::new, |name| format!("{name:?}: "))
 }
 
-/// An integer from the configuration. Its range is checked where the setting is known.
+/// An integer from the configuration. Its range is checked later, by the validation of each setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Number(pub i64);
 

@@ -1,9 +1,9 @@
 //! Settings: flags and files, merged into one [`Config`]. Pure, except for [`files`] and [`machine`], which read the
 //! system.
 //!
-//! Precedence, lowest first: defaults, files in the order of the command line (a folder's files in lexical order),
+//! Precedence, lowest first: defaults, files in the order of the command line (a directory's files in lexical order),
 //! flags, `-hcl` fragments. A later scalar replaces an earlier one, lists are appended, blocks are merged key by key.
-//! Spellings, defaults and error texts are Consul's. `keys` says what becomes of each key.
+//! Spellings, defaults and error texts are Consul's. The `keys` module defines how each key is handled.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -90,7 +90,7 @@ pub struct Config {
     pub server: bool,
     /// Whether, and how, this server may form a new cluster. Keys `bootstrap` and `bootstrap_expect`. Default never.
     pub bootstrap: Bootstrap,
-    /// Development mode (only the flag `-dev`): a single server on loopback with a temporary data folder. Default
+    /// Development mode (only the flag `-dev`): a single server on loopback with a temporary data directory. Default
     /// false.
     pub dev: bool,
     /// Name of this node, unique in the cluster, case-insensitive. Key `node_name`, flag `-node`. Default: the host's
@@ -101,11 +101,11 @@ pub struct Config {
     /// User-defined metadata of this node, at most 64 pairs; keys up to 128 of `A-Z a-z 0-9 _ -`, values up to 512
     /// characters. Key `node_meta`, flag `-node-meta key:value`. Default none.
     pub node_meta: BTreeMap<String, String>,
-    /// Datacenter: lower-case letters, digits, `-` and `_`. Members of another one are rejected. Default `dc1`.
+    /// Datacenter: lower-case letters, digits, `-` and `_`. Members of other datacenters are rejected. Default `dc1`.
     pub datacenter: String,
     /// Domain of DNS names, with a final dot. Default `consul.`. Also flag `-domain`.
     pub domain: String,
-    /// Folder for all persistent data. Key `data_dir`. Required, except with `-dev`.
+    /// Directory for all persistent data. Key `data_dir`. Required, except with `-dev`.
     pub data_dir: PathBuf,
     /// Whether `data_dir` is temporary, and removed when the process ends (`-dev` without `-data-dir`).
     pub data_dir_is_temporary: bool,
@@ -129,7 +129,7 @@ pub struct Config {
     pub https: Vec<HttpAddress>,
     /// Settings of the gRPC server.
     pub grpc: Grpc,
-    /// TLS settings. Apply live.
+    /// TLS settings. Reloadable.
     pub tls: Tls,
     /// Automatic certificates for client agents.
     pub auto_encrypt: AutoEncrypt,
@@ -140,8 +140,8 @@ pub struct Config {
     /// First and last port on which proxies expose health checks. Keys `ports.expose_min_port` and
     /// `ports.expose_max_port`. 1 to 65535 each; 0 or less (`None`) disables the assignment. Default 21500 to 21755.
     pub expose_ports: Option<(u16, u16)>,
-    /// Addresses to join at start, retried until one succeeds. `HOST`, `HOST:PORT`, IPv6 in brackets, or
-    /// the arguments of a provider, which may have secrets. Default none.
+    /// Addresses to join at start, retried until one succeeds. `HOST`, `HOST:PORT`, IPv6 in brackets, or the arguments of an
+    /// auto-join provider, which may contain secrets. Default none.
     pub retry_join: Vec<String>,
     /// Pause between two attempts of `retry_join`. At least 1 ms. Default 30s.
     pub retry_interval: Duration,
@@ -155,19 +155,18 @@ pub struct Config {
     pub auto_reload_config: bool,
     /// Whether `/v1/agent/service/ID` merges `proxy-defaults` and `service-defaults` into proxies. Default true.
     pub enable_central_service_config: bool,
-    /// Whether keys may have names that Consul refuses since 1.22. Default true.
+    /// Whether KV keys may have names that Consul rejects since 1.22. Default true.
     ///
-    /// Consul's default is false. Here keys that programs have written before stay usable (`docs/operate/configuration.md`).
+    /// Consul's default is false. It is true here, so that existing keys stay usable (`docs/operate/configuration.md`).
     pub disable_kv_key_validation: bool,
-    /// Whether remote commands (`exec`) are disabled. If they are enabled, everybody who may write keys and fire events
-    /// can run any command here. Default true.
+    /// Whether remote commands (`exec`) are disabled. If they are enabled, anyone who may write keys and fire events can run any
+    /// command on this machine. Default true.
     pub disable_remote_exec: bool,
-    /// Whether `-bootstrap` forms a cluster only after one of the addresses to join has answered. Set by `-join`. Default
-    /// false.
+    /// Whether `-bootstrap` forms a cluster only after one of the join addresses has responded. Set by `-join`. Default false.
     pub join_before_bootstrap: bool,
-    /// Whether SIGTERM triggers a graceful leave. Default true on clients, false on servers. Applies live.
+    /// Whether SIGTERM triggers a graceful leave. Default true on clients, false on servers. Reloadable.
     pub leave_on_terminate: bool,
-    /// Whether SIGINT stops the agent without a graceful leave. Applies live. Default false.
+    /// Whether SIGINT stops the agent without a graceful leave. Reloadable. Default false.
     ///
     /// Consul's default is true on servers. Here SIGINT triggers a graceful leave on servers too
     /// (`docs/operate/configuration.md`).
@@ -179,19 +178,19 @@ pub struct Config {
     pub rpc_hold_timeout: Duration,
     /// Multiplier for Raft's timeouts, 1 (fastest) to 10. Key `performance.raft_multiplier`. Default 5, with `-dev` 1.
     pub raft_multiplier: u32,
-    /// Most threads for requests, up to 1024. Key `performance.request_threads`, not in Consul. Default 0: as many as the
-    /// process has cores.
+    /// Maximum number of threads for requests, up to 1024. Key `performance.request_threads`, not in Consul. Default 0: one for
+    /// each core available to the process.
     pub request_threads: usize,
     /// Raft snapshots and log retention.
     pub raft: RaftSettings,
     /// Allows one server to continue alone after the loss of a quorum. Block `quorum_recovery`, not in Consul; the
     /// operator writes it.
     pub quorum_recovery: Option<QuorumRecovery>,
-    /// Moves the `raft/` folder of one server aside before it starts. Block `raft_set_aside`, not in Consul; the
+    /// Moves the `raft/` directory of one server aside before it starts. Block `raft_set_aside`, not in Consul; the
     /// operator writes it.
     pub raft_set_aside: Option<RaftSetAside>,
-    /// Turns copied data into that of a new cluster before the server starts. Block `raft_clone`, not in Consul; the
-    /// operator writes it.
+    /// Converts data copied from another cluster into the data of a new cluster before the server starts. Block `raft_clone`, not
+    /// in Consul; the operator writes it.
     pub raft_clone: Option<RaftClone>,
     /// How the leader manages the set of servers. Block `autopilot`.
     pub autopilot: Autopilot,
@@ -201,12 +200,11 @@ pub struct Config {
     pub encryption: GossipEncryption,
     /// The CA of the service mesh. Block `connect`.
     pub connect: Connect,
-    /// Whether services may connect where no intention matches; see [`Config::intentions_allow_by_default`]. Default
-    /// none.
+    /// Whether services may connect when no intention matches; see [`Config::intentions_allow_by_default`]. Default none.
     pub default_intention_policy: Option<DefaultPolicy>,
     /// Timing of gossip. Block `gossip_lan`.
     pub gossip_lan: GossipTimes,
-    /// Networks of the members of the LAN pool. Default: all.
+    /// Networks from which members of the LAN pool are accepted. Default: all.
     pub serf_lan_allowed_cidrs: Vec<Cidr>,
     /// How long a failed member is kept before it is removed. At least 8h. Default 72h.
     pub reconnect_timeout: Duration,
@@ -214,20 +212,20 @@ pub struct Config {
     pub default_query_time: Duration,
     /// Maximum `wait` of a blocking query; a longer one is reduced to this. Default 600s.
     pub max_query_time: Duration,
-    /// How stale answers of `/v1/catalog` and `/v1/health` may be if the request does not say; 0 means not at all. Key
-    /// `discovery_max_stale`. Default 0s.
+    /// Maximum staleness of `/v1/catalog` and `/v1/health` responses if the request sets no consistency mode; 0 disables stale
+    /// reads. Key `discovery_max_stale`. Default 0s.
     pub discovery_max_stale: Duration,
     /// Minimum TTL of a session. Default 10s.
     pub session_ttl_min: Duration,
     /// Limits for clients of the HTTP API and for connections of other agents. Block `limits`.
     pub limits: Limits,
-    /// Request rates, incoming and outgoing. Apply live.
+    /// Rate limits for incoming and outgoing requests. Reloadable.
     pub rates: Rates,
     /// Names, filter and sinks of metrics. Block `telemetry`.
     pub telemetry: metrics::Settings,
     /// Log output.
     pub log: LogSettings,
-    /// The quota of the state, and its history.
+    /// The size quota of the state, and the history settings.
     pub state: StateLimits,
     /// Files of the audit log; none if it is disabled, which is the default. Block `audit`.
     pub audit: Vec<AuditSink>,
@@ -235,23 +233,23 @@ pub struct Config {
     pub pid_file: Option<PathBuf>,
     /// Additional tagged addresses. `lan`, `lan_ipv4` and so on are derived from `advertise_addr`. Default none.
     pub tagged_addresses: BTreeMap<String, String>,
-    /// Services of this agent. Keys `service` and `services`. Apply live. Default none.
+    /// Services of this agent. Keys `service` and `services`. Reloadable. Default none.
     pub services: Vec<RawDefinition>,
-    /// Checks outside service definitions. Keys `check` and `checks`. Apply live. Default none.
+    /// Checks outside service definitions. Keys `check` and `checks`. Reloadable. Default none.
     pub checks: Vec<RawDefinition>,
-    /// Config entries that a leader writes if there are none with their kind and name. Servers only. Key
-    /// `config_entries.bootstrap`, in either spelling of keys. Default none.
+    /// Config entries that the leader writes unless an entry with the same kind and name exists. Servers only. Key
+    /// `config_entries.bootstrap`; field names may be in CamelCase or snake_case. Default none.
     pub config_entries: Vec<ConfigEntry>,
     /// Settings that apply to all checks.
     pub check_settings: CheckSettings,
     /// The WAN pool, which connects the servers of all datacenters.
     pub wan: Wan,
-    /// The primary datacenter: config entries are written there and copied by the others, and its CA roots are used
-    /// everywhere. Default: this datacenter.
+    /// The primary datacenter: config entries are written there and replicated to the others, and all datacenters use its CA
+    /// roots. Default: this datacenter.
     pub primary_datacenter: String,
     /// Whether answers about nodes in other datacenters contain their `wan` address if they have one. Default false.
     pub translate_wan_addrs: bool,
-    /// What this agent runs at changes of the cluster's data. Apply live. Default none.
+    /// Watches, which run a handler when data in the cluster changes. Reloadable. Default none.
     pub watches: Vec<Watch>,
     /// The web interface.
     pub ui_config: UiConfig,
@@ -267,21 +265,21 @@ pub struct CheckSettings {
     pub update_interval: Duration,
     /// Whether outputs are discarded. Key `discard_check_output`. Default false.
     pub discard_output: bool,
-    /// Whether any check may run programs, also one defined through the API: everybody who reaches the API can then run
+    /// Whether script checks are allowed, including those registered through the API. Anyone with access to the API can then run
     /// any command. Default false.
     pub enable_script_checks: bool,
-    /// Whether checks from configuration files may run programs. Default false.
+    /// Whether script checks from configuration files are allowed. Default false.
     pub enable_local_script_checks: bool,
 }
 
-/// Whether and how a server may form a new cluster. It never does if its data folder contains Raft state.
+/// Whether and how a server may form a new cluster. A server whose data directory contains Raft state never bootstraps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bootstrap {
-    /// It waits until it joins a cluster.
+    /// The server waits to join an existing cluster.
     Never,
-    /// Immediately and alone (`-bootstrap`). At most one server of a cluster may ever do this.
+    /// The server bootstraps immediately and alone (`-bootstrap`). At most one server of a cluster may ever do this.
     Alone,
-    /// Once this many servers with the same number have found each other (`-bootstrap-expect`). At least 2.
+    /// The cluster forms once this many servers with the same `-bootstrap-expect` value have found each other. At least 2.
     Expect(NonZeroU32),
 }
 
@@ -337,7 +335,7 @@ pub struct HttpConfig {
     /// Maximum size of a request's headers, in bytes. Key `max_header_bytes`, to which 4096 are added as in Go's
     /// server. At most 1 MiB. Default 64 KiB.
     pub header_bytes_max: usize,
-    /// Default headers of all answers. Default none.
+    /// Headers that are added to all responses. Default none.
     pub response_headers: BTreeMap<String, String>,
     /// Whether `?cached` has an effect. Default true.
     pub use_cache: bool,
@@ -346,27 +344,27 @@ pub struct HttpConfig {
 /// Raft snapshots and log retention. Top-level keys `raft_*`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaftSettings {
-    /// Number of committed entries after the last snapshot that triggers a new one, if their size has not done so
-    /// before. Key `raft_snapshot_threshold`. At least 1. Default 16384.
+    /// Number of committed entries since the last snapshot that triggers a new snapshot, unless their total size triggers one
+    /// earlier. Key `raft_snapshot_threshold`. At least 1. Default 16384.
     pub snapshot_threshold: u64,
     /// Log entries kept after a snapshot, so that a slow follower does not need the whole snapshot. Key
     /// `raft_trailing_logs`. At least 1. Default 10240.
     pub trailing_logs: u64,
-    /// Whether `raft_trailing_logs` is set. The entries are then kept whatever their size is.
+    /// Whether `raft_trailing_logs` is set explicitly. The entries are then kept regardless of their size.
     pub trailing_logs_set: bool,
-    /// Whether a server that finds damage at its start sets its data aside and rejoins, if a leader commits without it.
-    /// Key `raft_self_heal`, not in Consul. Default true.
+    /// Whether a server that finds damaged data at startup moves it aside and rejoins, provided that a leader can commit without
+    /// this server. Key `raft_self_heal`, not in Consul. Default true.
     pub self_heal: bool,
 }
 
-/// Identifies the one log with which a server may continue alone: `cluster_id`, `raft_id`, `last_log_term` and
-/// `last_log_index`, as `info` shows them. All four are required. A server with any other log ignores the block, and so
-/// does this server once it has been leader.
+/// Identifies the exact Raft log from which a server may continue alone: `cluster_id`, `raft_id`, `last_log_term` and
+/// `last_log_index`, as `info` shows them. All four are required. A server with any other log ignores the block, and so does the
+/// matching server once it has been leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QuorumRecovery {
-    /// Cluster id in the `raft/` folder.
+    /// Cluster id in the `raft/` directory.
     pub cluster_id: Uuid,
-    /// Raft id of the folder. A string in files, because JSON numbers are not precise enough.
+    /// Raft id in the `raft/` directory. Configuration files give it as a string, because JSON numbers are not precise enough.
     pub raft_id: u64,
     /// Term of the last log entry.
     pub last_log_term: u64,
@@ -374,8 +372,8 @@ pub struct QuorumRecovery {
     pub last_log_index: u64,
 }
 
-/// What `agent clone` does, for the server pods of one ConsulCluster. Data that belongs to the new cluster is left
-/// alone, so it happens once.
+/// Runs the equivalent of `agent clone` on the server pods of one ConsulCluster. Data that already belongs to the new cluster is
+/// not changed, so the clone happens only once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftClone {
     /// `NAMESPACE/NAME` of the ConsulCluster. All other agents ignore the block.
@@ -386,13 +384,13 @@ pub struct RaftClone {
     pub node_name: String,
 }
 
-/// The server whose `raft/` folder is moved aside, once per token. The moved folder's name contains the token, which
-/// shows that it has been done.
+/// Names the server whose `raft/` directory is moved aside, once per token. The token is part of the moved directory's name,
+/// which records that the move is done.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftSetAside {
     /// Node name of the server. All others ignore the block.
     pub node_name: String,
-    /// Suffix of the moved folder's name: 1 to 64 of `A-Z a-z 0-9 . _ -`.
+    /// Suffix of the moved directory's name: 1 to 64 of `A-Z a-z 0-9 . _ -`.
     pub token: String,
 }
 
@@ -402,11 +400,11 @@ pub struct RaftSetAside {
 pub struct Autopilot {
     /// Whether failed servers are removed once they are replaced and a quorum remains. Default true.
     pub cleanup_dead_servers: bool,
-    /// A server is unhealthy if its last contact with the leader is longer ago. Default 200ms.
+    /// A server is unhealthy if its last contact with the leader is older than this. Default 200ms.
     pub last_contact_threshold: Duration,
-    /// A server is unhealthy if it is more entries behind the leader. Default 250.
+    /// A server is unhealthy if it lags behind the leader by more than this many entries. Default 250.
     pub max_trailing_logs: u64,
-    /// Minimum number of servers: dead ones are not removed below it. Default 0.
+    /// Minimum number of servers: dead servers are not removed if fewer would remain. Default 0.
     pub min_quorum: u32,
     /// How long a new server must be healthy before it becomes a voter. Default 0s.
     ///
@@ -417,9 +415,10 @@ pub struct Autopilot {
 /// Limits for clients of the HTTP API and for connections of other agents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Open connections from one IP address; more are answered with 429. 0 means unlimited. Default 200.
+    /// Maximum number of open HTTP connections from one IP address; further ones get a 429. 0 means unlimited. Default 200.
     pub http_max_conns_per_client: u32,
-    /// Open connections to the server port from one IP address; more are closed. 0 means unlimited. Default 100.
+    /// Maximum number of open connections to the server port from one IP address; further ones are closed. 0 means unlimited.
+    /// Default 100.
     pub rpc_max_conns_per_client: u32,
     /// Time limit for a new connection to the server port to complete the TLS handshake and identify its protocol.
     /// Default 5s.
@@ -437,7 +436,7 @@ pub struct Limits {
 /// Log output.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogSettings {
-    /// Minimum level of the lines that are written: `TRACE DEBUG INFO WARN ERROR`. Key `log_level`. Applies live.
+    /// Minimum level of the lines that are written: `TRACE DEBUG INFO WARN ERROR`. Key `log_level`. Reloadable.
     /// Default INFO, with `-dev` DEBUG.
     pub level: tracing::Level,
     /// Whether lines are JSON objects. Key `log_json`. Default false.
@@ -447,13 +446,12 @@ pub struct LogSettings {
     pub file: Option<PathBuf>,
     /// Rotation of the file.
     pub rotation: LogRotation,
-    /// Number of the facility under which all lines go to syslog as well. Keys `enable_syslog` and `syslog_facility`.
-    /// Default none.
+    /// Syslog facility number, if all lines are also sent to syslog. Keys `enable_syslog` and `syslog_facility`. Default none.
     pub syslog: Option<u8>,
 }
 
 impl Config {
-    /// Whether services may connect where no intention matches: `default_intention_policy`, or else
+    /// Whether services may connect when no intention matches: `default_intention_policy`, or else
     /// `acl.default_policy`.
     pub fn intentions_allow_by_default(&self) -> bool {
         let policy = self.default_intention_policy;
@@ -484,7 +482,7 @@ impl Config {
 /// Why the configuration is invalid. The texts are printed unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file or folder that cannot be read, or a file that is no text.
+    /// A file or directory that cannot be read, or a file that is not text.
     #[error(transparent)]
     Text(#[from] agent_env::text_file::Error),
     /// A file without a known extension.
@@ -500,7 +498,7 @@ pub enum Error {
         file: String,
         /// `LINE:COLUMN`, both from 1.
         place: String,
-        /// What is wrong there.
+        /// Description of the error.
         message: String,
     },
     /// An unsupported setting without which the agent would be less safe than requested.
@@ -508,7 +506,7 @@ pub enum Error {
     Refused {
         /// The key with its file and position, or the flag.
         setting: String,
-        /// What would be missing.
+        /// The protection that would be missing.
         why: &'static str,
     },
     /// A value out of range, or contradictory settings.
@@ -518,7 +516,7 @@ pub enum Error {
 
 #[cfg(test)]
 impl Error {
-    /// The text without the place in a file.
+    /// The error message without the file position.
     fn message(&self) -> String {
         match self {
             Error::File { message, .. } => message.clone(),

@@ -10,14 +10,14 @@ use agent_types::duration::GoDuration;
 /// Rotation of the log file. Keys `log_rotate_*`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogRotation {
-    /// Size from which the file is rotated, in bytes; 0 means any size. Key `log_rotate_bytes`. Default 0.
+    /// Size at which the file is rotated, in bytes; 0 means no size limit. Key `log_rotate_bytes`. Default 0.
     pub max_bytes: u64,
-    /// Age from which the file is rotated. Key `log_rotate_duration`. Default 24h if another key of rotation is set,
-    /// otherwise none.
+    /// Age at which the file is rotated. Key `log_rotate_duration`. Default 24h if another rotation key is set, otherwise none.
     ///
-    /// Consul's default is always 24h. Here a file without these keys is left to logrotate (`docs/operate/configuration.md`).
+    /// Consul's default is always 24h. Without any rotation key, this agent leaves rotation to logrotate
+    /// (`docs/operate/configuration.md`).
     pub interval: Option<Duration>,
-    /// Number of old files that are kept; 0 means all, less means none. Key `log_rotate_max_files`. Default 0.
+    /// Number of old files to keep; 0 keeps all, and a negative number keeps none. Key `log_rotate_max_files`. Default 0.
     pub max_files: i64,
 }
 

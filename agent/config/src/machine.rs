@@ -17,7 +17,7 @@ pub struct Machine {
     pub public_ipv6: Vec<Ipv6Addr>,
     /// Its network interfaces, for templates.
     pub network: Network,
-    /// A folder that does not exist yet, for temporary data.
+    /// A directory for temporary data, which does not exist yet.
     pub temporary_dir: PathBuf,
 }
 
@@ -45,13 +45,14 @@ impl Machine {
         }
     }
 
-    /// Whether others can reach this machine by IPv6 alone. Unknown interfaces may have other addresses.
+    /// Whether this machine is reachable only over IPv6. False if the interfaces could not be listed, since they may have IPv4
+    /// addresses.
     pub(super) fn has_only_ipv6(&self) -> bool {
         let mut ips = self.network.addresses.iter().map(|own| own.address.ip);
         let has_ipv4 = !self.private_ipv4.is_empty()
             || self.network.problem.is_some()
             || ips.any(|ip| match ip {
-                // Pods of EKS with IPv6 have a link-local one, by which nobody reaches them.
+                // IPv6 pods on EKS have a link-local IPv4 address, at which they are not reachable.
                 IpAddr::V4(ip) => !ip.is_loopback() && !ip.is_link_local(),
                 IpAddr::V6(_) => false,
             });
@@ -59,7 +60,7 @@ impl Machine {
         has_ipv6 && !has_ipv4
     }
 
-    /// IPv6 addresses of private networks (RFC 4193) of its interfaces, sorted.
+    /// The unique local IPv6 addresses (RFC 4193) of the machine's interfaces, sorted.
     pub(super) fn unique_local_ipv6(&self) -> Vec<Ipv6Addr> {
         let own = self.network.addresses.iter();
         let mut found: Vec<_> = own
@@ -74,7 +75,8 @@ impl Machine {
     }
 }
 
-/// A new name each time: a killed process leaves its folder behind, and its id is used again, in containers very soon.
+/// Returns a new random path on each call. A process ID would not be unique: a killed process leaves its directory behind, and
+/// IDs are reused, especially in containers.
 fn temporary_dir() -> PathBuf {
     let name = format!("agent-dev-{}", OsRandom.uuid().simple());
     let preferred = std::env::temp_dir();
@@ -119,7 +121,8 @@ fn local_ipv6(if_inet6: &str) -> Vec<Ipv6Addr> {
     found
 }
 
-/// The source address of outgoing packets, for systems without these tables. Connecting a UDP socket sends nothing.
+/// The source address of outgoing packets, as a fallback for systems without `/proc/net/fib_trie`. Connecting a UDP socket sends
+/// nothing.
 fn outgoing_ipv4() -> Option<Ipv4Addr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
     // TEST-NET-1 (RFC 5737): routed like any other address, but reserved for documentation.

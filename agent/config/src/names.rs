@@ -23,7 +23,7 @@ pub(super) fn node_name(
     if name.is_empty() {
         return invalid("node_name cannot be empty");
     }
-    // No request path could name the node.
+    // Such a name could not be used in a request path.
     if name.len() > 512 || !is_printable(name) {
         return invalid(format!(
             "node_name {name:?} cannot contain characters that are not printable, or be longer than 512 bytes"

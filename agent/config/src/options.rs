@@ -6,17 +6,17 @@ use std::sync::{Arc, Mutex};
 
 use super::{FlagSettings, Format};
 
-/// What the command line says about the configuration.
+/// The configuration sources and settings from the command line.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
     /// Configuration files and directories.
     pub paths: Vec<PathBuf>,
-    /// Format of all files, instead of that of their extension.
+    /// Format of all files, overriding their extensions.
     pub format: Option<Format>,
-    /// The settings of flags.
+    /// The settings given as flags.
     pub settings: FlagSettings,
     /// Name and value of the environment variable that `-bootstrap` requires.
     pub permit: Option<(String, String)>,
-    /// The last content of each path that is a pipe.
+    /// The content last read from each path that is a pipe, since a pipe cannot be read again on reload.
     pub piped: Arc<Mutex<BTreeMap<String, String>>>,
 }

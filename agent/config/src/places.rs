@@ -67,7 +67,7 @@ impl Places {
         self.0.remove(path);
     }
 
-    /// Adds the place of the first key that the error names.
+    /// Attaches to an error the position of the first key that its message mentions.
     pub(super) fn locate(&self, error: Error) -> Error {
         let message = match error {
             Error::Invalid(message) => message,
@@ -81,7 +81,7 @@ impl Places {
         }
     }
 
-    /// Finds a key by its path, or by its last part if no other word looks like it.
+    /// Finds a key by its full path, or by its last segment if `word` contains an underscore and so cannot be an ordinary word.
     fn find(&self, word: &str) -> Option<&Place> {
         let below = |path: &str| path.rsplit('.').next() == Some(word);
         self.0.get(word).or_else(|| {
@@ -91,7 +91,7 @@ impl Places {
     }
 }
 
-/// Notes in the definitions of a file where they are.
+/// Records the position of each service and check definition of a file.
 pub(super) fn mark_definitions(layer: &mut Layer, file: &str, root: &Node) {
     let places = |key: &str| -> Vec<Place> {
         let Value::Object(entries) = &root.value else {

@@ -20,7 +20,7 @@ pub(super) fn check_raft(layer: &Layer) -> Result<RaftSettings, Error> {
     })
 }
 
-/// All fields or none: a part of them would match more than one log.
+/// Validates the block `quorum_recovery`. If it is set, all fields are required, because a subset could match more than one log.
 pub(super) fn check_quorum_recovery(layer: &Layer) -> Result<Option<QuorumRecovery>, Error> {
     let block = &layer.quorum_recovery;
     if *block == QuorumRecoveryLayer::default() {
@@ -47,7 +47,7 @@ pub(super) fn check_quorum_recovery(layer: &Layer) -> Result<Option<QuorumRecove
     }))
 }
 
-/// All fields or none.
+/// Validates the block `raft_set_aside`. If it is set, all fields are required.
 pub(super) fn check_raft_set_aside(layer: &Layer) -> Result<Option<RaftSetAside>, Error> {
     let block = &layer.raft_set_aside;
     if *block == RaftSetAsideLayer::default() {
@@ -68,7 +68,7 @@ pub(super) fn check_raft_set_aside(layer: &Layer) -> Result<Option<RaftSetAside>
     Ok(Some(RaftSetAside { node_name, token }))
 }
 
-/// All fields or none.
+/// Validates the block `raft_clone`. If it is set, all fields are required.
 pub(super) fn check_raft_clone(layer: &Layer) -> Result<Option<RaftClone>, Error> {
     let block = &layer.raft_clone;
     if *block == RaftCloneLayer::default() {

@@ -4,12 +4,12 @@ use super::Error;
 use super::build::invalid;
 use super::layer::{LimitsLayer, Number, Rate};
 
-/// Limits on request rates. Both apply live.
+/// Limits on request rates. Both are reloadable.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Rates {
-    /// Limit of a server on requests from other agents and from its own clients.
+    /// A server's limit on requests from other agents and from its own API clients.
     pub requests: RequestLimits,
-    /// Limit on requests that this agent sends to servers, for its clients and itself.
+    /// Limit on the requests that this agent sends to servers, both its own and those of its API clients.
     pub calls: CallLimit,
 }
 
@@ -31,9 +31,9 @@ pub enum RequestMode {
     /// Requests are not counted.
     #[default]
     Disabled,
-    /// It is counted and logged, but answered.
+    /// The request is counted and logged, but still served.
     Permissive,
-    /// It is rejected.
+    /// The request is rejected.
     Enforcing,
 }
 
@@ -57,7 +57,7 @@ pub struct CallLimit {
     pub max_burst: u32,
 }
 
-/// Consul's default.
+/// Consul's default for `limits.rpc_max_burst`.
 const MAX_BURST: u32 = 1000;
 
 /// # Errors

@@ -1,6 +1,6 @@
 //! Effects of a reload: which changed settings apply to the running agent, and which need a restart. Pure.
 //!
-//! [`agent_types::live_keys`] lists the keys of the former for the documentation and the operator.
+//! [`agent_types::live_keys`] lists the reloadable keys for the documentation and the operator.
 
 use std::collections::BTreeMap;
 
@@ -11,15 +11,15 @@ use super::{Acl, CheckSettings, Config, Dns, LogSettings, RaftSettings, Tokens, 
 /// Keys of the settings that differ between two configurations.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Diff {
-    /// Apply immediately.
+    /// Changed keys that take effect immediately.
     pub live: Vec<&'static str>,
-    /// Have no effect until the agent is restarted.
+    /// Changed keys that take effect only after a restart.
     pub restart: Vec<&'static str>,
 }
 
 /// Compares two configurations field by field, each with its key.
 ///
-/// The old one is destructured without `..`, so that a new field must be added to one of the groups.
+/// The old configuration is destructured without `..`, so that the compiler forces every new field into one of the groups.
 macro_rules! compare {
     ($old:expr, $new:expr,
      live { $($live:ident: $live_key:literal,)* }
@@ -114,7 +114,7 @@ impl Config {
         diff
     }
 
-    /// This configuration with all live settings of `new`: what the agent uses after a reload.
+    /// The configuration that the agent uses after a reload: this one, with all reloadable settings taken from `new`.
     #[must_use]
     pub fn reloaded(&self, new: &Config) -> Config {
         let mut config = self.clone();
@@ -142,7 +142,7 @@ impl Config {
     }
 }
 
-/// The new DNS settings, with the addresses and the domain of the old ones.
+/// The new DNS settings, except for the listen addresses and `alt_domain`, which need a restart.
 fn reloaded_dns(old: &Dns, new: &Dns) -> Dns {
     Dns {
         addresses: old.addresses.clone(),
@@ -154,7 +154,7 @@ fn reloaded_dns(old: &Dns, new: &Dns) -> Dns {
 impl Diff {
     /// Compares the fields that do not correspond to exactly one key.
     fn add_separate(&mut self, old: &Config, new: &Config) {
-        // Each load creates another temporary folder.
+        // Each load picks a new temporary directory, so compare `data_dir` only if it is configured.
         let both_permanent = !old.data_dir_is_temporary && !new.data_dir_is_temporary;
         let RaftSettings {
             snapshot_threshold,
@@ -162,6 +162,7 @@ impl Diff {
             trailing_logs_set,
             self_heal,
         } = old.raft;
+
         let without_tokens = |config: &Config| Acl {
             tokens: Tokens::default(),
             ..config.acl.clone()
@@ -174,6 +175,7 @@ impl Diff {
         if live_tokens(old) != live_tokens(new) {
             self.live.push("acl.tokens");
         }
+
         let without_dashboards = |config: &Config| UiConfig {
             dashboard_url_templates: BTreeMap::new(),
             ..config.ui_config.clone()
@@ -184,6 +186,7 @@ impl Diff {
         if reloaded_dns(&old.dns, &new.dns) != old.dns {
             self.live.push("dns_config and recursors");
         }
+
         let LogSettings {
             level,
             json,
@@ -194,6 +197,7 @@ impl Diff {
         if *level != new.log.level {
             self.live.push("log_level");
         }
+
         let CheckSettings {
             output_max_size,
             update_interval,

@@ -27,13 +27,14 @@ use agent_types::{Secret, name};
 
 use shape::{UnknownKeys, normalize};
 
-/// Most levels of objects and lists in a service. Its file and responses add some, and JSON is read only up to 127.
+/// Maximum nesting depth of a service definition. The persisted file and API responses add a few levels, and the JSON parser
+/// accepts at most 127.
 const DEPTH_MAX: usize = 120;
 
 /// Why a definition is invalid. The texts are Consul's where Consul has the same check.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// It cannot be decoded.
+    /// The definition cannot be decoded.
     #[error("Request decode failed: {0}")]
     Decode(String),
     /// A service without a name.
@@ -58,26 +59,27 @@ pub enum Error {
     Service(String),
 }
 
-/// Reads the fields of a normalized definition.
+/// Deserializes the fields of a normalized definition.
 ///
 /// # Errors
-/// Names the first field with a wrong value, which serde does not.
+/// The error names the first field with an invalid value, which serde's own error does not.
 fn read_fields<T: DeserializeOwned>(definition: &Value) -> Result<T, Error> {
     let error = match T::deserialize(definition) {
         Ok(fields) => return Ok(fields),
         Err(error) => error,
     };
+
     let alone = |(key, value): (&String, &Value)| {
         let read = |value: Value| {
             T::deserialize(Value::Object([(key.clone(), value)].into_iter().collect()))
         };
         let error = read(value.clone()).err()?.to_string();
         let unquoted = serde_json::from_str::<Value>(value.as_str().unwrap_or_default());
-        // A duration without its unit has a message of its own.
+        // A duration without a unit has its own message, so do not suggest removing the quotes.
         let is_quoted = !error.starts_with("time: ")
             && unquoted.is_ok_and(|value| !value.is_null() && read(value).is_ok());
         Some(match key.as_str() {
-            // The value is a secret.
+            // Do not quote the value, which is a secret.
             "token" => format!("{key}: expected a string"),
             key if is_quoted => {
                 format!("{key}: found a string: remove the quotes")
@@ -88,6 +90,7 @@ fn read_fields<T: DeserializeOwned>(definition: &Value) -> Result<T, Error> {
             key => format!("{key}: {error}"),
         })
     };
+
     let named = definition.as_object().into_iter().flatten().find_map(alone);
     Err(Error::Decode(named.unwrap_or_else(|| error.to_string())))
 }
@@ -97,10 +100,10 @@ fn read_fields<T: DeserializeOwned>(definition: &Value) -> Result<T, Error> {
 pub struct RawDefinition(pub Value);
 
 impl RawDefinition {
-    /// Parses a service definition from the API. Unknown fields are ignored; those with a value are returned.
+    /// Parses a service definition from the API. Unknown fields are ignored; the names of the non-empty ones are returned.
     ///
     /// # Errors
-    /// When it is not an object.
+    /// When the value is not an object.
     pub fn service(value: Value) -> Result<(Self, Vec<String>), Error> {
         if depth(&value) > DEPTH_MAX {
             return Err(Error::Decode(format!(
@@ -115,10 +118,10 @@ impl RawDefinition {
         Ok((Self(normalized), names))
     }
 
-    /// Parses a check definition from the API. Unknown fields are ignored; those with a value are returned.
+    /// Parses a check definition from the API. Unknown fields are ignored; the names of the non-empty ones are returned.
     ///
     /// # Errors
-    /// When it is not an object.
+    /// When the value is not an object.
     pub fn check(value: Value) -> Result<(Self, Vec<String>), Error> {
         let mut names = Vec::new();
         let unknown = &mut UnknownKeys::Collect(&mut names);
@@ -152,7 +155,8 @@ impl RawDefinition {
     pub fn persisted(mut definition: Value) -> Self {
         ports::fit_persisted(&mut definition);
         for field in ["connect", "proxy"] {
-            // Earlier versions persisted forms that clients cannot read. What has no clear meaning stays.
+            // Earlier versions persisted values whose types API clients cannot decode. Convert them if possible; otherwise keep
+            // them unchanged.
             if let Some(value) = definition.get_mut(field)
                 && let Ok(fitted) = mesh::with_api_names(value.clone())
             {
@@ -199,7 +203,7 @@ impl RawDefinition {
         Ok(all)
     }
 
-    /// Validates it as a service.
+    /// Validates the definition as a service.
     ///
     /// # Errors
     /// See [`Error`].
@@ -207,7 +211,7 @@ impl RawDefinition {
         service::read(&self.0)
     }
 
-    /// Validates it as a check outside a service definition.
+    /// Validates the definition as a standalone check.
     ///
     /// # Errors
     /// See [`Error`].
@@ -224,7 +228,7 @@ fn depth(value: &Value) -> usize {
     }
 }
 
-/// Fields with the id of a check. Without one, its name is the id.
+/// The fields that hold a check's ID. If no ID is set, the name serves as the ID.
 fn id_fields(check: &Value) -> &'static [&'static str] {
     let has = |key: &str| check[key].as_str().is_some_and(|id| !id.is_empty());
     if has("checkid") || has("id") {
@@ -234,7 +238,7 @@ fn id_fields(check: &Value) -> &'static [&'static str] {
     }
 }
 
-/// Refuses a service with names that no request can contain. Nobody could look it up or remove it.
+/// Rejects a service whose IDs or name cannot appear in a request path, because it could not be looked up or deregistered.
 fn check_service_names(service: &Value) -> Result<(), String> {
     check_names(service, &["id", "name"])?;
     let checks = service["checks"].as_array().into_iter().flatten();

@@ -44,7 +44,7 @@ pub(super) fn services(
     Ok(services)
 }
 
-/// The ids of definitions of one kind, each with the place of its definition.
+/// The IDs of all service or check definitions, each with the position of its definition.
 #[derive(Default)]
 struct Ids<'a>(BTreeMap<String, &'a Option<Place>>);
 
@@ -59,7 +59,7 @@ impl<'a> Ids<'a> {
     }
 }
 
-/// An error in a definition, with its name and place.
+/// Builds an error for a definition, with the definition's name and position.
 fn invalid_definition(
     kind: &str,
     definition: &RawDefinition,
@@ -87,7 +87,7 @@ fn port(key: &str, value: Option<Number>, default: u16) -> Result<Option<u16>, E
     }
 }
 
-/// The port range for exposed checks. An empty one is no error, because release 0.2.0 started with any value.
+/// The port range for exposed checks. An empty range is only a warning, because release 0.2.0 accepted any value.
 pub(super) fn expose_ports(
     layer: &Layer,
     warnings: &mut Vec<String>,

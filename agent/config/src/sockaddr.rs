@@ -1,8 +1,8 @@
 //! Templates for addresses, such as `{{ GetPrivateIP }}` or `{{ GetInterfaceIP "eth0" }}`, with the functions of the Go
 //! module `go-sockaddr`, which Consul uses for them. Pure, except for [`Network::detect`].
 //!
-//! The syntax is that of Go's `text/template`: `syntax.rs` parses it, `evaluate.rs` runs it, and `functions.rs` has what
-//! templates can call.
+//! The syntax is that of Go's `text/template`: `syntax.rs` parses a template, `evaluate.rs` evaluates it, and `functions.rs` has
+//! the functions that templates can call.
 
 use std::fmt;
 
@@ -21,11 +21,11 @@ pub use prefix::Prefix;
 /// The network interfaces of a machine, on which the results of templates depend.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Network {
-    /// All addresses of all interfaces, in the order of the system.
+    /// All addresses of all interfaces, in the order in which the system lists them.
     pub addresses: Vec<InterfaceAddress>,
     /// Name of the interface with the default route.
     pub default_interface: Option<String>,
-    /// Why the interfaces are unknown.
+    /// The error, if the interfaces could not be listed.
     pub problem: Option<String>,
 }
 
@@ -34,16 +34,16 @@ pub struct Network {
 pub struct InterfaceAddress {
     /// Name of the interface.
     pub interface: String,
-    /// The interface's flags as Linux has them (`IFF_*`).
+    /// The interface's Linux flags (`IFF_*`).
     pub flags: u32,
     /// The address with the length of its network's prefix.
     pub address: Prefix,
 }
 
-/// What is wrong with a template, and where.
+/// An error in a template, with its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error {
-    /// Column of the mistake, counted in characters from 1.
+    /// Column of the error, counted in characters from 1.
     column: usize,
     message: String,
 }
@@ -56,21 +56,21 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// Whether a text is a template. Any other text stands for itself.
+/// Whether a string is a template. Any other string is used literally.
 pub fn is_template(text: &str) -> bool {
     text.contains("{{")
 }
 
-/// The text that a template gives on a machine with this network.
+/// Evaluates a template against the interfaces in `network`.
 ///
 /// # Errors
-/// The first mistake in the template.
+/// The first syntax or evaluation error in the template.
 pub fn expand(template: &str, network: &Network) -> Result<String, Error> {
     let nodes = syntax::parse(template).map_err(|error| error.in_text(template))?;
     evaluate::run(&nodes, network).map_err(|error| error.in_text(template))
 }
 
-/// A mistake at a byte of the template.
+/// An error at a byte offset in the template.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Mistake {
     at: usize,

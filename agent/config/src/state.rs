@@ -11,29 +11,29 @@ use agent_types::size;
 const HISTORY_AGE: Duration = Duration::from_secs(24 * 60 * 60);
 const HISTORY_BYTES: u64 = 64 << 20;
 
-/// Smallest quota and history. A lower number probably lacks its unit.
+/// Minimum size of the quota and of the history. A lower number probably lacks its unit.
 const BYTES_MIN: u64 = 1 << 20;
 
-/// Most excluded prefixes. Each write is compared with all of them.
+/// Maximum number of excluded prefixes, because each write is compared with all of them.
 const EXCLUDED_MAX: usize = 64;
 
-/// What limits the state. The settings of the leader apply.
+/// The limits on the replicated state. The leader's settings apply.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StateLimits {
     /// Key `limits.state_quota`. Without it, a cluster formed by 0.4.0 or later has `Auto`, and an older one `Warn`.
     pub quota: Option<Quota>,
-    /// Block `history`; `None` unless it is enabled, which is the default with `-dev`.
+    /// Block `history`; `None` if the history is disabled. It is enabled by default only with `-dev`.
     pub history: Option<RevisionSettings>,
 }
 
-/// The size of the state at which writes that make it grow are refused.
+/// The size of the state above which writes that would grow it are refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Quota {
-    /// It follows from the memory of the smallest server.
+    /// The quota is derived from the memory of the smallest server.
     Auto,
-    /// As `Auto`, but only with warnings.
+    /// Like `Auto`, but exceeding the quota only causes warnings.
     Warn,
-    /// This number of bytes.
+    /// A fixed number of bytes.
     Bytes(u64),
 }
 
@@ -54,7 +54,7 @@ pub(super) fn check(layer: &Layer, dev: bool) -> Result<StateLimits, Error> {
     let settings = RevisionSettings {
         max_age: history.max_age.map_or(HISTORY_AGE, |age| age.0),
         max_bytes: max_bytes.transpose()?.unwrap_or(HISTORY_BYTES),
-        // Commands accept a key with a slash in front, and write it without.
+        // Commands accept a key with a leading slash and store it without one, so exclude both forms.
         excluded: prefixes
             .flat_map(|one| [one, one.trim_start_matches('/')])
             .map(str::to_owned)

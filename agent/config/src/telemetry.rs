@@ -1,6 +1,6 @@
 //! The block `telemetry`. Pure.
 //!
-//! As in Consul, a wrong address or rule is a warning: metrics are no reason not to start.
+//! As in Consul, an invalid address or rule is only a warning: a metrics problem must not prevent the agent from starting.
 
 use std::net::Ipv6Addr;
 
@@ -9,7 +9,7 @@ use super::layer::TelemetryLayer;
 use agent_metrics::{Filter, Format, Settings, Sink, SinkAddress};
 use agent_types::duration::GoDuration;
 
-/// Longest tag, in characters. Source: Datadog.
+/// Maximum length of a tag, in characters. Source: Datadog.
 const TAG_CHARS_MAX: usize = 200;
 
 pub(super) fn check(
@@ -123,7 +123,7 @@ fn tags(layer: &TelemetryLayer, warnings: &mut Vec<String>) -> Vec<String> {
     valid
 }
 
-/// Splits `HOST:PORT`. As in Go, an empty host is this machine.
+/// Splits `HOST:PORT`. As in Go, an empty host means localhost.
 fn host_and_port(text: &str) -> Option<(String, u16)> {
     let (host, port) = text.trim().rsplit_once(':')?;
     let port: u16 = port.parse().ok().filter(|port| *port != 0)?;

@@ -1,4 +1,4 @@
-//! Replaces the templates in addresses, such as `{{ GetPrivateIP }}`, by what they give on this machine. Pure.
+//! Expands the templates in address settings, such as `{{ GetPrivateIP }}`, for this machine. Pure.
 
 use super::Error;
 use super::build::invalid;
@@ -29,7 +29,7 @@ pub(super) fn expand(
         let address = match &addresses[..] {
             [address] => Some(address.clone()),
             [] if key.starts_with("advertise") => {
-                // As in Consul, whose users have the same file on machines with and without a public address.
+                // Only a warning, as in Consul: users share one file between machines with and without a public address.
                 warnings.push(format!("{key} is ignored: {}", no_address(text)));
                 None
             }
@@ -43,6 +43,7 @@ pub(super) fn expand(
         };
         *setting = address;
     }
+
     for (key, setting) in [
         ("client_addr", &mut layer.client_addr),
         ("addresses.dns", &mut layer.addresses.dns),
@@ -55,6 +56,7 @@ pub(super) fn expand(
         let all = expand_all(key, text.into_iter().collect(), network)?;
         *setting = Some(all.join(" ")).filter(|text| !text.is_empty());
     }
+
     for (key, list) in [
         ("recursors", &mut layer.recursors),
         ("retry_join", &mut layer.retry_join),
@@ -80,7 +82,7 @@ fn comma_warning(key: &str, text: &str) -> Option<String> {
     ))
 }
 
-/// Replaces each template by its addresses, and separates those of other texts.
+/// Expands each template to its addresses, and splits every other string into separate addresses.
 fn expand_all(key: &str, texts: Vec<String>, network: &Network) -> Result<Vec<String>, Error> {
     let mut expanded = Vec::with_capacity(texts.len());
     for text in texts {
@@ -97,9 +99,9 @@ fn expand_all(key: &str, texts: Vec<String>, network: &Network) -> Result<Vec<St
     Ok(expanded)
 }
 
-/// The addresses in a text, with spaces between them as in Consul, or with commas.
+/// Splits a string into addresses at spaces, as Consul does, and at commas.
 fn separate(text: String) -> Vec<String> {
-    // Paths and the settings of a provider may contain both.
+    // Socket paths and provider arguments may contain spaces and commas, so do not split them.
     if text.contains("unix://") || discovery::has_provider(&text) {
         return vec![text];
     }
@@ -107,7 +109,7 @@ fn separate(text: String) -> Vec<String> {
     let addresses = addresses.filter(|address| !address.is_empty());
     let addresses: Vec<_> = addresses.map(str::to_owned).collect();
     if addresses.is_empty() {
-        // Its setting says what is wrong with an empty text.
+        // Keep an empty string, so that the setting's own validation reports it.
         vec![text]
     } else {
         addresses

@@ -1,4 +1,4 @@
-//! Configurations for tests, also those of other crates.
+//! Configuration helpers for the tests of this and other crates.
 
 use super::{Error, FlagSettings, Format, Loaded, Machine, SourceFile, load};
 

@@ -420,7 +420,7 @@ fn a_machine_with_ipv6_alone_advertises_its_address() {
         let wanted = "Multiple private IPv6 addresses found.";
         assert!(several.starts_with(wanted), "{several}");
     }
-    // Somebody has to decide whether a public IPv4 address is advertised, so nothing is advertised in its place.
+    // With a public IPv4 address, the user must choose what to advertise; the agent does not fall back to IPv6.
     let undecided = advertised(&["192.0.2.1/24"], &["2001:db8::5"], "0.0.0.0");
     assert!(
         undecided.starts_with("No private IPv4 address found."),

@@ -1,4 +1,4 @@
-//! TLS settings. Pure: `tls` reads and validates the certificate files.
+//! TLS settings. Pure: the certificate files are read and validated elsewhere, in `tls`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use super::{AutoEncrypt, Error};
 /// TLS settings. Block `tls`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tls {
-    /// TLS of the HTTPS API. Block `tls.https` over `tls.defaults`.
+    /// TLS settings of the HTTPS API. Block `tls.https`, falling back to `tls.defaults`.
     pub https: TlsInterface,
-    /// TLS of gRPC; `None` without `ports.grpc_tls`, or if the settings are unusable. Block `tls.grpc` over
+    /// TLS settings of gRPC; `None` without `ports.grpc_tls`, or if the settings are invalid. Block `tls.grpc`, falling back to
     /// `tls.defaults`.
     pub grpc: Option<TlsInterface>,
-    /// TLS of the servers' RPC: Raft and forwarded requests. Block `tls.internal_rpc` over `tls.defaults`.
+    /// TLS settings of the servers' RPC: Raft and forwarded requests. Block `tls.internal_rpc`, falling back to `tls.defaults`.
     pub rpc: TlsInterface,
     /// Whether servers must have a certificate with the name `server.DATACENTER.DOMAIN`, both when they accept and when
     /// they open a connection. Key `tls.internal_rpc.verify_server_hostname`. Implies `verify_outgoing`. Default false.
@@ -33,7 +33,7 @@ pub struct Tls {
 pub struct TlsInterface {
     /// PEM file with the trusted CA certificates. Default none.
     pub ca_file: Option<PathBuf>,
-    /// Folder with such files (`.pem`, `.crt`, `.cer`), used if `ca_file` is not set. Default none.
+    /// Directory with CA certificate files (`.pem`, `.crt`, `.cer`), used if `ca_file` is not set. Default none.
     pub ca_path: Option<PathBuf>,
     /// PEM file with this agent's certificate and the intermediate certificates. Default none.
     pub cert_file: Option<PathBuf>,
@@ -61,7 +61,7 @@ pub enum TlsVersion {
 }
 
 impl Tls {
-    /// The settings of each kind of connection, that between agents first.
+    /// The settings of each interface, starting with RPC between agents.
     pub fn interfaces(&self) -> impl Iterator<Item = &TlsInterface> {
         [&self.rpc, &self.https].into_iter().chain(&self.grpc)
     }
@@ -113,7 +113,7 @@ pub(super) fn check(
             "tls.internal_rpc: verify_server_hostname set, but no ca_file or ca_path provided: set it there or in tls.defaults",
         );
     }
-    // As in Consul: without TLS there is no name to verify.
+    // As in Consul, `verify_server_hostname` implies `verify_outgoing`: without TLS there is no name to verify.
     tls.rpc.verify_outgoing |= verify_server_hostname;
     Ok(tls)
 }
@@ -126,7 +126,7 @@ pub(super) fn grpc_has_certificate(layer: &Layer, auto: &AutoEncrypt) -> bool {
         || (auto.tls && layer.tls.grpc.use_auto_cert == Some(true))
 }
 
-/// The settings of `ports.grpc_tls`. Unusable ones are no error, because release 0.2.0 started with them.
+/// The TLS settings for `ports.grpc_tls`. Invalid settings are only a warning, because release 0.2.0 accepted them.
 fn grpc(layer: &Layer, auto: &AutoEncrypt, warnings: &mut Vec<String>) -> Option<TlsInterface> {
     layer.ports.grpc_tls.filter(|Number(port)| *port > 0)?;
     // As in Consul, this port falls back to the certificate of `auto_encrypt`, whatever `use_auto_cert` says.
@@ -179,12 +179,14 @@ fn interface(
         verify_incoming: first_set(layers, |l| l.verify_incoming).unwrap_or(false),
         verify_outgoing: first_set(layers, |l| l.verify_outgoing).unwrap_or(false),
     };
+
     let has_ca = tls.has_ca();
     let missing = |setting: &str, what: &str| {
         invalid(format!(
             "tls.{name}: {setting} set, but no {what} provided: set it there or in tls.defaults"
         ))
     };
+
     match (&tls.cert_file, &tls.key_file) {
         (Some(_), None) => return missing("cert_file", "key_file"),
         (None, Some(_)) => return missing("key_file", "cert_file"),

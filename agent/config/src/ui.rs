@@ -12,22 +12,22 @@ use super::layer::UiLayer;
 /// Settings of the web interface. Key block `ui_config`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UiConfig {
-    /// Whether the page is served. Key `enabled`, flag `-ui`; a folder in `dir` enables it, too. Default false, with `-dev`
+    /// Whether the web interface is served. Key `enabled`, flag `-ui`; setting `dir` also enables it. Default false, with `-dev`
     /// true.
     pub enabled: bool,
-    /// Folder whose files are served instead of the built-in page. Flag `-ui-dir`. Default none.
+    /// Directory whose files are served instead of the built-in page. Flag `-ui-dir`. Default none.
     pub dir: Option<PathBuf>,
     /// Path of the page in the HTTP API, with a slash at both ends. Flag `-ui-content-path`. Default `/ui/`.
     pub content_path: String,
-    /// Addresses of dashboards to which the page links, by kind; `service` is the one for services. They contain templates
-    /// such as `{{Service.Name}}`, which the page fills in. Apply live. Default none.
+    /// URLs of dashboards to which the web interface links, by kind; the kind `service` is for services. They contain
+    /// placeholders such as `{{Service.Name}}`, which the web interface fills in. Reloadable. Default none.
     pub dashboard_url_templates: BTreeMap<String, String>,
 }
 
 pub(super) fn check(layer: &UiLayer, dev: bool) -> Result<UiConfig, Error> {
     let dir = path(layer.dir.as_deref());
     let enabled = layer.enabled.unwrap_or(dev);
-    // In development mode it is enabled by default, which nobody has to switch off for a folder.
+    // `-dev` enables the built-in page by default, and users should not have to disable it in order to set `dir`.
     if enabled && dir.is_some() && !dev {
         return invalid(
             "ui_config.enabled and ui_config.dir (-ui and -ui-dir) are mutually exclusive: the former serves the built-in page, the latter your own files",

@@ -26,7 +26,7 @@ pub struct Wan {
     pub retry_max: u32,
     /// Timing of gossip. Block `gossip_wan`.
     pub gossip: GossipTimes,
-    /// Networks of the members. Key `serf_wan_allowed_cidrs`. Default: all.
+    /// Networks from which members are accepted. Key `serf_wan_allowed_cidrs`. Default: all.
     pub allowed_cidrs: Vec<super::Cidr>,
     /// How long a failed member is kept before it is removed. Key `reconnect_timeout_wan`. At least 8h. Default 72h.
     pub reconnect_timeout: Duration,
@@ -103,12 +103,12 @@ impl Config {
         Some(SocketAddr::new(self.wan.advertise, port))
     }
 
-    /// Whether this datacenter copies policies, roles and tokens from the primary one.
+    /// Whether this datacenter replicates policies, roles and tokens from the primary datacenter.
     pub fn copies_tokens(&self) -> bool {
         self.acl_replication() == AclReplication::Tokens
     }
 
-    /// Which ACL objects this datacenter copies from the primary one.
+    /// Which ACL objects this datacenter replicates from the primary datacenter.
     pub fn acl_replication(&self) -> AclReplication {
         if !(self.acl.enabled && self.is_secondary()) {
             return AclReplication::None;
@@ -116,7 +116,7 @@ impl Config {
         self.acl.replication_in_secondary()
     }
 
-    /// Whether this datacenter copies config entries and CA roots from the primary one.
+    /// Whether this is a secondary datacenter, which replicates config entries and CA roots from the primary.
     pub fn is_secondary(&self) -> bool {
         self.primary_datacenter != self.datacenter
     }

@@ -1,4 +1,4 @@
-//! What a watch looks at: shared by `agent watch` and the watches in configuration files.
+//! The target and the blocking query of a watch, shared by `agent watch` and the watches in configuration files.
 
 use std::time::Duration;
 
@@ -11,15 +11,15 @@ use agent_types::event;
 /// How long a blocking query waits.
 const WAIT: &str = "300s";
 
-/// Longest time until the response to a blocking query is complete, including the server's jitter.
+/// Timeout of a blocking query, which allows for the jitter that the server adds to the wait time.
 pub const TIME_MAX: Duration = Duration::from_secs(360);
 
-/// First and longest pause of the exponential backoff after failures.
+/// Initial delay of the exponential backoff after a failure.
 pub const RETRY: Duration = Duration::from_secs(5);
-/// See [`RETRY`].
+/// Maximum delay of the backoff that starts at [`RETRY`].
 pub const RETRY_MAX: Duration = Duration::from_secs(180);
 
-/// The parameters of a watch; empty for none.
+/// The parameters of a watch. An empty string means unset.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Target<'a> {
     /// `key`, `keyprefix`, `services`, `nodes`, `service`, `checks`, `event`, `connect_roots`, `connect_leaf` or
@@ -52,7 +52,7 @@ pub struct Watched {
     is_single: bool,
     /// Whether the response is a list of keys.
     has_keys: bool,
-    /// Whether the response is a list of events, of which only new ones count.
+    /// Whether the response is a list of events, of which only the new ones are passed to the handler.
     has_events: bool,
 }
 
@@ -65,7 +65,7 @@ pub struct Seen {
     pub hash: String,
 }
 
-/// A warning if no check can have this `state`, so that a watch for it never sees a change.
+/// Returns a warning if `state` is not a valid check state, because such a watch would never fire.
 pub fn state_warning(state: &str) -> Option<String> {
     let is_known = matches!(state, "" | "any") || CheckStatus::parse(state).is_some();
     (!is_known)
@@ -76,7 +76,7 @@ impl Target<'_> {
     /// The query for this target.
     ///
     /// # Errors
-    /// What is missing or contradictory.
+    /// A message about a missing or contradictory parameter.
     pub fn query(&self) -> Result<Watched, String> {
         let required = |value: &str, name: &str| match value {
             "" => Err(format!("Must specify a single {name} to watch")),
@@ -134,7 +134,7 @@ impl Target<'_> {
 }
 
 impl Watched {
-    /// The same query with another parameter.
+    /// Adds a parameter to the query.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: Option<String>) -> Self {
         self.params.push((name, value));
@@ -158,7 +158,7 @@ impl Watched {
         seen: &Seen,
     ) -> Result<(Value, Seen), agent_client::Error> {
         let index = seen.index.to_string();
-        // Another variable, because its references live for a shorter time.
+        // Rebind, so that the vector can also hold references to the local `index`.
         let mut all = params;
         if seen.index > 0 {
             all.extend([("index", Some(index.as_str())), ("wait", Some(WAIT))]);
@@ -174,7 +174,7 @@ impl Watched {
                 hash: response.content_hash().unwrap_or_default().to_owned(),
             };
             if self.has_events && seen.index > 0 && next.index == seen.index {
-                // The query has ended without a new event.
+                // The blocking query timed out without a new event.
                 continue;
             }
             // A missing key is a valid result.
@@ -188,10 +188,10 @@ impl Watched {
         }
     }
 
-    /// The part of a response that is passed on.
+    /// Extracts the part of a response that is passed to the handler.
     fn selected(&self, mut value: Value, seen: &Seen) -> Value {
         if self.has_keys {
-            // The API omits an empty session, but handlers get it from Consul.
+            // The API omits an empty `Session`, but Consul passes it to handlers.
             let keys = value.as_array_mut().into_iter().flatten();
             for key in keys.filter_map(Value::as_object_mut) {
                 key.entry("Session").or_insert_with(|| "".into());
@@ -220,8 +220,8 @@ impl Watched {
         }
     }
 
-    /// Whether `next` belongs to a different state than `seen`, such as a restored snapshot. The index of events is no
-    /// counter.
+    /// Whether the index went backwards from `seen` to `next`, as after a snapshot restore. Always false for events, whose index
+    /// is not a counter.
     pub fn has_restarted(&self, seen: &Seen, next: &Seen) -> bool {
         !self.has_events && next.index < seen.index
     }
@@ -250,7 +250,7 @@ mod tests {
         };
         assert_eq!(select(0), json!([first, second]));
         assert_eq!(select(7), json!([second]));
-        // The last one seen is no longer in the list.
+        // The last seen event is no longer in the list.
         assert_eq!(select(9), json!([first, second]));
     }
 

@@ -18,22 +18,22 @@ const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Watch {
     /// Type, for messages.
     pub kind: String,
-    /// What is watched. Keys `type`, `datacenter`, `stale`, `filter` and those of the type.
+    /// The query. Keys `type`, `datacenter`, `stale`, `filter` and the type-specific keys.
     pub watched: Watched,
     /// Token for the query. Default: the agent's default token.
     pub token: Secret,
-    /// What is run.
+    /// The handler to run.
     pub handler: WatchHandler,
 }
 
-/// What a watch runs with the data as JSON.
+/// The handler of a watch, which receives the data as JSON.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WatchHandler {
-    /// A line for the shell. Key `handler`, deprecated by Consul.
+    /// A shell command line. Key `handler`, deprecated by Consul.
     Script(String),
     /// A program and its arguments. Key `args`.
     Program(Vec<String>),
-    /// A request. Block `http_handler_config`, with `handler_type = "http"`.
+    /// An HTTP request. Block `http_handler_config`, with `handler_type = "http"`.
     Http(HttpHandler),
 }
 

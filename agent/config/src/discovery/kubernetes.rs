@@ -11,7 +11,7 @@ use serde::Deserialize;
 use agent_client::{Client, escape_path, query};
 use agent_env::Net;
 
-/// Folder with the token and the authorities that Kubernetes gives to each pod.
+/// Directory with the service account token and CA certificates that Kubernetes mounts into each pod.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// Annotation of a pod with the name or number of the port to join. Default: the agent's own gossip port.
@@ -20,25 +20,25 @@ const PORT: &str = "consul.hashicorp.com/auto-join-port";
 /// Time limit of a request.
 const TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Largest list that is read: a pod has about 10 KB.
+/// Maximum size of a pod list response. One pod takes about 10 KB.
 const LIST_BYTES_MAX: usize = 32 << 20;
 
 /// Which pods to join, and how.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PodQuery {
     pub(super) namespace: String,
-    /// Empty for all.
+    /// Label selector; empty matches all pods.
     pub(super) label_selector: String,
-    /// Empty for all.
+    /// Field selector; empty matches all pods.
     pub(super) field_selector: String,
-    /// Whether to join the address and port of the pod's machine.
+    /// Whether to join the host IP and host port instead of the pod's.
     pub(super) host_network: bool,
 }
 
-/// The Kubernetes API, and this pod's access to it.
+/// The Kubernetes API server, and this pod's credentials for it.
 pub(super) struct ApiServer {
     url: String,
-    /// Host of the URL, which its certificate names.
+    /// Host of the URL, for which the API server's certificate must be valid.
     host: String,
     account: PathBuf,
 }
@@ -66,7 +66,8 @@ impl ApiServer {
         })
     }
 
-    /// The addresses of all running pods that match, also of those that are not ready: new servers must find each other.
+    /// The addresses of all matching pods that are running. Pods that are not ready are included, because new servers must find
+    /// each other.
     pub(super) async fn addresses(
         &self,
         net: Arc<dyn Net>,
@@ -84,6 +85,7 @@ impl ApiServer {
             "/api/v1/namespaces/{}/pods{selectors}",
             escape_path(namespace)
         );
+
         let response = client.get(&path).await.map_err(|error| error.to_string())?;
         if response.status.as_u16() == 403 {
             return Err(format!(
@@ -91,6 +93,7 @@ impl ApiServer {
             ));
         }
         let response = response.success().map_err(|error| error.to_string())?;
+
         let list: PodList = serde_json::from_slice(&response.body)
             .map_err(|error| format!("the list of pods cannot be read: {error}"))?;
         let addresses = list
@@ -101,7 +104,7 @@ impl ApiServer {
     }
 
     fn client(&self, net: Arc<dyn Net>) -> Result<Client, String> {
-        // Kubernetes replaces the token regularly.
+        // Read the token each time, because Kubernetes rotates it.
         let token = read(&self.account.join("token"))?;
         let client = Client::with_net(&self.url, net).and_then(|client| {
             let client =
@@ -179,7 +182,8 @@ struct Status {
 }
 
 impl Pod {
-    /// The address to join; `None` if there is none yet, or if the port that the pod asks for is not published.
+    /// The address to join; `None` if the pod is not running, has no IP yet, or does not publish the port that its annotation
+    /// names.
     fn address(&self, host_network: bool) -> Option<String> {
         let Status {
             phase,
@@ -194,6 +198,7 @@ impl Pod {
         let Some(wanted) = self.metadata.annotations.get(PORT) else {
             return Some(ip.to_string());
         };
+
         let ports = self
             .spec
             .containers
@@ -245,7 +250,7 @@ mod tests {
         }
     }
 
-    /// Asks a server with these answers, and returns its result and its requests.
+    /// Queries a mock API server that returns `answers`. Returns the result, and the mock with its recorded requests.
     async fn ask(
         answers: &[ScriptedAnswer],
         pods: &PodQuery,

@@ -1,4 +1,4 @@
-//! Consul's flags that this version does not support. Each shares the effect of its key.
+//! Consul's flags that this version does not support. Each flag is handled like the corresponding key.
 
 use super::{Finding, effect, is_noticed};
 use agent_types::document::Value;
@@ -32,7 +32,7 @@ pub fn flags() -> impl Iterator<Item = (&'static str, FlagKind)> {
     FLAGS.iter().map(|&(name, _, kind)| (name, kind))
 }
 
-/// Checks an unsupported flag with its value; `None` if the user need not know about it.
+/// Checks an unsupported flag with its value; `None` if there is nothing to report.
 pub fn check_flag(name: &str, value: &str) -> Option<Finding> {
     let (key, takes) = flag_entry(name)?;
     let effect = effect(key)?;

@@ -1,4 +1,4 @@
-//! `docs/reference/configuration-keys.md`.
+//! Generates `docs/reference/configuration-keys.md`.
 
 use std::fmt::Write as _;
 
@@ -29,7 +29,7 @@ The row for a block, such as `cache`, also covers all keys inside that block. Th
 | --- | --- |
 ";
 
-/// Keys that Consul also applies to `/v1/agent/metrics`.
+/// Keys that affect only pushed metrics here, whereas Consul also applies them to `/v1/agent/metrics`.
 const PUSH_ONLY: [&str; 4] = [
     "telemetry.filter_default",
     "telemetry.metrics_prefix",
@@ -37,7 +37,7 @@ const PUSH_ONLY: [&str; 4] = [
     "telemetry.statsite_prefix",
 ];
 
-/// The page.
+/// Renders the reference page as Markdown.
 pub fn page() -> String {
     let mut page = HEAD.to_owned();
     for (key, effect) in KEYS {

@@ -1,4 +1,4 @@
-//! What becomes of each configuration key.
+//! The effect of each configuration key.
 
 use super::Effect::{self, AlwaysOn, Ignored, Refused, Removed, Renamed, Used, Warned};
 
@@ -27,10 +27,10 @@ const NO_SOCKET_MODE: &str = "this version cannot set the owner or mode of Unix 
 const NO_RAFT_2: &str = "this version supports raft protocol 3 only";
 const NO_CLOUD: &str = "use provider=aws, provider=azure or provider=gce in retry_join";
 
-/// Key paths in the order of their bytes. A path includes everything below it.
+/// Key paths, sorted bytewise. A path includes everything below it.
 ///
-/// Source: Consul's documentation since 1.0, and what its parser accepts besides. `history`, `limits.state_quota`, `quorum_recovery`,
-/// `raft_clone`, `raft_self_heal` and `raft_set_aside` are this project's own.
+/// Source: Consul's documentation since 1.0, and the undocumented keys that its parser accepts. `history`, `limits.state_quota`,
+/// `quorum_recovery`, `raft_clone`, `raft_self_heal` and `raft_set_aside` are specific to this project.
 #[rustfmt::skip]
 pub(super) const KEYS: &[(&str, Effect)] = &[
     ("acl.default_policy", Used),

@@ -7,7 +7,7 @@ use crate::testing::load_text;
 use crate::tests::load_with;
 use agent_types::document;
 
-/// The configuration of a file with additional JSON keys, and its warnings.
+/// Loads a file with additional JSON keys, and returns the configuration and the warnings.
 fn loaded(more: &str) -> (Config, Vec<String>) {
     let loaded = load_with(more).unwrap();
     (loaded.config, loaded.warnings)
@@ -16,7 +16,7 @@ fn loaded(more: &str) -> (Config, Vec<String>) {
 #[test]
 fn table_is_sorted_and_knows_exactly_the_keys_that_are_read() {
     assert!(KEYS.is_sorted_by(|a, b| a.0 < b.0));
-    // Only a flag, and fields that the blocks of `tls` share.
+    // `dev` is only a flag. The others are fields of the shared `tls` struct that are unused in these blocks.
     let not_keys = [
         "dev",
         "tls.defaults.use_auto_cert",
@@ -31,7 +31,7 @@ fn table_is_sorted_and_knows_exactly_the_keys_that_are_read() {
     let read: BTreeSet<String> = read
         .into_iter()
         .map(|(key, _)| match key.as_str() {
-            // Parsed apart from the others.
+            // Config entries are parsed separately from the other keys.
             "config_entries" => "config_entries.bootstrap".to_owned(),
             _ => key,
         })

@@ -19,19 +19,19 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Minimum time after which a critical service may be deregistered.
 const DEREGISTER_MIN: Duration = Duration::from_secs(60);
 
-/// Largest effective `OutputMaxSize`, in bytes. A failure must fit into a write to the catalog with its output.
+/// Upper bound for `OutputMaxSize`, in bytes. A failed check, including its output, must fit into one catalog write.
 const OUTPUT_MAX: i64 = 1 << 20;
 
 /// The validated definition of a check.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CheckDefinition {
-    /// Unique on the agent. May be empty in a service definition: the service assigns one then.
+    /// The check's ID, unique on the agent. May be empty in a service definition; an ID is then derived from the service's ID.
     pub id: String,
     /// Name for display.
     pub name: String,
     /// Description for display.
     pub notes: String,
-    /// The service that it belongs to; empty for the node.
+    /// ID of the service that the check belongs to; empty for a node check.
     pub service_id: String,
     /// Status until the first result.
     pub status: CheckStatus,
@@ -43,7 +43,7 @@ pub struct CheckDefinition {
     pub configured_timeout: Duration,
     /// Maximum length of the output in bytes; `None` for the agent's default.
     pub output_max: Option<usize>,
-    /// How long it may be critical until its service is deregistered.
+    /// How long the check may be critical before its service is deregistered.
     pub deregister_after: Option<Duration>,
     /// Consecutive successes before the status becomes passing.
     pub success_before_passing: u32,
@@ -127,7 +127,7 @@ pub struct Http {
     pub header: BTreeMap<String, Vec<String>>,
     /// The request body.
     pub body: String,
-    /// Whether to evaluate a redirect itself instead of following it.
+    /// Whether to treat a redirect as the final response instead of following it.
     pub disable_redirects: bool,
     /// TLS settings for https.
     pub tls: Tls,
@@ -178,7 +178,7 @@ impl CheckDefinition {
         matches!(self.kind, Kind::Script { .. } | Kind::Docker { .. })
     }
 
-    /// Whether its output is read from a program or a server, and may have any length.
+    /// Whether the check's output comes from a script or an HTTP server, and so may have any length.
     pub fn has_output(&self) -> bool {
         self.runs_program() || matches!(self.kind, Kind::Http(_))
     }
@@ -361,6 +361,7 @@ fn kind(fields: &Fields) -> Result<Kind, Error> {
         &fields.h2ping,
         &fields.osservice,
     ];
+
     let count =
         usize::from(!args.is_empty()) + probes.iter().filter(|probe| !probe.is_empty()).count();
     if count > 1 {
@@ -373,6 +374,7 @@ fn kind(fields: &Fields) -> Result<Kind, Error> {
     if let Some(why) = contradiction(fields, is_run, alias) {
         return Err(Error::Check(why.to_owned()));
     }
+
     let Time(ttl) = fields.ttl;
     let tls = || Tls {
         skip_verify: fields.tlsskipverify,
@@ -421,7 +423,7 @@ fn kind(fields: &Fields) -> Result<Kind, Error> {
         Kind::OsService { name }
     } else if !fields.dockercontainerid.is_empty() {
         if !fields.shell.is_empty() {
-            // Shell interpreted commands that were not split into arguments, which Consul no longer supports.
+            // `Shell` applied to commands given as a single string, which Consul no longer supports.
             tracing::warn!(
                 target: "agent",
                 "check {:?}: Shell has no effect, Args are executed directly", fields.name
@@ -435,7 +437,7 @@ fn kind(fields: &Fields) -> Result<Kind, Error> {
     })
 }
 
-/// The contradiction between a check's settings, in Consul's words where Consul has the same check.
+/// The error message if a check's settings contradict each other, in Consul's wording where Consul has the same validation.
 fn contradiction(fields: &Fields, is_run: bool, alias: bool) -> Option<&'static str> {
     let Time(interval) = fields.interval;
     let Time(ttl) = fields.ttl;

@@ -1,7 +1,7 @@
-//! The forms that the values of fields have in Consul's API. Pure.
+//! The JSON types of fields in Consul's API. Pure.
 //!
-//! Typed clients, such as all those in Go, refuse a whole response if one value in it has another form. One service
-//! with such a value would hide all others from them, so it must not get into the catalog.
+//! Typed clients, such as all Go clients, reject a whole response if one value in it has the wrong type. One service with such a
+//! value would hide all other services from them, so it must not get into the catalog.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use super::shape::kind;
 use agent_types::duration;
 
-/// What a field contains.
+/// The JSON type of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
     /// A string.
@@ -19,24 +19,24 @@ pub enum Form {
     Number,
     /// A boolean.
     Switch,
-    /// A text with a unit. Numbers are nanoseconds.
+    /// A duration string with a unit. A number is read as nanoseconds.
     Time,
     /// An object.
     Object,
-    /// A list of texts.
+    /// A list of strings.
     Texts,
     /// A list of objects.
     Objects,
-    /// An object whose values are lists of texts.
+    /// An object whose values are lists of strings.
     Header,
 }
 
 impl Form {
-    /// Brings a value into this form if its meaning is clear: a file has a single block where the API has a list, and
-    /// quotes numbers. Null stays, because it leaves a field unset.
+    /// Converts a value to this type if that is unambiguous: a file may have a single block where the API has a list, or a quoted
+    /// number. Null is kept, because it leaves a field unset.
     ///
     /// # Errors
-    /// What is expected, and what was found.
+    /// A message with the expected and the actual type.
     pub fn fit(self, value: Value) -> Result<Value, String> {
         let fits = match (self, &value) {
             (_, Value::Null)
@@ -52,6 +52,7 @@ impl Form {
         if fits {
             return Ok(value);
         }
+
         let found = kind(&value);
         let fitted = match (self, value) {
             (Self::Text, value @ (Value::Number(_) | Value::Bool(_))) => {
@@ -70,7 +71,7 @@ impl Form {
                 let fields = fields.collect::<Result<Map<_, _>, String>>()?;
                 Some(Value::Object(fields))
             }
-            // Some languages have no empty objects.
+            // Some languages encode an empty object as an empty list.
             (Self::Object, Value::Array(mut items)) if items.len() <= 1 => {
                 let only = items.pop().unwrap_or_else(|| Value::Object(Map::new()));
                 Some(only).filter(Value::is_object)
@@ -99,7 +100,7 @@ impl Form {
 
 fn time(value: &Value) -> Result<Value, String> {
     let time = match value {
-        // Some clients send every field.
+        // Some clients send every field, with an empty string for an unset duration.
         Value::String(text) if text.is_empty() => Duration::ZERO,
         Value::String(text) => duration::parse(text).map_err(|error| error.to_string())?,
         Value::Number(number) => {

@@ -6,7 +6,7 @@ use super::form::Form;
 use agent_state::Mesh;
 use agent_types::document::normalize_key;
 
-/// The API's names of fields that files spell with underscores, and the forms of their values.
+/// The API names and types of the mesh fields. Files spell these names in snake_case.
 const FIELDS: &[(&str, Form)] = &[
     ("AccessLogs", Form::Object),
     ("Address", Form::Text),
@@ -70,11 +70,11 @@ pub(super) fn is_known(name: &str) -> bool {
     FIELDS.iter().any(|(known, _)| *known == name)
 }
 
-/// Renames known fields to the API's names, and brings their values into its forms. Unknown fields and everything below
+/// Renames known fields to their API names, and converts their values to the API's types. Unknown fields and everything below
 /// `Config` stay unchanged.
 ///
 /// # Errors
-/// The first value that has another form.
+/// The first value that has the wrong type.
 pub(super) fn with_api_names(value: Value) -> Result<Value, String> {
     match value {
         Value::Object(object) => {
@@ -127,7 +127,7 @@ pub(crate) fn from_fields(proxy: Option<&Value>, connect: Option<&Value>) -> Opt
 /// Like `from_fields`, for fields with any spelling, from the catalog's API.
 ///
 /// # Errors
-/// The first value that has another form than in Consul.
+/// The first value whose type differs from that in Consul's API.
 pub fn parse(proxy: Option<Value>, connect: Option<Value>) -> Result<Option<Box<Mesh>>, String> {
     let proxy = proxy.map(with_api_names).transpose()?;
     let connect = connect.map(with_api_names).transpose()?;

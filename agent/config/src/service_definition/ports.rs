@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::shape::{self, UnknownKeys, normalize};
 use agent_state::ServicePort;
 
-/// A named port, as a registration contains it.
+/// A named port as given in a registration.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct PortFields {
@@ -17,10 +17,10 @@ pub struct PortFields {
     default: bool,
 }
 
-/// Validates the named ports of a service whose field `Port` is `single`; 0 if it is not set.
+/// Validates the named ports of a service. `single` is the service's `Port` field, or 0 if that is unset.
 ///
 /// # Errors
-/// The first contradiction, in the words of Consul's clients where they look for it, too.
+/// The first invalid or contradictory setting, in the wording of Consul's client where it has the same validation.
 pub fn read(single: u16, ports: &[PortFields]) -> Result<Vec<ServicePort>, String> {
     let mut names = BTreeSet::new();
     let mut default = None;
@@ -53,7 +53,7 @@ pub fn read(single: u16, ports: &[PortFields]) -> Result<Vec<ServicePort>, Strin
     }
     match default {
         None if !valid.is_empty() => Err("one of the Ports must be marked as Default".to_owned()),
-        // Answers have both fields, and may be registered again.
+        // API responses contain both `Port` and `Ports`, and must be accepted as a registration again.
         Some(port) if single != 0 && single != port => Err(format!(
             "Port {single} and Ports are mutually exclusive: remove Port, or make it the default of Ports, {port}"
         )),
@@ -61,8 +61,8 @@ pub fn read(single: u16, ports: &[PortFields]) -> Result<Vec<ServicePort>, Strin
     }
 }
 
-/// Brings the named ports of a persisted definition into the normalized form. Release 0.1.0 persisted any value here, and
-/// ignored it. Invalid ones have no effect either, because the service must stay.
+/// Normalizes the named ports of a persisted definition. Release 0.1.0 persisted any value here and ignored it, so invalid ports
+/// are dropped rather than causing the loss of the service.
 pub(super) fn fit_persisted(definition: &mut Value) {
     let Some(fields) = definition.as_object_mut() else {
         return;

@@ -12,9 +12,9 @@ use agent_types::Secret;
 pub struct ServiceDefinition {
     /// The service as it is written to the catalog.
     pub service: Service,
-    /// Its checks, each with an id and this service's id.
+    /// The service's checks, each with its ID and service ID filled in.
     pub checks: Vec<CheckDefinition>,
-    /// Whether it is a sidecar from another service's definition, which is deregistered with that service.
+    /// Whether this is a sidecar from another service's definition. It is deregistered together with that service.
     pub sidecar: bool,
     /// Token for writes to the catalog; empty for the agent's default.
     pub token: Secret,
@@ -75,6 +75,7 @@ pub(super) fn read(value: &Value) -> Result<ServiceDefinition, Error> {
     if fields.name.is_empty() {
         return Err(Error::NoServiceName);
     }
+
     let refuse = |why: &str| Err(Error::Service(why.to_owned()));
     if matches!(fields.address.as_str(), "0.0.0.0" | "::" | "[::]") {
         return refuse("Invalid service address");
@@ -87,6 +88,7 @@ pub(super) fn read(value: &Value) -> Result<ServiceDefinition, Error> {
         );
     }
     validate_meta(&fields.meta)?;
+
     let weights = fields.weights.unwrap_or_default();
     if weights.passing < 1 {
         return refuse("Invalid Weights: Passing must be greater than 0");
@@ -94,6 +96,7 @@ pub(super) fn read(value: &Value) -> Result<ServiceDefinition, Error> {
     if weights.passing.max(weights.warning) > WEIGHT_MAX {
         return refuse("Invalid Weights: DNS Weight must be between 0 and 65535");
     }
+
     let addresses = fields.taggedaddresses.into_iter().map(|(name, address)| {
         let Address { address, port } = address;
         (name, ServiceAddress { address, port })
@@ -123,6 +126,7 @@ pub(super) fn read(value: &Value) -> Result<ServiceDefinition, Error> {
     };
     let service = service.with_locality(fields.locality).with_ports(&ports);
     validate_proxy(&service)?;
+
     let definitions: Vec<&Value> = fields.check.iter().chain(&fields.checks).collect();
     let checks = definitions.iter().enumerate().map(|(n, value)| {
         let number = (definitions.len() > 1).then_some(n + 1);

@@ -11,9 +11,9 @@ use agent_types::duration;
 pub(super) enum Shape {
     /// A scalar, or a list of them.
     Plain,
-    /// A list or an object of texts, in which null is the empty text.
+    /// A list or map of strings, in which null counts as the empty string.
     Texts,
-    /// A duration: a text with a unit, or a number of nanoseconds.
+    /// A duration: a string with a unit, or a number of nanoseconds.
     Time,
     /// An object with user-defined keys.
     Data,
@@ -107,8 +107,8 @@ pub(super) const CHECK: Fields = &[
 #[derive(Debug)]
 pub(super) enum UnknownKeys<'a> {
     Ignore,
-    /// For the API: ignored, and added to this list if they have a value. Go's client sends the zero values of fields
-    /// that only newer versions know.
+    /// For the API: ignore the key, and add it to this list if its value is not empty. Empty values are skipped because Go's
+    /// client sends zero values for fields that only newer versions know.
     Collect(&'a mut Vec<String>),
     Reject,
 }
@@ -148,7 +148,7 @@ pub(super) fn normalize(
                 }
             }
         };
-        // Programs send `"Check": {}` for none. A check with only misspelt fields is not blank: it must be refused.
+        // Clients send `"Check": {}` to mean no check. A check with only misspelt fields is not blank, and must be refused.
         if matches!(unknown, UnknownKeys::Collect(_)) && name == "check" && is_blank(&value) {
             continue;
         }
@@ -184,7 +184,8 @@ fn normalize_value(
     match shape {
         Plain => Ok(value),
         Time => match value.as_f64() {
-            // Go's clients write nanoseconds, other people seconds. No check means less than a millisecond.
+            // Go clients send nanoseconds, but users may mean seconds. No real check uses less than a millisecond, so reject such
+            // values.
             Some(number) if number > 0.0 && number < 1e6 => Err(format!(
                 "{value} has no unit, and would be read as nanoseconds: write \"{value}s\" for seconds"
             )),
@@ -238,7 +239,7 @@ fn block(value: Value) -> Value {
     }
 }
 
-/// What a value is, for error messages.
+/// The name of a value's JSON type, for error messages.
 pub(super) fn kind(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",

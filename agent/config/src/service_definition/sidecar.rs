@@ -10,7 +10,8 @@ use agent_state::entries::central_config::is_empty;
 /// Name of the block, under `connect`.
 const BLOCK: &str = "SidecarService";
 
-/// Marks a sidecar from such a block. Clients and files cannot set it, because definitions have no such field.
+/// The field that marks a service as a sidecar registered from a `SidecarService` block. Clients and files cannot set it, because
+/// definitions have no such field.
 pub(super) const IS_SIDECAR: &str = "locallyregisteredassidecar";
 
 /// The id of a service's sidecar.
@@ -18,10 +19,10 @@ pub fn sidecar_id(service: &str) -> String {
     format!("{service}-sidecar-proxy")
 }
 
-/// The definition of a sidecar. It may not have a port yet.
+/// The definition of a sidecar, whose port may still need to be assigned.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Sidecar {
-    /// The id of the service that it belongs to.
+    /// ID of the service that the sidecar belongs to.
     parent: String,
     fields: Map<String, Value>,
 }
@@ -54,6 +55,7 @@ pub(super) fn split(definition: &Value) -> Result<(Value, Option<Sidecar>), Erro
     let Value::Object(mut fields) = block else {
         return Err(Error::Decode(format!("{BLOCK}: expected an object")));
     };
+
     let refuse = |why: &str| {
         let text = format!("Validation failed: 1 error occurred:\n\t* {why}\n\n");
         Err(Error::Service(text))
@@ -66,6 +68,7 @@ pub(super) fn split(definition: &Value) -> Result<(Value, Option<Sidecar>), Erro
     {
         return refuse("A SidecarService cannot have a nested SidecarService");
     }
+
     if !is_unset(value.get("token")) {
         set_default(&mut fields, "token", value["token"].clone());
     }
@@ -102,6 +105,7 @@ fn set_defaults(fields: &mut Map<String, Value>, parent: &Service) -> Result<(),
     }
     default(IS_SIDECAR, json!(true));
     default("proxy", json!({}));
+
     let Some(Value::Object(proxy)) = fields.get_mut("proxy") else {
         let why = format!("{BLOCK}: proxy: expected an object");
         return Err(Error::Decode(why));
@@ -137,7 +141,7 @@ fn is_unset(value: Option<&Value>) -> bool {
 }
 
 impl Sidecar {
-    /// The id of the sidecar's service.
+    /// The service ID of the sidecar.
     pub fn id(&self) -> String {
         sidecar_id(&self.parent)
     }
@@ -148,7 +152,7 @@ impl Sidecar {
         is_missing("port") && is_missing("ports") && is_missing("socketpath")
     }
 
-    /// The port of the proxy, which is the default one if it has several.
+    /// The proxy's port, or its default port if it has several named ports.
     fn port(&self) -> Option<&Value> {
         let named = self.fields.get("ports").and_then(Value::as_array);
         let mut named = named.into_iter().flatten();
@@ -158,7 +162,7 @@ impl Sidecar {
         }
     }
 
-    /// The service definition, with this port unless it has one.
+    /// Completes the sidecar's service definition, using `port` unless a port or socket is configured.
     pub fn with_port(mut self, port: u16) -> RawDefinition {
         if self.needs_port() {
             self.fields.insert("port".to_owned(), json!(port));
@@ -171,7 +175,7 @@ impl Sidecar {
         RawDefinition(Value::Object(self.fields))
     }
 
-    /// Checks that the proxy listens, and that its service is healthy.
+    /// The default checks: a TCP check of the proxy's port, and an alias check of its service.
     fn default_checks(&self) -> Value {
         let address = text(self.fields.get("address"));
         let host = if address.is_empty() {

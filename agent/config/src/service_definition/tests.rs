@@ -127,7 +127,7 @@ fn numbers_that_may_mean_seconds_are_refused() {
     }
     let exact = check(json!({"Name": "c", "TTL": 1e10, "Timeout": 0})).expect("valid");
     assert_eq!(exact.kind, Kind::Ttl(Duration::from_secs(10)));
-    // What an older version has accepted and persisted stays valid.
+    // A definition that an older version accepted and persisted stays valid.
     let persisted = RawDefinition(json!({"name": "c", "tcp": "h:1", "interval": 10})).to_check();
     assert_eq!(persisted.expect("valid").interval, Duration::from_secs(1));
 }

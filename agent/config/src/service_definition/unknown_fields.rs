@@ -1,4 +1,4 @@
-//! Fields of the service mesh that Consul does not have, usually because of a typing error. Pure.
+//! Finds service mesh fields that Consul does not have, which are usually typos. Pure.
 
 use serde_json::Value;
 
@@ -16,9 +16,9 @@ fn first(value: &Value, path: &str) -> Option<String> {
         Value::Object(fields) => set_fields(fields).find_map(|(name, value)| {
             let path = format!("{path}.{name}");
             match name.as_str() {
-                // The user chooses the names inside.
+                // The keys inside these fields are user-defined.
                 "Arguments" | "Config" | "Meta" => None,
-                // A service definition.
+                // This field holds a nested service definition.
                 "SidecarService" => first_in_mesh(value).map(|inside| format!("{path}.{inside}")),
                 name if is_known(name) => first(value, &path),
                 _ => Some(path),

@@ -1,4 +1,4 @@
-//! Attributes of addresses, and calculations with them.
+//! Address attributes (`attr`) and address arithmetic (`math`).
 
 use std::net::IpAddr;
 
@@ -43,13 +43,13 @@ pub(super) fn calculate(address: Prefix, operation: &str, operand: &str) -> Resu
     })
 }
 
-/// An attribute, as `attr` and `join` give it.
+/// The value of an address attribute, for `attr` and `join`.
 pub(super) fn attribute(of: &InterfaceAddress, name: &str) -> Result<String, String> {
     let address = &of.address;
     let number = address.number();
     let host_bits = address.width() - address.length;
     let print = |number: u128| address.address(number).to_string();
-    // Networks of one or two IPv4 addresses, and those of IPv6, have no address for themselves and for all.
+    // IPv6 networks, and IPv4 networks of one or two addresses, reserve no network and broadcast addresses.
     let reserved = u128::from(address.ip.is_ipv4() && host_bits > 1);
     Ok(match name.to_lowercase().as_str() {
         "address" | "host" => address.ip.to_string(),

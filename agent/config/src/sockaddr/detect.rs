@@ -10,7 +10,7 @@ use rustix::net::{
 
 use super::{InterfaceAddress, Network, Prefix};
 
-/// Message types of `rtnetlink`: the questions, and what the answers consist of.
+/// `rtnetlink` message types: the two requests, and the messages in their responses.
 const GET_LINKS: u16 = 18;
 const GET_ADDRESSES: u16 = 22;
 const LINK: u16 = 16;
@@ -18,7 +18,7 @@ const ADDRESS: u16 = 20;
 const DONE: u16 = 3;
 const ERROR: u16 = 2;
 
-/// `NLM_F_REQUEST | NLM_F_DUMP`: a question for all entries.
+/// `NLM_F_REQUEST | NLM_F_DUMP`: a request for all entries.
 const ALL_ENTRIES: u16 = 0x301;
 
 /// Length of a message's header, and of the fixed fields of links and addresses after it.
@@ -26,15 +26,16 @@ const HEADER_BYTES: usize = 16;
 const LINK_BYTES: usize = 16;
 const ADDRESS_BYTES: usize = 8;
 
-/// `IFLA_IFNAME`, `IFA_ADDRESS` and `IFA_LOCAL`. The last one differs from the second at the ends of a tunnel only.
+/// `IFLA_IFNAME`, `IFA_ADDRESS` and `IFA_LOCAL`. The two addresses differ only on a tunnel endpoint.
 const LINK_NAME: u16 = 3;
 const REMOTE_ADDRESS: u16 = 1;
 const LOCAL_ADDRESS: u16 = 2;
 
-/// Linux sends at most 32 KiB at once.
+/// Size of the receive buffer. Linux sends at most 32 KiB at once.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// How much of a routing table is read. The default route comes first in that of IPv4, which may have millions of others.
+/// Maximum number of bytes to read from a routing table. The IPv4 table may have millions of routes, but lists the default route
+/// first.
 const ROUTES_BYTES: u64 = 1 << 20;
 
 impl Network {
@@ -54,7 +55,7 @@ impl Network {
     }
 }
 
-/// The messages with all links or all addresses.
+/// Sends a netlink dump request, and returns the messages of the response: all links or all addresses.
 fn ask(question: u16) -> io::Result<Vec<u8>> {
     let socket = socket_with(
         AddressFamily::NETLINK,
@@ -62,17 +63,19 @@ fn ask(question: u16) -> io::Result<Vec<u8>> {
         SocketFlags::CLOEXEC,
         None,
     )?;
-    // The header, and the address family: any.
+
+    // The request is a header followed by the address family, where 0 means any.
     let mut request = [0; HEADER_BYTES + 4];
     let length = request.len() as u32;
     request[..4].copy_from_slice(&length.to_ne_bytes());
     request[4..6].copy_from_slice(&question.to_ne_bytes());
     request[6..8].copy_from_slice(&ALL_ENTRIES.to_ne_bytes());
     send(&socket, &request, SendFlags::empty())?;
+
     let mut answer = Vec::new();
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
-        // Linux has the next part ready when the last one is read, so nothing can wait here for ever.
+        // Linux has the next part ready as soon as the previous one is read, so a non-blocking read suffices and cannot hang.
         let (size, _) = recv(&socket, &mut buffer[..], RecvFlags::DONTWAIT)?;
         let part = &buffer[..size];
         answer.extend_from_slice(part);
@@ -84,7 +87,7 @@ fn ask(question: u16) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Splits messages into type and content. Each begins at a multiple of four bytes.
+/// Splits a buffer into messages, as (type, payload). Each message is aligned to four bytes.
 fn messages(mut rest: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     std::iter::from_fn(move || {
         let length = u32::from_ne_bytes(*rest.first_chunk()?) as usize;
@@ -95,7 +98,7 @@ fn messages(mut rest: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     })
 }
 
-/// The value of an attribute.
+/// Finds the value of the netlink attribute `wanted`.
 fn attribute(mut rest: &[u8], wanted: u16) -> Option<&[u8]> {
     loop {
         let length = usize::from(u16::from_ne_bytes(*rest.first_chunk()?));
@@ -150,7 +153,7 @@ fn address(entry: &[u8]) -> Option<Prefix> {
 
 fn routes(path: &str) -> String {
     let mut text = Vec::new();
-    // Without IPv4 or IPv6 there is no such file.
+    // The file is missing if the kernel has no support for this address family.
     if let Ok(file) = File::open(path) {
         let _ = file.take(ROUTES_BYTES).read_to_end(&mut text);
     }
@@ -168,7 +171,8 @@ fn default_of_ipv4(routes: &str) -> Option<String> {
     })
 }
 
-/// As [`default_of_ipv4`]: destination and length of the prefix are 0. Linux also has such a route to `lo`, without meaning.
+/// Like [`default_of_ipv4`], for IPv6: destination and prefix length are 0. Linux also lists such a route for `lo`, which is
+/// ignored.
 fn default_of_ipv6(routes: &str) -> Option<String> {
     routes.lines().find_map(|line| {
         let columns: Vec<_> = line.split_whitespace().collect();
@@ -206,7 +210,7 @@ mod tests {
 
     fn link(index: u32, flags: u32, name: &str) -> Vec<u8> {
         let fields = [0, index, flags, 0].map(u32::to_ne_bytes).concat();
-        // Another attribute first, whose length is no multiple of four.
+        // Start with another attribute, whose length is not a multiple of four.
         message(
             LINK,
             &fields,

@@ -38,7 +38,7 @@ impl Value {
     }
 }
 
-/// The text that the nodes give.
+/// Evaluates a parsed template and returns its output.
 pub(super) fn run(nodes: &[Node], network: &Network) -> Result<String, Mistake> {
     let all = Value::Addresses(network.addresses.clone());
     let mut scope = Scope {
@@ -52,7 +52,7 @@ pub(super) fn run(nodes: &[Node], network: &Network) -> Result<String, Mistake> 
 
 struct Scope<'a> {
     network: &'a Network,
-    /// Names and values, the innermost last. The empty name is `$`, the dot of the whole template.
+    /// The variables in scope, innermost last. The empty name is `$`, which holds the template's initial dot value.
     variables: Vec<(String, Value)>,
     printed: String,
 }
@@ -76,7 +76,7 @@ impl Scope<'_> {
                     body,
                     otherwise,
                 } => {
-                    // Variables of a block end with it.
+                    // Variables declared in a block go out of scope at its end.
                     let outer = self.variables.len();
                     let value = self.pipeline(pipeline, dot)?;
                     match (kind, value) {
@@ -117,7 +117,7 @@ impl Scope<'_> {
         for call in &pipeline.calls {
             piped = Some(self.call(call, dot, piped)?);
         }
-        // The parser allows no pipeline without a call.
+        // The parser guarantees at least one call, so the default is never used.
         let value = piped.unwrap_or(Value::Bool(false));
         if let Some(name) = &pipeline.variable {
             self.variables.push((name.clone(), value.clone()));
@@ -160,7 +160,7 @@ impl Scope<'_> {
     }
 }
 
-/// A field of an element of `range`, by its name in Go.
+/// Reads a field of a `range` element by its Go name.
 fn field(value: &Value, name: &str) -> Result<Value, String> {
     match (value, name) {
         (Value::Address(of), "Name") => Ok(Value::Text(of.interface.clone())),

@@ -1,4 +1,4 @@
-//! What `include` and `exclude` can select by.
+//! The selectors of the template functions `include` and `exclude`.
 
 use std::net::IpAddr;
 
@@ -27,12 +27,12 @@ pub(super) const FLAG_NAMES: [(u32, &str); 6] = [
 
 type Condition = fn(&InterfaceAddress) -> bool;
 
-/// What `include` keeps and `exclude` removes.
+/// A selector for the addresses that `include` keeps and `exclude` removes.
 pub(super) enum Filter {
     Address(Regex),
     Name(Regex),
     Port(Regex),
-    /// Flags that must all be set, or conditions of which one is enough.
+    /// Matches if all of the interface flags are set, or if any of the conditions holds.
     Flags(u32, Vec<Condition>),
     Networks(Vec<Prefix>),
     Blocks(Vec<&'static [&'static str]>),
@@ -103,7 +103,7 @@ impl Filter {
     }
 }
 
-/// The flag of an interface with this name, and a condition for the address that is enough, too.
+/// Resolves a flag name to its interface flag (0 if it has none), and to an alternative condition on the address.
 fn flag(name: &str) -> Result<(u32, Condition), String> {
     let flag = match name {
         "up" => UP,
@@ -126,7 +126,7 @@ fn flag(name: &str) -> Result<(u32, Condition), String> {
             let is_special = ip.is_unspecified() || ip.is_loopback() || ip.is_multicast();
             !is_special && !is_link_local(of) && ip != IpAddr::from([255_u8; 4])
         },
-        // Interfaces have no such address of their own.
+        // An interface's own addresses are never of these kinds.
         "interface-local multicast" | "link-local multicast" => |_| false,
         _ => return Err(format!("unknown flag {name:?}")),
     };

@@ -8,7 +8,7 @@ use super::filter::{Filter, UP, regex};
 use super::prefix::{NOT_FORWARDABLE, PRIVATE};
 use super::{InterfaceAddress, Network};
 
-/// For the message about an unknown function.
+/// The function names that the error about an unknown function lists.
 const NAMES: &str = "GetAllInterfaces, GetDefaultInterfaces, GetPrivateInterfaces, GetPublicInterfaces, GetPrivateIP, GetPrivateIPs, GetPublicIP, GetPublicIPs, GetInterfaceIP, GetInterfaceIPs, include, exclude, sort, unique, limit, offset, math, attr, join, len, eq, ne, not, and, or";
 
 type Addresses = Vec<InterfaceAddress>;
@@ -139,7 +139,7 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, network: &Network) -> Resu
     Ok(result)
 }
 
-/// The arguments of a call, taken in their order.
+/// The arguments of a call, consumed in order.
 struct Arguments<'a> {
     function: &'a str,
     given: usize,
@@ -216,7 +216,7 @@ fn on_default_interface(network: &Network) -> Result<Addresses, String> {
     Ok(found)
 }
 
-/// The private or public addresses of running interfaces that other machines can reach, the most likely one first.
+/// The private or public addresses that are forwardable and on an interface that is up, best candidate first.
 fn usable(network: &Network, private: bool) -> Result<Addresses, String> {
     let mut found = all(network)?;
     found.retain(|of| {
@@ -227,7 +227,7 @@ fn usable(network: &Network, private: bool) -> Result<Addresses, String> {
     sorted(found, "default,type,size", network)
 }
 
-/// The addresses of an interface. If none has exactly this name, it is a regular expression.
+/// The addresses of the interface `name`. If no interface has exactly this name, `name` is treated as a regular expression.
 fn on_interface(network: &Network, name: &str) -> Result<Addresses, String> {
     let mut found = all(network)?;
     if found.iter().any(|of| of.interface == name) {
@@ -255,9 +255,9 @@ fn joined(found: &[InterfaceAddress]) -> String {
     texts.join(" ")
 }
 
-/// Sorts by several criteria, the first one first. A `-` before one reverses it.
+/// Sorts by comma-separated criteria, in order of priority. A `-` before a criterion reverses its order.
 fn sorted(mut found: Addresses, criteria: &str, network: &Network) -> Result<Addresses, String> {
-    // The first part keeps apart what cannot be compared: IPv4 and IPv6.
+    // The first element of a key separates groups that are not comparable, such as IPv4 and IPv6.
     type Key = fn(&InterfaceAddress, &Network) -> (bool, u128, String);
     let mut keys: Vec<(Key, bool)> = Vec::new();
     for criterion in criteria.to_lowercase().split(',').map(str::trim) {

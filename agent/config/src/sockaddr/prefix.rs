@@ -1,4 +1,4 @@
-//! Addresses with the length of their network's prefix, and the address blocks of RFCs.
+//! Addresses with a prefix length, and the address blocks that RFCs define.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -27,7 +27,7 @@ impl Prefix {
         }
     }
 
-    /// The address of the same kind with this number. Higher bits are ignored.
+    /// Converts a number to an address of the same family. Excess high bits are ignored.
     pub(super) fn address(&self, number: u128) -> IpAddr {
         match self.ip {
             IpAddr::V4(_) => Ipv4Addr::from(number as u32).into(),
@@ -35,7 +35,7 @@ impl Prefix {
         }
     }
 
-    /// The bits of an address that are not in a prefix of this length.
+    /// The mask of the host bits for a prefix of this length.
     pub(super) fn host_mask(&self, length: u8) -> u128 {
         let host_bits = u32::from(self.width() - length);
         1_u128
@@ -101,7 +101,7 @@ impl fmt::Display for Prefix {
     }
 }
 
-/// Addresses that no router forwards. `forwardable` in templates means all others.
+/// Addresses that routers do not forward. In templates, `forwardable` matches all other addresses.
 pub(super) const NOT_FORWARDABLE: &[&str] = &[
     "0.0.0.0/8",
     "127.0.0.0/8",
@@ -119,7 +119,7 @@ pub(super) const NOT_FORWARDABLE: &[&str] = &[
     "fe80::/10",
 ];
 
-/// Special-purpose addresses (RFC 6890). `private` in templates means these.
+/// Special-purpose addresses (RFC 6890). In templates, `private` matches these addresses.
 pub(super) const PRIVATE: &[&str] = &[
     "0.0.0.0/8",
     "10.0.0.0/8",
@@ -146,7 +146,7 @@ pub(super) const PRIVATE: &[&str] = &[
     "fe80::/10",
 ];
 
-/// The address blocks of an RFC; `None` if templates do not know its number.
+/// The address blocks that an RFC defines; `None` for an unsupported RFC number.
 pub(super) fn blocks(rfc: &str) -> Option<&'static [&'static str]> {
     Some(match rfc {
         "919" => &["255.255.255.255/32"],

@@ -1,8 +1,8 @@
-//! Parses templates: the parts of Go's `text/template` that select addresses.
+//! Parses the subset of Go's `text/template` that address templates need.
 
 use super::Mistake;
 
-/// Most levels of parentheses and blocks. Real templates have two or three.
+/// Maximum nesting depth of parentheses and blocks. Real templates have two or three levels.
 const DEPTH_MAX: usize = 50;
 
 /// A part of a template.
@@ -28,7 +28,7 @@ pub(super) enum BlockKind {
     Range,
 }
 
-/// Calls of which each gets the result of the one before it as its last argument.
+/// A chain of calls, in which each call receives the previous result as its last argument.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Pipeline {
     /// The variable that gets the result: `$x := ...`.
@@ -50,12 +50,12 @@ pub(super) enum Operand {
     Text(String),
     Number(i64),
     Bool(bool),
-    /// `.Field`, `$variable` or both; without either the dot.
+    /// `.Field`, `$variable` or `$variable.Field`. With neither a variable nor fields, this is the dot itself.
     Reference {
         variable: Option<String>,
         fields: Vec<String>,
     },
-    /// In parentheses.
+    /// A pipeline in parentheses.
     Pipeline(Pipeline),
 }
 
@@ -78,10 +78,10 @@ enum Token {
     Assign,
 }
 
-/// A token with the byte at which it starts.
+/// A token with its byte offset.
 type Placed = (usize, Token);
 
-/// What is between `{{` and `}}`, with the byte at which it starts.
+/// The tokens between `{{` and `}}`, with the action's byte offset.
 type Action = (usize, Vec<Placed>);
 
 enum Item {
@@ -143,8 +143,7 @@ impl<'a> Lexer<'a> {
         &self.text[self.at..]
     }
 
-    /// Reads an action up to its `}}`. Returns its tokens, `None` for a comment, and whether white space after it is
-    /// trimmed.
+    /// Reads an action up to its `}}`. Returns its tokens (`None` for a comment), and whether to trim the whitespace after it.
     fn action(&mut self, start: usize) -> Result<(Option<Vec<Placed>>, bool), Mistake> {
         let unclosed = || Mistake::new(start, "this {{ has no }}");
         let mut tokens = Vec::new();
@@ -352,7 +351,7 @@ impl Parser {
     }
 }
 
-/// The word with which an action begins.
+/// The first word of an action.
 fn keyword(tokens: &[Placed]) -> &str {
     match tokens.first() {
         Some((_, Token::Value(Operand::Function(name)))) => name,
@@ -372,7 +371,7 @@ fn pipeline(at: usize, tokens: &[Placed]) -> Result<Pipeline, Mistake> {
 
 /// The tokens that are still to be parsed.
 struct Cursor<'a> {
-    /// Place for a message about something missing at the end.
+    /// The offset at which to report a missing token at the end.
     at: usize,
     tokens: &'a [Placed],
 }
@@ -401,7 +400,7 @@ impl<'a> Cursor<'a> {
         Ok(Pipeline { variable, calls })
     }
 
-    /// Parses a value or function, with all that follows as its arguments.
+    /// Parses a value or a function, and all following values as its arguments.
     fn call(&mut self, depth: usize) -> Result<Call, Mistake> {
         let mut values = Vec::new();
         while let Some((_, Token::Value(_) | Token::Open)) = self.tokens.first() {

@@ -1,8 +1,8 @@
-//! The examples in the documentation of Consul and `go-sockaddr`, on one machine.
+//! Tests with the examples from the documentation of Consul and `go-sockaddr`, against a fixed set of interfaces.
 
 use super::*;
 
-/// Running, with broadcast and multicast, as network cards are.
+/// The flags of a typical network card: up, running, broadcast and multicast.
 const CARD: u32 = 0x1043;
 
 fn network() -> Network {

@@ -1,4 +1,4 @@
-//! Errors say where the wrong value is, and never repeat a secret.
+//! Errors give the position of the invalid value, and never quote a secret.
 
 use super::*;
 
@@ -16,7 +16,7 @@ fn wrong_value_is_found_in_the_file_that_sets_it() {
     let wanted = "ports.http cannot be 70000. Must be between 1 and 65535";
     let mut flags = FlagSettings::default();
     assert_eq!(refusal(&files, &flags), format!("b.json:1:20: {wanted}"));
-    // Not the file's value, which the flag overrides.
+    // A flag overrides the file's value, so the error has no file position.
     flags.layer.ports.http = Some(Number(70000));
     assert_eq!(refusal(&files, &flags), wanted);
     flags.hcl = vec!["ports { http = 70000 }".into()];

@@ -9,17 +9,17 @@ use agent_types::live_keys::{LIVE_KEYS, is_live_in_this_release};
 /// The expected treatment of a key.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Expected {
-    /// It has an effect.
+    /// The key has an effect.
     Read,
-    /// It has the effect of its new name, which a warning tells.
+    /// The key acts like its replacement, and causes a deprecation warning.
     Deprecated,
-    /// It has no effect, and nobody is told.
+    /// The key has no effect and causes no warning.
     Silent,
-    /// The log contains one warning about it.
+    /// The key has no effect and causes one warning.
     Warned,
-    /// The agent does not start: without the setting it would be less safe than requested.
+    /// The agent does not start, because ignoring the key would be less safe than requested.
     Refused,
-    /// It has an effect, but the agent does not start without related settings.
+    /// The key has an effect, but the agent does not start without related settings.
     Incomplete,
 }
 use Expected::{Deprecated, Incomplete, Read, Refused, Silent, Warned};
@@ -472,7 +472,8 @@ fn every_key_without_a_meaning_of_its_own_is_tested() {
     }
 }
 
-/// What a reload changes, and what it leaves to a restart, when a configuration with certificates gets another value.
+/// Sets `key` to `value` in a configuration with certificates, and returns which changes a reload applies and which need a
+/// restart.
 fn diff_of(key: &str, value: Value) -> Diff {
     let files = json!({"ca_file": "ca", "cert_file": "cert", "key_file": "key"});
     let mut root =
@@ -497,14 +498,14 @@ fn diff_of(key: &str, value: Value) -> Diff {
     Config::reloadable_diff(&old, &new)
 }
 
-/// The operator restarts nobody when only these keys change.
+/// The operator does not restart agents when only these keys change.
 #[test]
 fn a_reload_applies_every_live_key_as_a_whole() {
     let values = keys();
     for key in LIVE_KEYS {
         let known = values.iter().find(|(path, ..)| path == key);
         let value = match (key.rsplit('.').next().unwrap_or(key), known) {
-            // Not the default of a client.
+            // Use a value that differs from a client's default.
             ("leave_on_terminate", _) => json!(false),
             ("history", _) => json!({"enabled": true, "max_age": "1h"}),
             ("state_quota", _) => json!("1GiB"),
@@ -541,7 +542,7 @@ fn a_reload_applies_no_other_key_as_a_whole() {
     {
         let new = with(path, value.clone()).expect("valid").config;
         let diff = Config::reloadable_diff(&plain, &new);
-        // Some values are the default.
+        // Some test values equal the default, and so change nothing.
         if new != plain && !has_live(path, &value) {
             assert!(
                 !diff.restart.is_empty(),

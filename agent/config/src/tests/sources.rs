@@ -1,4 +1,4 @@
-//! Which files are read, and in which forms.
+//! Which configuration files are read, and which variations of syntax are accepted.
 
 use super::*;
 
