@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn unusable_sink_is_skipped_with_a_remedy() {
+    fn invalid_sink_is_skipped_with_a_warning_that_explains_the_fix() {
         for (settings, wanted) in [
             (
                 r#""path": "/a", "type": "tcp""#,
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn no_content_of_the_block_stops_the_agent() {
+    fn invalid_audit_block_only_causes_warnings() {
         let sinks = (0..9).map(|n| format!("sink \"{n}\" {{ path = \"/{n}\" }}\n"));
         let nine = format!(
             "audit {{\n enabled = true\n {} }}",

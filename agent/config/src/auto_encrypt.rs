@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictory_settings_are_refused_by_key() {
+    fn contradictory_settings_are_refused_with_the_key_in_the_error() {
         for (text, wanted) in [
             (
                 r#""auto_encrypt": {"tls": true, "allow_tls": true}"#,

@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn mesh_is_enabled_with_consuls_defaults() {
+    fn mesh_is_enabled_with_consul_defaults() {
         let Loaded { config, warnings } = loaded("").unwrap();
         assert!(config.connect.enabled && warnings.is_empty());
         let settings = &config.connect.ca.settings;

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_have_the_syntax_of_consul() {
+    fn entries_use_consul_syntax() {
         let entry = r#"provider=k8s namespace=consul label_selector="app=consul,component in (\"server\")" field_selector="spec.nodeName!=x" host_network=true"#;
         let wanted = PodQuery {
             namespace: "consul".into(),
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_and_other_providers_have_a_remedy_without_secrets() {
+    fn errors_for_invalid_entries_suggest_a_fix_and_omit_secrets() {
         for (entry, wanted) in [
             (
                 "provider=linode api_token=hidden",
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn long_lists_are_sampled_anew_each_time() {
+    fn long_lists_are_resampled_on_each_attempt() {
         let random = agent_env::SeededRandom::new(1);
         let all: Vec<String> = (0..1000).map(|number| number.to_string()).collect();
         let kept = || std::collections::BTreeSet::from_iter(sample(all.clone(), &random));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_that_consul_ignores_are_warnings_without_values() {
+    fn arguments_that_consul_ignores_cause_warnings_that_omit_their_values() {
         for (entry, wanted) in [
             (
                 "aws tag_key=k ecs_family=hidden",

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_consuls() {
+    fn defaults_match_consul() {
         let (dns, warnings) = settings("").unwrap();
         assert_eq!(warnings, Vec::<String>::new());
         assert_eq!(dns.addresses, ["127.0.0.1:8600".parse().unwrap()]);

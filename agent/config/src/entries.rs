@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn json_and_hcl_and_both_spellings_are_equivalent() {
+    fn json_and_hcl_and_both_key_styles_are_equivalent() {
         let hcl = r#"
             data_dir = "/d"
             config_entries {

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn grpc_is_off_unless_configured_or_in_the_only_dev_agent() {
+    fn grpc_is_off_unless_configured_or_in_dev_mode_with_default_ports() {
         let server = loaded("server = true").config;
         assert_eq!(
             (server.grpc.addresses, server.grpc.tls_addresses),
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_was_meant_to_have_tls_stays_closed() {
+    fn plaintext_port_stays_closed_when_a_certificate_is_configured() {
         let old = loaded(&format!("ports {{ grpc = 8502 }} {CERTIFICATE}"));
         assert_eq!(old.config.grpc.addresses, []);
         assert!(old.warnings[0].starts_with("ports.grpc stays closed"));
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn unusable_tls_settings_are_warnings_and_admit_nobody() {
+    fn invalid_grpc_tls_settings_cause_a_warning_and_reject_all_clients() {
         for (tls, wanted) in [
             ("", "there is no certificate"),
             (r#"cert_file = "c""#, "no key_file provided"),

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn syslog_has_the_facility_local0_unless_another_is_known() {
+    fn syslog_facility_falls_back_to_local0() {
         for (more, facility, warnings) in [
             (r#", "syslog_facility": "USER""#, None, 0),
             (r#", "enable_syslog": true"#, Some(16), 0),
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn file_is_rotated_daily_if_any_key_of_rotation_is_set() {
+    fn file_is_rotated_daily_if_any_rotation_key_is_set() {
         let rotation = |more| load_with(more).unwrap().config.log.rotation;
         assert_eq!(rotation(r#", "log_file": "/l""#), LogRotation::default());
         for (more, hours, max_files) in [

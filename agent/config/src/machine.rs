@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn temporary_folder_of_an_earlier_process_is_not_in_the_way() {
+    fn temporary_directory_name_is_unique() {
         assert_ne!(temporary_dir(), temporary_dir());
     }
 
@@ -203,7 +203,7 @@ Local:
     }
 
     #[test]
-    fn loopback_alone_is_no_ipv4() {
+    fn loopback_and_link_local_addresses_do_not_count_as_ipv4() {
         let with = |ips: &[&str]| Machine {
             hostname: String::new(),
             private_ipv4: Vec::new(),

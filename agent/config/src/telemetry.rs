@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_addresses_rules_and_tags_are_warnings() {
+    fn invalid_addresses_rules_and_tags_cause_warnings() {
         for (setting, wanted) in [
             (r#""statsd_address": "host""#, "it must be HOST:PORT"),
             (

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_for_addresses_takes_templates() {
+    fn every_address_setting_accepts_templates() {
         let config = load_with(
             r#", "server": true, "bind_addr": "{{ GetInterfaceIP \"eth0\" }}", "serf_lan": "{{ GetPrivateIP }}",
                 "serf_wan": "{{ GetPrivateIP }}", "advertise_addr": "{{ GetPublicIP }}",
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn commas_in_an_address_separate_it_with_a_warning() {
+    fn comma_separated_addresses_are_split_with_a_warning() {
         for value in [r#""a,b""#, r#"["a, b"]"#] {
             let loaded = load_with(&format!(r#", "retry_join": {value}"#)).unwrap();
             assert_eq!(loaded.config.retry_join, ["a", "b"]);
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_the_setting_and_the_template() {
+    fn errors_name_the_setting_and_the_template() {
         for (more, wanted) in [
             (
                 r#", "bind_addr": "{{ GetPrivatIP }}""#,
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_address_to_advertise_is_a_warning() {
+    fn advertise_template_without_a_result_causes_a_warning() {
         let more = r#", "advertise_addr_wan": "{{ GetInterfaceIP `eth9` }}""#;
         let loaded = load_with(more).unwrap();
         assert_eq!(loaded.config.wan.advertise, loaded.config.advertise_addr);

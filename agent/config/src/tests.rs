@@ -20,7 +20,7 @@ fn error(result: Result<Loaded, Error>) -> String {
 }
 
 #[test]
-fn defaults_are_consuls_except_where_documented() {
+fn defaults_match_consul_except_where_documented() {
     let Loaded { config, warnings } = load_with("").expect("valid");
     assert_eq!(warnings, Vec::<String>::new());
     assert_eq!(config.node_name, "host");
@@ -299,7 +299,7 @@ fn syntax_errors_are_reported_with_line_and_column() {
 }
 
 #[test]
-fn invalid_settings_are_refused_with_consuls_texts() {
+fn invalid_settings_are_refused_with_consul_messages() {
     for (more, wanted) in [
         (
             r#", "bootstrap": true"#,
@@ -395,7 +395,7 @@ fn invalid_settings_are_refused_with_consuls_texts() {
 }
 
 #[test]
-fn a_machine_with_ipv6_alone_advertises_its_address() {
+fn an_ipv6_only_machine_advertises_its_ipv6_address() {
     let advertised = |ips: &[&str], public: &[&str], bind: &str| {
         let public = public.iter().map(|ip| ip.parse().expect("valid"));
         let machine = Machine {
@@ -526,7 +526,7 @@ fn ipv6_addresses_may_have_brackets() {
 }
 
 #[test]
-fn the_block_of_config_entries_has_any_case() {
+fn config_entries_block_is_case_insensitive() {
     let loaded = load_with(
         r#", "Config_Entries": {"Bootstrap": [{"Kind": "service-defaults", "Name": "a"}]}"#,
     );
@@ -620,7 +620,7 @@ proptest! {
 }
 
 #[test]
-fn a_key_may_be_set_twice_to_one_value() {
+fn a_key_may_be_repeated_with_the_same_value() {
     let once =
         "data_dir = \"/d\"\nlog_level = \"warn\"\nacl_token = \"a\"\nrecursors = [\"127.0.0.9\"]\n";
     let config = |text: &str| load_text("a.hcl", text).expect("valid").config;

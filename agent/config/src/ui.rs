@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_is_off_by_default_and_a_folder_enables_it() {
+    fn ui_is_off_by_default_and_setting_dir_enables_it() {
         let plain = load_with("").unwrap().config.ui_config;
         assert!(!plain.enabled);
         assert_eq!(plain.content_path, "/ui/");
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_path_of_the_page_has_slashes_at_both_ends() {
+    fn content_path_gets_slashes_at_both_ends() {
         for (text, wanted) in [
             ("", "/ui/"),
             ("consul", "/consul/"),
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn dashboards_have_web_addresses() {
+    fn dashboard_templates_must_be_http_urls() {
         let address = "https://grafana/d/1?var-service={{Service.Name}}";
         let block = format!(r#"{{"dashboard_url_templates": {{"service": "{address}"}}}}"#);
         assert_eq!(

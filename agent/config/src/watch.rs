@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn smaller_index_means_another_state_except_for_events() {
+    fn lower_index_means_a_reset_except_for_events() {
         let seen = |index| Seen {
             index,
             ..Seen::default()

@@ -177,7 +177,7 @@ mod tests {
     use crate::tests::load_with;
 
     #[test]
-    fn watches_have_consuls_keys() {
+    fn watches_are_parsed_from_consul_keys() {
         let text = r#"
             data_dir = "/d"
             watches = [
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_the_watch() {
+    fn errors_name_the_watch() {
         let nodes = r#"{"type": "nodes", "args": "x"}"#;
         for (watch, wanted) in [
             (r#""type": "zz""#, "Unsupported watch type: zz"),

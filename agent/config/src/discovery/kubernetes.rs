@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn refusals_say_what_the_service_account_needs() {
+    async fn errors_say_what_the_service_account_needs() {
         let (found, _) = ask(&[(403, "{}")], &pods(false)).await;
         let error = found.unwrap_err();
         assert!(

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_under_docs_is_what_is_printed() {
+    fn committed_reference_page_is_up_to_date() {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/../../docs/reference/configuration-keys.md"

@@ -14,7 +14,7 @@ fn loaded(more: &str) -> (Config, Vec<String>) {
 }
 
 #[test]
-fn table_is_sorted_and_knows_exactly_the_keys_that_are_read() {
+fn table_is_sorted_and_its_used_keys_match_the_layer_fields() {
     assert!(KEYS.is_sorted_by(|a, b| a.0 < b.0));
     // `dev` is only a flag. The others are fields of the shared `tls` struct that are unused in these blocks.
     let not_keys = [
@@ -48,7 +48,7 @@ fn table_is_sorted_and_knows_exactly_the_keys_that_are_read() {
 }
 
 #[test]
-fn old_names_have_the_effect_of_the_new_ones() {
+fn deprecated_keys_act_like_their_replacements() {
     for (old, new) in [
         (
             r#", "start_join": ["a"]"#,
@@ -86,7 +86,7 @@ fn old_names_have_the_effect_of_the_new_ones() {
     assert_eq!(
         config.acl.default_policy,
         agent_acl::DefaultPolicy::Deny,
-        "into a block"
+        "the value is merged into an existing block"
     );
 }
 
@@ -106,7 +106,7 @@ fn enterprise_keys_only_cause_a_warning() {
 }
 
 #[test]
-fn protective_keys_are_refused_and_those_that_are_off_are_not_noticed() {
+fn unsupported_security_keys_are_refused_and_disabled_keys_are_not_reported() {
     let text = r#"{"read_replica": true, "snapshot_agent": {"a": 1}, "server": true,
                    "ports": {"proxy_min_port": 8502, "http": 1}, "Unix_Sockets": {"mode": "0600"},
                    "limits": {"rpc_client_timeout": "9s", "kv_max_value_size": 1}}"#;

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_get_the_form_that_clients_expect() {
+    fn values_are_converted_to_the_types_that_clients_expect() {
         for (form, value, expected) in [
             (Form::Text, json!(600), json!("600")),
             (Form::Number, json!("9191"), json!(9191)),
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn other_values_are_refused_with_what_is_expected() {
+    fn unconvertible_values_are_refused_with_the_expected_type() {
         for (form, value, expected) in [
             (Form::Text, json!(["a"]), "expected a string, found a list"),
             (

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_refused_in_the_words_of_consuls_client() {
+    fn invalid_ports_are_refused_with_consul_client_messages() {
         let http = ("http", 8080, true);
         for (ports, refusal) in [
             (&[http, ("", 80, false)][..], "Ports.Name cannot be empty"),
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_port_must_be_the_default_one() {
+    fn port_field_must_equal_the_default_named_port() {
         let ports = [("http", 8080, true)];
         assert!(check(8080, &ports).is_ok());
         let refusal = check(80, &ports).expect_err("they contradict each other");
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn persisted_ports_of_0_1_0_never_lose_the_service() {
+    fn invalid_ports_persisted_by_0_1_0_are_dropped_and_the_service_is_kept() {
         for (ports, expected) in [
             (
                 json!([{"Name": "http", "Port": 80, "Default": true}]),

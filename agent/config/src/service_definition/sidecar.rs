@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sidecar_knows_all_ports_of_its_service() {
+    fn sidecar_proxy_gets_all_named_ports_of_its_service() {
         let ports =
             json!([{"Name": "http", "Port": 80, "Default": true}, {"Name": "grpc", "Port": 90}]);
         let with_sidecar = |sidecar: Value| {

@@ -54,7 +54,7 @@ fn api_and_file_spellings_give_the_same_service() {
 }
 
 #[test]
-fn unknown_keys_of_the_api_are_named_and_leave_no_service_without_its_check() {
+fn unknown_api_keys_are_reported_and_a_misspelt_check_is_refused() {
     let sidecar = json!({"SidecarService": {"Tag": "a", "New": ""}});
     let web = json!({"Name": "web", "Prot": 80, "Connect": sidecar});
     assert_eq!(RawDefinition::service(web).unwrap().1, ["Prot", "Tag"]);
@@ -65,7 +65,7 @@ fn unknown_keys_of_the_api_are_named_and_leave_no_service_without_its_check() {
 }
 
 #[test]
-fn an_empty_check_is_no_check() {
+fn an_empty_check_is_ignored() {
     for check in [
         json!({}),
         json!({"TTL": "0s", "Interval": "0s", "Timeout": 0, "HTTP": ""}),
@@ -84,7 +84,7 @@ fn an_empty_check_is_no_check() {
 }
 
 #[test]
-fn unknown_keys_of_files_are_errors() {
+fn unknown_keys_in_files_are_errors() {
     let invalid =
         RawDefinition::service_in_file(json!({"name": "web", "check": {"intervall": "1s"}}));
     assert_eq!(
@@ -99,7 +99,7 @@ fn unknown_keys_of_files_are_errors() {
 }
 
 #[test]
-fn zero_values_of_client_libraries_mean_nothing() {
+fn zero_values_from_client_libraries_count_as_unset() {
     for check in [json!({}), json!({"TTL": null, "HTTP": "", "Args": []})] {
         let web = json!({"Name": "web", "Check": check, "Tags": [null], "Meta": {"a": null}});
         let web = service(web).expect("valid");
@@ -151,7 +151,7 @@ fn names_that_cannot_be_looked_up_are_refused() {
     }
     assert!(service(json!({"Name": "a b/ü", "Tags": ["a\nb"]})).is_ok());
     let titled = json!({"CheckID": "disk", "Name": "Disque\u{a0}: espace", "TTL": "1m"});
-    assert!(check(titled).is_ok(), "its id can be found");
+    assert!(check(titled).is_ok(), "only the ID must be printable");
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn several_checks_are_numbered() {
 }
 
 #[test]
-fn invalid_definitions_are_refused_with_consuls_texts() {
+fn invalid_definitions_are_refused_with_consul_messages() {
     for (value, wanted) in [
         (json!({}), "Missing service name"),
         (
@@ -332,7 +332,7 @@ fn every_kind_of_check_is_parsed() {
 }
 
 #[test]
-fn mesh_fields_are_stored_under_the_apis_names() {
+fn mesh_fields_are_stored_under_their_api_names() {
     let file = json!({"name": "web-proxy", "kind": "connect-proxy", "port": 20000, "proxy": {
         "destination_service_name": "web", "config": {"local_timeout": 1}, "upstreams": [{"destination_name": "db"}]}});
     let found = RawDefinition::service_in_file(file)
@@ -350,7 +350,7 @@ fn mesh_fields_are_stored_under_the_apis_names() {
 }
 
 #[test]
-fn a_list_of_the_mesh_with_a_single_block_is_a_list() {
+fn single_block_in_a_mesh_list_field_becomes_a_list() {
     let file = json!({"name": "web-proxy", "kind": "connect-proxy", "port": 20000, "proxy": {
         "destination_service_name": "web", "upstreams": {"destination_name": "db", "local_bind_port": 9191},
         "expose": [{"paths": {"path": "/health"}}]}});
@@ -375,7 +375,7 @@ fn a_list_of_the_mesh_with_a_single_block_is_a_list() {
 }
 
 #[test]
-fn definitions_fit_into_a_file_and_a_write() {
+fn output_size_and_nesting_depth_are_limited() {
     let check = json!({"Name": "c", "TTL": "1s", "OutputMaxSize": 1 << 30});
     let check = RawDefinition::check(check).unwrap().0.to_check().unwrap();
     assert_eq!(check.output_max, Some(1 << 20));

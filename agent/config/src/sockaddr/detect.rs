@@ -81,7 +81,7 @@ fn ask(question: u16) -> io::Result<Vec<u8>> {
         answer.extend_from_slice(part);
         match messages(part).last() {
             Some((DONE, _)) => return Ok(answer),
-            Some((ERROR, _)) | None => return Err(io::Error::other("Linux refuses to list them")),
+            Some((ERROR, _)) | None => return Err(io::Error::other("the netlink request failed")),
             Some(_) => {}
         }
     }
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_messages_end_the_list() {
+    fn truncated_netlink_messages_are_ignored() {
         let whole = address(1, 8, &[(LOCAL_ADDRESS, &[127, 0, 0, 1])]);
         for length in 0..whole.len() {
             assert_eq!(messages(&whole[..length]).count(), 0, "{length}");
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn default_routes_name_their_interface() {
+    fn default_interface_is_read_from_the_route_tables() {
         let ipv4 = "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n\
             tun0\t00000000\t00000000\t0001\t0\t0\t0\t00000080\t0\t0\t0\n\
             eth0\t00000000\t0101A8C0\t0003\t0\t0\t100\t00000000\t0\t0\t0\n\

@@ -37,7 +37,7 @@ fn check(template: &str, wanted: &str) {
 }
 
 #[test]
-fn functions_for_one_address_choose_the_most_likely_one() {
+fn get_ip_functions_select_the_best_address() {
     check("{{ GetPrivateIP }}", "192.168.0.102");
     check("{{GetPrivateIP}}", "192.168.0.102");
     check("{{ GetPublicIP }}", "2406:7400:63:ef5::5");
@@ -118,7 +118,7 @@ fn lists_are_filtered_sorted_and_joined() {
 }
 
 #[test]
-fn addresses_have_all_attributes_and_can_be_calculated_with() {
+fn attr_and_math_work_on_addresses() {
     for (pipeline, wanted) in [
         (r#"math "address" "+256" | attr "address""#, "10.2.1.4"),
         (r#"math "address" "-261" | attr "address""#, "10.1.254.255"),
@@ -180,7 +180,7 @@ fn blocks_and_variables_work_as_in_go() {
 }
 
 #[test]
-fn mistakes_are_reported_with_their_column_and_a_remedy() {
+fn template_errors_have_a_column_and_suggest_a_fix() {
     for (template, wanted) in [
         ("{{ GetPrivateIP", "column 1: this {{ has no }}"),
         (

@@ -7,7 +7,7 @@ fn refusal(files: &[SourceFile], flags: &FlagSettings) -> String {
 }
 
 #[test]
-fn wrong_value_is_found_in_the_file_that_sets_it() {
+fn invalid_value_is_reported_in_the_file_that_sets_it() {
     let files = [
         file("a.hcl", "data_dir = \"/d\"\nports { http = 80 }"),
         file("b.json", r#"{"ports": {"http": 70000}}"#),
@@ -27,7 +27,7 @@ fn wrong_value_is_found_in_the_file_that_sets_it() {
 }
 
 #[test]
-fn wrong_value_of_an_old_name_is_found_too() {
+fn invalid_value_of_a_deprecated_key_is_reported_with_its_position() {
     for (text, wanted) in [
         (
             "key_file = \"k\"",
@@ -45,7 +45,7 @@ fn wrong_value_of_an_old_name_is_found_too() {
 }
 
 #[test]
-fn secrets_are_never_repeated() {
+fn errors_never_quote_secrets() {
     const SECRET: &str = "7e1ab0e5-2ed7-4d10-b2b6-d9cbb0a2ab31";
     for text in [
         format!("acl {{ tokens {{ agent = {SECRET} }} }}"),

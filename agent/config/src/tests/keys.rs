@@ -458,7 +458,7 @@ fn every_consul_key_is_treated_as_expected() {
 }
 
 #[test]
-fn every_key_without_a_meaning_of_its_own_is_tested() {
+fn every_deprecated_or_unsupported_key_is_tested() {
     let tested = keys();
     for (key, _) in table::all().filter(|(_, effect)| *effect != Effect::Used) {
         let is_tested = tested
@@ -500,7 +500,7 @@ fn diff_of(key: &str, value: Value) -> Diff {
 
 /// The operator does not restart agents when only these keys change.
 #[test]
-fn a_reload_applies_every_live_key_as_a_whole() {
+fn a_reload_fully_applies_every_live_key() {
     let values = keys();
     for key in LIVE_KEYS {
         let known = values.iter().find(|(path, ..)| path == key);
@@ -527,7 +527,7 @@ fn a_reload_applies_every_live_key_as_a_whole() {
 }
 
 #[test]
-fn a_reload_applies_no_other_key_as_a_whole() {
+fn every_other_key_needs_a_restart() {
     fn has_live(path: &str, value: &Value) -> bool {
         let below = |(key, value): (&String, &Value)| has_live(&format!("{path}.{key}"), value);
         is_live_in_this_release(path)

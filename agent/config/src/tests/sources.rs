@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn folders_are_read_in_lexical_order() {
+fn directories_are_read_in_lexical_order() {
     let dir = tempfile::tempdir().expect("a folder");
     for (name, text) in [
         ("b.hcl", "node_name = \"b\""),
@@ -31,7 +31,7 @@ fn folders_are_read_in_lexical_order() {
 }
 
 #[test]
-fn files_that_editors_leave_in_a_folder_are_skipped() {
+fn editor_backup_files_in_a_directory_are_skipped() {
     let dir = tempfile::tempdir().expect("a folder");
     let write =
         |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("written");
@@ -50,7 +50,7 @@ fn files_that_editors_leave_in_a_folder_are_skipped() {
 }
 
 #[test]
-fn whole_number_may_have_a_point() {
+fn integer_may_be_written_with_a_decimal_point() {
     let load = |text| load_text("a.json", text).expect("valid").config;
     let plain = load(
         r#"{"data_dir": "/d", "service": {"name": "a", "port": 80}, "ports": {"http": 8500, "dns": -1}}"#,
@@ -62,7 +62,7 @@ fn whole_number_may_have_a_point() {
 }
 
 #[test]
-fn invisible_characters_change_nothing() {
+fn invisible_whitespace_is_ignored() {
     let text = "# Server\ndata_dir = \"/d\"\nservice {\n  name = \"a\"\n  check {\n    ttl = \"1s\"\n    notes = <<END\nEND\n  }\n}\n";
     let plain = load_text("a.hcl", text).expect("valid").config;
     for text in [
