@@ -130,8 +130,12 @@ impl Tokens {
     }
 }
 
-fn first_non_empty<'a>(one: &'a Secret, other: &'a Secret) -> &'a str {
-    if one.0.is_empty() { &other.0 } else { &one.0 }
+fn first_non_empty<'a>(preferred: &'a Secret, fallback: &'a Secret) -> &'a str {
+    if preferred.0.is_empty() {
+        &fallback.0
+    } else {
+        &preferred.0
+    }
 }
 
 impl Default for Acl {

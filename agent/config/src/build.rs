@@ -522,7 +522,7 @@ fn own_ipv6(machine: &Machine) -> Result<Ipv6Addr, Error> {
 fn single_address<T: Copy>(kind: &str, found: &[T]) -> Result<T, Error> {
     let advice = "Please configure one with 'bind' and/or 'advertise'.";
     match found {
-        [one] => Ok(*one),
+        [address] => Ok(*address),
         [] => invalid(format!("No {kind} address found. {advice}")),
         _ => invalid(format!("Multiple {kind} addresses found. {advice}")),
     }

@@ -85,7 +85,10 @@ impl Places {
     fn find(&self, word: &str) -> Option<&Place> {
         let below = |path: &str| path.rsplit('.').next() == Some(word);
         self.0.get(word).or_else(|| {
-            let mut all = self.0.iter().filter(|_| word.contains('_'));
+            if !word.contains('_') {
+                return None;
+            }
+            let mut all = self.0.iter();
             all.find(|(path, _)| below(path)).map(|(_, place)| place)
         })
     }
@@ -104,7 +107,7 @@ pub(super) fn mark_definitions(layer: &mut Layer, file: &str, root: &Node) {
                 value: Value::List(nodes),
                 ..
             }) => nodes,
-            Some(one) => std::slice::from_ref(one),
+            Some(node) => std::slice::from_ref(node),
             None => &[],
         };
         let place = |node: &Node| Place {

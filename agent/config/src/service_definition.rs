@@ -69,7 +69,7 @@ fn read_fields<T: DeserializeOwned>(definition: &Value) -> Result<T, Error> {
         Err(error) => error,
     };
 
-    let alone = |(key, value): (&String, &Value)| {
+    let field_error = |(key, value): (&String, &Value)| {
         let read = |value: Value| {
             T::deserialize(Value::Object([(key.clone(), value)].into_iter().collect()))
         };
@@ -91,7 +91,11 @@ fn read_fields<T: DeserializeOwned>(definition: &Value) -> Result<T, Error> {
         })
     };
 
-    let named = definition.as_object().into_iter().flatten().find_map(alone);
+    let named = definition
+        .as_object()
+        .into_iter()
+        .flatten()
+        .find_map(field_error);
     Err(Error::Decode(named.unwrap_or_else(|| error.to_string())))
 }
 

@@ -56,7 +56,7 @@ pub(super) fn check(layer: &Layer, dev: bool) -> Result<StateLimits, Error> {
         max_bytes: max_bytes.transpose()?.unwrap_or(HISTORY_BYTES),
         // Commands accept a key with a leading slash and store it without one, so exclude both forms.
         excluded: prefixes
-            .flat_map(|one| [one, one.trim_start_matches('/')])
+            .flat_map(|prefix| [prefix, prefix.trim_start_matches('/')])
             .map(str::to_owned)
             .collect(),
     };

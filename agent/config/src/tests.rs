@@ -456,8 +456,8 @@ fn risky_and_ineffective_settings_cause_warnings() {
     assert_eq!(warnings(r#", "domain": "example""#).len(), 0);
     assert_eq!(warnings(r#", "raft_snapshot_interval": "5s""#).len(), 1);
     assert_eq!(warnings(r#", "node_name": "a_b""#).len(), 1);
-    let one = load_with(r#", "server": true, "bootstrap_expect": 1"#).expect("valid");
-    assert_eq!(one.config.bootstrap, Bootstrap::Alone);
+    let single = load_with(r#", "server": true, "bootstrap_expect": 1"#).expect("valid");
+    assert_eq!(single.config.bootstrap, Bootstrap::Alone);
 }
 
 #[test]

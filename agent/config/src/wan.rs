@@ -93,13 +93,19 @@ pub(super) fn primary(layer: &Layer, own: &str) -> Result<String, Error> {
 impl Config {
     /// Listen address of gossip in the WAN pool; `None` on a client, or if the pool is disabled.
     pub fn wan_bind(&self) -> Option<SocketAddr> {
-        let port = self.ports.serf_wan.filter(|_| self.server)?;
+        if !self.server {
+            return None;
+        }
+        let port = self.ports.serf_wan?;
         Some(SocketAddr::new(self.wan.bind, port))
     }
 
     /// Address at which servers of other datacenters reach this server's gossip.
     pub fn wan_advertise(&self) -> Option<SocketAddr> {
-        let port = self.ports.serf_wan.filter(|_| self.server)?;
+        if !self.server {
+            return None;
+        }
+        let port = self.ports.serf_wan?;
         Some(SocketAddr::new(self.wan.advertise, port))
     }
 

@@ -221,7 +221,7 @@ fn normalize_value(
         Blocks(fields) => {
             let list = match value {
                 Value::Array(list) => list,
-                one => vec![one],
+                single => vec![single],
             };
             let blocks = list
                 .into_iter()

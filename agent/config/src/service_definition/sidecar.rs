@@ -183,10 +183,12 @@ impl Sidecar {
         } else {
             address
         };
-        let host = match host.contains(':') {
-            true => format!("[{host}]"),
-            false if host.is_empty() => "127.0.0.1".to_owned(),
-            false => host.to_owned(),
+        let host = if host.contains(':') {
+            format!("[{host}]")
+        } else if host.is_empty() {
+            "127.0.0.1".to_owned()
+        } else {
+            host.to_owned()
         };
         let parent = &self.parent;
         let alias =

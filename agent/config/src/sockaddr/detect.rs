@@ -41,7 +41,7 @@ const ROUTES_BYTES: u64 = 1 << 20;
 impl Network {
     /// Reads the interfaces of this machine.
     pub fn detect() -> Self {
-        let entries = ask(GET_LINKS).and_then(|links| Ok((links, ask(GET_ADDRESSES)?)));
+        let entries = dump(GET_LINKS).and_then(|links| Ok((links, dump(GET_ADDRESSES)?)));
         let (addresses, problem) = match entries {
             Ok((links, addresses)) => (join(&links, &addresses), None),
             Err(error) => (Vec::new(), Some(error.to_string())),
@@ -56,7 +56,7 @@ impl Network {
 }
 
 /// Sends a netlink dump request, and returns the messages of the response: all links or all addresses.
-fn ask(question: u16) -> io::Result<Vec<u8>> {
+fn dump(message_type: u16) -> io::Result<Vec<u8>> {
     let socket = socket_with(
         AddressFamily::NETLINK,
         SocketType::RAW,
@@ -68,7 +68,7 @@ fn ask(question: u16) -> io::Result<Vec<u8>> {
     let mut request = [0; HEADER_BYTES + 4];
     let length = request.len() as u32;
     request[..4].copy_from_slice(&length.to_ne_bytes());
-    request[4..6].copy_from_slice(&question.to_ne_bytes());
+    request[4..6].copy_from_slice(&message_type.to_ne_bytes());
     request[6..8].copy_from_slice(&ALL_ENTRIES.to_ne_bytes());
     send(&socket, &request, SendFlags::empty())?;
 

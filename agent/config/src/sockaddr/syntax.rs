@@ -157,7 +157,7 @@ impl<'a> Lexer<'a> {
                 if tokens.is_empty() && !is_comment {
                     return Err(Mistake::new(start, "there is nothing between {{ and }}"));
                 }
-                return Ok((Some(tokens).filter(|_| !is_comment), trims));
+                return Ok(((!is_comment).then_some(tokens), trims));
             }
             if tokens.is_empty() && self.rest().starts_with("/*") {
                 let end = self.rest().find("*/").ok_or_else(unclosed)?;

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn directories_are_read_in_lexical_order() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     for (name, text) in [
         ("b.hcl", "node_name = \"b\""),
         ("a.json", r#"{"node_name": "a", "data_dir": "/d"}"#),
@@ -12,7 +12,7 @@ fn directories_are_read_in_lexical_order() {
     ] {
         std::fs::write(dir.path().join(name), text).expect("written");
     }
-    std::fs::create_dir(dir.path().join("c.json")).expect("a folder inside");
+    std::fs::create_dir(dir.path().join("c.json")).expect("a subdirectory");
     let sources = files::read(&[dir.path().into()], None).expect("readable");
     assert_eq!(sources.len(), 2);
     let config = load(&sources, &FlagSettings::default(), &machine())
@@ -32,7 +32,7 @@ fn directories_are_read_in_lexical_order() {
 
 #[test]
 fn editor_backup_files_in_a_directory_are_skipped() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let write =
         |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("written");
     write("._b.hcl", "\0\u{5}\u{16}\u{7}\0");
