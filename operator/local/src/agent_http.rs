@@ -58,9 +58,8 @@ impl Clients {
         Ok(client)
     }
 
-    /// Queries agents, given by name and address, and returns the answers of those that respond.
-    /// The leader is queried first: a server that then has its last entry has everything that was
-    /// acknowledged at that time.
+    /// Queries agents, given by name and address, and returns the answers of those that respond. The leader is queried first, so
+    /// a server that has the leader's last entry has every write that was acknowledged at that time.
     pub(super) async fn ask_all(
         &mut self,
         asked: Vec<(String, String)>,

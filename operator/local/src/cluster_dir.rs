@@ -22,7 +22,7 @@ const STATE: &str = "state.json";
 /// Name of the lock file in a cluster's directory.
 pub const LOCK: &str = "lock";
 
-/// Prefix of a `raft/` folder that was moved aside. A token may follow, then the time.
+/// Prefix of a `raft/` directory that was moved aside. A token may follow, then the time.
 const ASIDE: &str = "raft.aside-";
 /// Separates the token from the time. No token contains it.
 const TOKEN_END: char = '@';
@@ -38,7 +38,7 @@ pub struct State {
     /// Record of the servers that `spec.hibernate` stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hibernation: Option<Hibernation>,
-    /// Path of the directory when the cluster was last started, by which a copy is recognised.
+    /// Path of the directory when the cluster was last started. Used to detect that the directory was copied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<PathBuf>,
     /// Address of the first server.
@@ -78,7 +78,7 @@ pub enum ClusterDirError {
         action: &'static str,
         /// Its path.
         path: PathBuf,
-        /// Error of the system.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// Another operator uses the directory.
@@ -164,7 +164,7 @@ impl ClusterDir {
     /// Writes `state.json` atomically and syncs it to disk.
     ///
     /// # Errors
-    /// The file system's.
+    /// The file cannot be written.
     pub fn save(&self, state: &State) -> Result<(), ClusterDirError> {
         let path = self.dir.join(STATE);
         let mut text = serde_json::to_vec_pretty(state).expect("plain data always encodes");
@@ -175,7 +175,7 @@ impl ClusterDir {
     /// Writes a configuration file of the agents, unless it has this text already.
     ///
     /// # Errors
-    /// The file system's.
+    /// The file cannot be written.
     pub fn config(&self, name: &str, text: &[u8]) -> Result<PathBuf, ClusterDirError> {
         let path = self.dir.join(format!("config-{name}.json"));
         if fs::read(&path).ok().as_deref() != Some(text) {
@@ -192,7 +192,7 @@ impl ClusterDir {
     /// leave. Not synced, as the process does not survive a crash of the machine either.
     ///
     /// # Errors
-    /// The file system's.
+    /// The marker file cannot be written.
     pub fn note_stopping(&self, name: &str, process: Identity) -> Result<(), ClusterDirError> {
         let path = self.dir.join(format!("{name}.stopping"));
         let text = serde_json::to_vec(&process).expect("plain data always encodes");
@@ -205,7 +205,7 @@ impl ClusterDir {
         serde_json::from_slice(&text).is_ok_and(|noted: Identity| noted == process)
     }
 
-    /// State of a server's `raft/` folder, as far as files show it.
+    /// State of a server's `raft/` directory, judging only by its files.
     pub fn raft_data(&self, name: &str) -> RaftData {
         let raft = self.data(name).join("raft");
         if !raft.exists() {
@@ -234,16 +234,16 @@ impl ClusterDir {
     /// Whether `agent clone` has moved data of that cluster aside here.
     pub fn is_clone_of(&self, cluster: Uuid) -> bool {
         let names = self.agents("");
-        // Only its `before-clone-TIME` has a `raft/` inside.
+        // Only the `before-clone-TIME` directories of `agent clone` contain a `raft/` directory.
         let entries = names.iter().flat_map(|name| entries(self.data(name)));
         let mut former = entries.filter_map(|entry| RaftIdentity::read(&entry.path()));
         former.any(|identity| identity.cluster_id == Some(cluster))
     }
 
-    /// Moves a server's `raft/` folder aside. The new name contains the time.
+    /// Moves a server's `raft/` directory aside. The new name contains the time.
     ///
     /// # Errors
-    /// The file system's.
+    /// The directory cannot be renamed.
     pub fn move_aside(
         &self,
         name: &str,
@@ -252,10 +252,10 @@ impl ClusterDir {
         self.move_raft(name, ASIDE, now)
     }
 
-    /// Moves a server's `raft/` folder aside once per token.
+    /// Moves a server's `raft/` directory aside once per token.
     ///
     /// # Errors
-    /// The file system's.
+    /// The directory cannot be renamed.
     pub fn move_aside_on(
         &self,
         name: &str,
@@ -280,10 +280,10 @@ impl ClusterDir {
         tokens
     }
 
-    /// Writes `peers.json` into the `raft/` folder of a stopped server.
+    /// Writes `peers.json` into the `raft/` directory of a stopped server.
     ///
     /// # Errors
-    /// The file system's.
+    /// The file cannot be written.
     pub fn write_peers(&self, name: &str, text: &[u8]) -> Result<(), ClusterDirError> {
         self.write(&self.data(name).join("raft/peers.json"), text)
     }
@@ -309,7 +309,7 @@ impl ClusterDir {
         Ok(Some(aside))
     }
 
-    /// Names of agents with a data directory here, with that prefix.
+    /// Names of the agents that have a data directory here and whose name starts with `begin`.
     pub fn agents(&self, begin: &str) -> Vec<String> {
         let dirs =
             entries(&self.dir).filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
@@ -323,7 +323,7 @@ impl ClusterDir {
     /// directory if it is empty. `--dir` may name a directory that also has the user's files.
     ///
     /// # Errors
-    /// The file system's; a part may have been deleted.
+    /// An entry cannot be listed or removed. Other entries may already have been deleted.
     pub fn destroy(self, prefix: &str) -> Result<(), ClusterDirError> {
         let entries = fs::read_dir(&self.dir).and_then(Iterator::collect);
         let mut entries: Vec<fs::DirEntry> = entries.map_err(disk("list", &self.dir))?;
@@ -377,7 +377,7 @@ fn has_resource(name: &str) -> bool {
         })
 }
 
-/// Files of earlier releases can be read by everybody.
+/// Restricts the state and configuration files to their owner. Earlier releases left them world-readable.
 fn protect(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -431,7 +431,7 @@ mod tests {
         let state = cluster_dir.path().join(STATE);
         assert_eq!([&parent, &dir].map(|path| mode(path)), [0o700; 2]);
         assert_eq!([&state, &config].map(|path| mode(path)), [0o600; 2]);
-        // As an earlier release left them.
+        // Earlier releases created these files world-readable.
         for path in [&state, &config] {
             fs::set_permissions(path, Permissions::from_mode(0o644)).unwrap();
         }
@@ -473,7 +473,7 @@ mod tests {
         for (identity, expected) in [
             (blank, RaftData::Blank),
             (member, RaftData::Present),
-            // An unreadable file may be that of a cluster.
+            // An unreadable identity file may still belong to a cluster.
             ("{", RaftData::Present),
         ] {
             fs::write(raft.join("identity.json"), identity).unwrap();

@@ -17,8 +17,7 @@ use operator_plan::plan::{Launch, Mode};
 /// Time limit for a stop, after which the agent is killed. The agent's own limit for a leave is 15
 /// s.
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
-/// Delay before an agent that failed to start is started again. The cause may pass, such as an
-/// address in use.
+/// Delay before an agent that failed to start is started again. The cause may be transient, such as an address in use.
 const START_PAUSE: Duration = Duration::from_millis(300);
 /// Polling interval for a process that was told to stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -53,12 +52,14 @@ impl Local {
         if let Some(rest) = failed_at.and_then(|at| START_PAUSE.checked_sub(at.elapsed())) {
             tokio::time::sleep(rest).await;
         }
-        // Includes an agent that somebody else started just now.
+
+        // Search again, in case the agent has just been started by hand.
         self.search();
         let found = self.found(&launch.name);
         if found.is_some_and(|found| found.identity.lives()) {
             return Ok(());
         }
+
         let cluster = self.resource_of(&launch.name);
         let revision = self
             .desired_for(cluster)
@@ -73,6 +74,7 @@ impl Local {
             source,
         })?;
         tracing::debug!(node = launch.name, pid = child.id(), ?args, "started");
+
         let agent = self.agents.entry(launch.name.clone()).or_default();
         (agent.answered, agent.seen_first) = (false, Instant::now());
         if let Some(identity) = Identity::of(&child) {
@@ -157,9 +159,9 @@ impl Local {
         }
         agent.stop_since = Some(Instant::now());
         signal(name, found.identity, how)?;
-        // Recorded after the signal. If the operator ends in between, the next one sends a second
-        // signal, which at worst interrupts the leave. In the other order it would wait for ever
-        // for a stop that nobody asked for.
+        // Record the stop after sending the signal. If the operator crashes in between, its successor sends a second signal,
+        // which at worst interrupts the leave. In the opposite order, it would wait forever for a process that was never
+        // signalled.
         self.cluster_dir.note_stopping(name, found.identity)?;
         Ok(())
     }
@@ -183,7 +185,7 @@ impl Local {
         Ok(())
     }
 
-    /// Stops a server and moves its `raft/` folder aside, if its state is still as observed.
+    /// Stops a server and moves its `raft/` directory aside, if its state is still as observed.
     pub(super) async fn move_aside(
         &mut self,
         name: &str,
@@ -213,7 +215,7 @@ fn signal(name: &str, identity: Identity, signal: Signal) -> Result<(), Error> {
 /// Finds the agent binary: the given one, else next to the operator's own, else on PATH.
 ///
 /// # Errors
-/// Where it was searched.
+/// The given path is not executable, or no binary was found.
 pub fn program(given: Option<&Path>) -> Result<PathBuf, Error> {
     let runs = |path: &Path| {
         rustix::fs::access(path, rustix::fs::Access::EXEC_OK).is_ok() && path.is_file()

@@ -1,8 +1,8 @@
 //! Driver for agents as local processes, each with its own loopback address.
 //!
-//! The agents are independent processes and can outlive the operator. The driver finds them in
-//! `/proc` by their data directory, queries them over HTTP, and needs nothing that it remembers:
-//! the state of the bootstrap also follows from the servers' data.
+//! The agents are independent processes and can outlive the operator. The driver finds them in `/proc` by their data directory
+//! and queries them over HTTP. It depends on no stored state: even the state of the bootstrap can be derived from the servers'
+//! data.
 
 pub mod address;
 mod agent_http;
@@ -50,13 +50,13 @@ pub enum Error {
     Start {
         /// Path of the binary.
         program: PathBuf,
-        /// Error of the system.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
     /// The given agent binary cannot be run.
     #[error("{} is not an executable file; set the path of the agent binary with --agent", .0.display())]
     NotExecutable(PathBuf),
-    /// The agent binary is neither at this path beside the operator's own, nor on PATH.
+    /// The agent binary was found neither at this path, next to the operator's binary, nor on PATH.
     #[error(
         "agent binary not found{} or on PATH; build it with `cargo build -p agent`, or set its path with --agent",
         .0.as_ref().map_or_else(String::new, |path| format!(" as {}", path.display()))
@@ -69,7 +69,7 @@ pub enum Error {
         name: String,
         /// Process ID.
         pid: i32,
-        /// Error of the system.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
     /// An agent rejected a request or did not respond.
@@ -160,7 +160,7 @@ impl Local {
         &self.cluster
     }
 
-    /// The tokens with which agents are asked.
+    /// The tokens used to query the agents.
     pub fn tokens(&self) -> Tokens {
         agent_tokens(&self.cluster)
     }
@@ -189,7 +189,7 @@ impl Local {
     /// Saves the resource with a new status, for `local status`.
     ///
     /// # Errors
-    /// The file system's.
+    /// The state file cannot be written.
     pub fn save_status(&mut self, status: ConsulClusterStatus) -> Result<(), ClusterDirError> {
         self.cluster.status = Some(status);
         self.save_resource()
@@ -198,13 +198,13 @@ impl Local {
     /// Saves the resource.
     ///
     /// # Errors
-    /// The file system's.
+    /// The state file cannot be written.
     pub fn save_resource(&mut self) -> Result<(), ClusterDirError> {
         self.state.cluster = Some(self.cluster.clone());
         self.cluster_dir.save(&self.state)
     }
 
-    /// New log lines of the agents that prove a step.
+    /// New log lines of the agents that are evidence of a bootstrap or repair step.
     pub fn evidence(&mut self) -> Vec<Evidence> {
         self.evidence.read(&self.cluster_dir, &self.desired)
     }
@@ -219,7 +219,7 @@ impl Local {
         running.filter(|(_, identity)| identity.lives()).collect()
     }
 
-    /// Records that this number of servers is stopped, or that they are back.
+    /// Records a hibernation of this number of servers, or its end if `servers` is None.
     fn set_hibernation(&mut self, servers: Option<usize>) -> Result<(), Error> {
         self.state.hibernation = servers.map(|servers| Hibernation {
             servers,
@@ -275,7 +275,7 @@ fn slots(desired: &Desired) -> impl Iterator<Item = &Slot> {
     desired.server_slots.iter().chain(&desired.client_slots)
 }
 
-/// If somebody changes the settings at the same time, the next observation shows the result.
+/// Sets autopilot's `MinQuorum`. A concurrent change is not an error: the next observation shows the result.
 async fn set_min_quorum(
     client: &agent_client::Client,
     servers: u32,
@@ -285,7 +285,7 @@ async fn set_min_quorum(
     client.put_json::<bool>(&path, body.into()).await.map(drop)
 }
 
-/// None if some are missing: `operator local up` does not start such a cluster.
+/// The tokens from the spec. Empty if any is missing, in which case `operator local up` refuses to start the cluster.
 fn agent_tokens(cluster: &ConsulCluster) -> Tokens {
     Tokens::read(&cluster.spec).unwrap_or_default()
 }
@@ -298,8 +298,8 @@ pub fn desired_state(cluster: &ConsulCluster, base: Ipv4Addr) -> Desired {
     let desired = Desired::new(&restart, |mode, number| {
         address::address(base, mode, number).to_string()
     });
-    // The agents of release 0.1.0 have the inner hash. They cannot reload, because they do not read
-    // the files of `Local::write_config`, so they restart once.
+    // Hash again, so that the revision differs from that of release 0.1.0 agents and they restart once. They cannot reload,
+    // because they do not read the files of `Local::write_config`.
     let revision = |mode| {
         hash(&format!(
             "reloads {}{}",
@@ -335,7 +335,7 @@ impl Local {
         for (name, answers) in &mut answers {
             let found = self.found(name);
             if found.is_some_and(|found| found.revision.is_empty()) {
-                // Somebody else started it, and it reads none of the operator's files.
+                // This agent was started by hand and reads none of the operator's files, so treat it as up to date.
                 answers
                     .live_settings
                     .clone_from(&self.desired.live_settings);

@@ -1,4 +1,4 @@
-//! Reads the agents' logs: lines that prove a step, and the last error of a failed start.
+//! Reads the agents' logs: lines that are evidence of a step, and the last error of a failed start.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -28,7 +28,7 @@ const LOG_SIZE_MAX_BYTES: u64 = 16 << 20;
 /// Maximum number of bytes to read from a log at a time.
 const READ_SIZE_MAX_BYTES: u64 = 1 << 20;
 
-/// A log line that proves a step.
+/// A log line that is evidence of a step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Evidence {
     /// Node name.
@@ -119,7 +119,7 @@ pub(super) fn last_words(log: &Path) -> String {
     let error = lines().find(|line| {
         line.contains("[ERR") || line.starts_with("Error") || line.starts_with("error")
     });
-    // The error about a flag is followed by a hint.
+    // Skip the usage hint that follows an error about a flag.
     let word = error
         .or_else(|| lines().find(|line| !line.starts_with("Run 'agent ")))
         .unwrap_or_default();

@@ -32,14 +32,14 @@ pub struct Identity {
     pub started: u64,
 }
 
-/// A running agent, with what its arguments and environment say.
+/// A running agent, as described by its arguments and environment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Found {
     /// The process.
     pub identity: Identity,
     /// Whether it runs with `-bootstrap`.
     pub bootstrap: bool,
-    /// Hash of the configuration that it was started with. Empty if somebody else started it.
+    /// Hash of the configuration that the agent was started with. Empty if the operator did not start it.
     pub revision: String,
     /// Address that it binds.
     pub bind: Option<String>,
@@ -163,7 +163,7 @@ impl Identity {
     /// compared, so the signal cannot reach another process with the same PID.
     ///
     /// # Errors
-    /// The kernel's.
+    /// A system call failed.
     pub fn signal(self, signal: Signal) -> std::io::Result<bool> {
         let Some(pid) = Pid::from_raw(self.pid) else {
             return Ok(false);
@@ -203,7 +203,7 @@ fn agent_command(program: &Path, args: &[String], revision: &str) -> Command {
     command
         .args(args)
         .env(REVISION, revision)
-        // The operator is the unit: an agent must not report ready in its name.
+        // The systemd unit is the operator, so an agent must not report readiness on its behalf.
         .env_remove(NOTIFY_SOCKET)
         .stdin(Stdio::null())
         .process_group(0);

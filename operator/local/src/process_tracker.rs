@@ -16,14 +16,13 @@ use operator_plan::plan::MAX_FAILED_STARTS;
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval for retrying an agent that failed to start, after the operator has stalled.
 const START_RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// An agent that ends within this time without being told to counts as a failed start, even if it
-/// responded.
+/// An unrequested exit within this time counts as a failed start, even if the agent responded.
 const SHORT_LIFE: Duration = Duration::from_secs(1);
 
 /// Time in which an agent loads its state, as in the startup probe of a pod.
 const LOAD_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// What is remembered of an agent between two observations.
+/// The state of an agent's process that is kept between observations.
 #[derive(Debug)]
 pub(super) struct TrackedProcess {
     pub(super) found: Option<Found>,
@@ -152,7 +151,7 @@ impl Local {
             return Process::Absent;
         };
         let Some(found) = &agent.found else {
-            // A new configuration, or some time, justifies another attempt.
+            // Allow another attempt after a configuration change, or once the retry interval has passed.
             let target = self.desired_for(self.resource_of(name));
             let another = agent.last_revision != target.revision_of(self.mode(name));
             let rested = agent
@@ -183,7 +182,7 @@ impl Local {
         })
     }
 
-    /// Records which agents responded. One that does so for a while has started successfully.
+    /// Records which agents responded. An agent that responds after [`SHORT_LIFE`] has started successfully.
     pub(super) fn note_answers<'a>(&mut self, names: impl Iterator<Item = &'a String>) {
         for name in names {
             let Some(agent) = self.agents.get_mut(name) else {

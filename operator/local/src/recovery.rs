@@ -11,7 +11,7 @@ use operator_plan::plan::QuorumRecovery;
 const SERVER_PORT: u16 = 8300;
 
 impl Local {
-    /// Stops a server and moves its `raft/` folder aside.
+    /// Stops a server and moves its `raft/` directory aside.
     pub(super) async fn move_aside_on(&mut self, name: &str, token: &str) -> Result<(), Error> {
         self.stop_and_wait(name).await?;
         let aside = self

@@ -23,7 +23,7 @@ impl Local {
         desired_state(cluster, self.state.base.unwrap_or(address::BASE))
     }
 
-    /// Keeps this resource as the last good one, unless a trial has an older one.
+    /// Records this resource as the last good one, unless a rollout already holds an older one.
     pub(super) fn keep_as_good(&mut self, cluster: &ConsulCluster) {
         for role in [Role::Servers, Role::Clients] {
             let good = ConsulCluster {
@@ -37,7 +37,7 @@ impl Local {
         }
     }
 
-    /// The roles whose agents get changes in turns.
+    /// The roles whose agents are updated by a rollout.
     pub(super) fn workloads(
         &self,
         servers: &BTreeMap<String, Agent>,
@@ -89,7 +89,7 @@ impl Local {
             return &self.cluster;
         };
 
-        // The spec of an earlier edit is not kept, so an agent that has it returns to the last good one.
+        // The spec of an earlier edit is not stored, so an agent that ran with it returns to the last good spec.
         let has_change = self.rollouts.target_at_start(role, agent) == Target::Change;
         if has_change && !self.rollouts.holds_spec() {
             &self.cluster

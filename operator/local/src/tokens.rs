@@ -6,8 +6,7 @@ use agent_types::Secret;
 use operator_api::crd::ConsulClusterSpec;
 use operator_plan::security::AgentAcl;
 
-/// The tokens in `spec.config` with which the operator asks the agents. None if they answer
-/// everybody.
+/// The tokens in `spec.config` that the operator uses to query the agents. Empty if the agents allow anonymous requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tokens {
     /// For requests that the servers answer.
@@ -16,7 +15,7 @@ pub struct Tokens {
     recovery: Option<Secret>,
 }
 
-/// Why the agents would not answer the operator.
+/// Why the agents would deny the operator's requests.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The configuration lacks these tokens.
@@ -37,7 +36,7 @@ impl Tokens {
     /// Reads the tokens from the agents' configuration.
     ///
     /// # Errors
-    /// The agents would not answer the operator: what is missing.
+    /// A required token is missing.
     pub fn read(spec: &ConsulClusterSpec) -> Result<Self, Error> {
         Tokens::of(AgentAcl::of(spec))
     }
@@ -68,14 +67,14 @@ impl Tokens {
     /// tokens before the first one denies requests.
     ///
     /// # Errors
-    /// What to do first.
+    /// The running agents do not have the new tokens yet.
     pub fn check_change(before: &ConsulClusterSpec, now: &ConsulClusterSpec) -> Result<(), Error> {
         let before = AgentAcl::of(before);
         let now = AgentAcl::of(now);
         if !before.enabled || !now.denies() {
             return Ok(());
         }
-        // As if they denied requests already.
+        // Compute the tokens that the running agents would accept if they already denied anonymous requests.
         let known = AgentAcl {
             is_closed: true,
             has_default_token: false,
