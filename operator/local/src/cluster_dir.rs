@@ -412,7 +412,7 @@ mod tests {
         let path = cluster_dir.path().join(STATE);
         let edited = format!("\u{feff}{}", fs::read_to_string(&path).unwrap());
         fs::write(&path, edited).unwrap();
-        assert_eq!(cluster_dir.load(), state, "only saved by another editor");
+        assert_eq!(cluster_dir.load(), state, "a byte order mark is ignored");
         fs::write(&path, "{").unwrap();
         assert_eq!(cluster_dir.load(), State::default());
     }
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn states_of_the_raft_folder_are_distinguished() {
+    fn states_of_the_raft_directory_are_distinguished() {
         let (_dir, cluster_dir) = cluster_dir();
         assert_eq!(cluster_dir.raft_data("a"), RaftData::Absent);
         let raft = cluster_dir.data("a").join("raft");

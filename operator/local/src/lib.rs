@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn only_settings_that_a_reload_does_not_change_restart_agents() {
+    fn only_settings_that_are_not_reloadable_restart_agents() {
         let plain = desired("{config: {}}");
         let debug = desired("{config: {log_level: DEBUG}}");
         assert_ne!(debug.live_settings, plain.live_settings);

@@ -244,7 +244,7 @@ mod tests {
         assert!(!another.lives());
         assert!(
             !another.signal(Signal::TERM).unwrap(),
-            "never signalled: this test would be gone"
+            "a process with another start time must not be signalled"
         );
         assert!(identity.uptime() < Duration::from_secs(86_400));
     }
@@ -293,7 +293,10 @@ mod tests {
         child.wait().unwrap();
         let agent = found.get("demo-server-1").unwrap();
         assert_eq!((agent.revision.as_str(), agent.bootstrap), ("abc", true));
-        assert!(other.is_empty(), "another program is no agent");
+        assert!(
+            other.is_empty(),
+            "another binary must not be taken for an agent"
+        );
         assert!(!agent.identity.lives());
     }
 }

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn running_agents_know_the_tokens_before_they_are_needed() {
+    fn default_deny_requires_tokens_that_running_agents_already_have() {
         let acl = |policy: &str, token: &str| {
             let tokens = json!({"initial_management": token, "agent_recovery": token});
             let acl = json!({"enabled": true, "default_policy": policy, "tokens": tokens});
