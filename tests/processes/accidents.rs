@@ -1,5 +1,5 @@
-//! A client that floods the servers, one that leaks keys, and a deleted prefix: each is found and undone with the commands
-//! of the manual.
+//! Tests that the documented commands find and undo three accidents: a client that floods the servers, a client that leaks keys,
+//! and a deleted prefix.
 
 use serde_json::{Value, json};
 use tests::{Cluster, Output, SERVERS, eventually, run};
@@ -11,7 +11,7 @@ const ROOT: &str = "11111111-1111-4111-8111-111111111111";
 const APP: &str = "22222222-2222-4222-8222-222222222222";
 const APP_ID: &str = "33333333-3333-4333-8333-333333333333";
 
-/// Three servers and the client D, with ACLs. The token `APP` may write below `app/`, and read as an operator.
+/// Starts three servers and the client D, with ACLs. The token `APP` may write under `app/`, and has `operator:read`.
 fn start(settings: &str) -> Cluster {
     let mut cluster = Cluster::new();
     let acl = format!(
@@ -28,9 +28,11 @@ fn start(settings: &str) -> Cluster {
         ]);
     }
     cluster["D"].start(&[&join, "-retry-interval=1s", &acl]);
+
     for name in ["A", "B", "C", "D"] {
         cluster[name].wait_for_token(ROOT);
     }
+
     let rules = r#"key_prefix "app/" { policy = "write" } key_prefix "shared/" { policy = "read" } operator = "read""#;
     let policy = json!({"Name": "app", "Rules": rules});
     assert_eq!(
@@ -42,6 +44,7 @@ fn start(settings: &str) -> Cluster {
         put(&cluster, "A", ROOT, "acl/token", &token.to_string()).0,
         200
     );
+
     for name in ["A", "B", "C", "D"] {
         cluster[name].wait_for_token(APP);
     }
@@ -91,6 +94,7 @@ fn the_noisy_client_is_named_once_and_limited_and_no_limit_locks_out_its_removal
         }
     }
     assert_eq!(put(&cluster, "A", ROOT, "kv/secret-project/a", "x").0, 200);
+
     let top = |token| json_of(cli(&cluster, token, "top", &["-format=json"]));
     let report = top(ROOT);
     let mut tokens = report["Tokens"].as_array().expect("a list").iter();
@@ -126,6 +130,7 @@ fn the_noisy_client_is_named_once_and_limited_and_no_limit_locks_out_its_removal
     let secret = format!("-accessor-id={APP}");
     let refusal = cli(&cluster, ROOT, "operator limit", &[&secret, "-rate=1"]).failure();
     assert!(refusal.contains(APP_ID), "{refusal}");
+
     let all_answer = |token: &str, wanted: u16| {
         for agent in ["A", "B", "C", "D"] {
             eventually(&format!("{agent} answers {wanted}"), || {
@@ -166,6 +171,7 @@ fn a_leak_is_refused_with_its_prefix_and_a_delete_ends_that() {
             .map(|one| one["Kind"].to_string())
             .collect::<String>()
     };
+
     let value = "x".repeat(100_000);
     let write = |number: usize| put(&cluster, "D", APP, &format!("kv/app/leak/{number}"), &value);
     (0..17).for_each(|number| assert_eq!(write(number).0, 200));
@@ -185,7 +191,7 @@ fn a_leak_is_refused_with_its_prefix_and_a_delete_ends_that() {
         "{usage}"
     );
 
-    // Overwrites, locks and ACLs go on.
+    // Overwrites, locks and ACL writes still succeed.
     assert_eq!(write(0).0, 200);
     cli(&cluster, ROOT, "lock", &["locks/a", "true"]).success();
     cli(&cluster, ROOT, "acl token create", &["-policy-name=app"]).success();
@@ -324,6 +330,7 @@ fn a_server_of_the_last_release_keeps_the_history_and_reports_its_requests() {
     }
     cluster.wait_for_voters(&SERVERS);
     cluster.make_leader("A", &SERVERS);
+
     eventually("the history is on", || {
         let reply = cluster["A"].get("/v1/history/kv/a");
         (reply.status == 200).then_some(()).ok_or(reply.text())
@@ -333,6 +340,7 @@ fn a_server_of_the_last_release_keeps_the_history_and_reports_its_requests() {
     cluster["A"].cli(&["kv", "undo", "-yes", "a"]).success();
     cluster.wait_until_equal(&SERVERS);
     assert_eq!(cluster["C"].value("a", "stale").as_deref(), Some("1"));
+
     let misses_c = |cluster: &Cluster| {
         let top = cluster["A"].cli(&["top"]).success();
         top.contains("Missing, or older than 0.4.0: C")

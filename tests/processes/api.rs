@@ -1,4 +1,4 @@
-//! What users call: HTTP, DNS and the command line, with their limits.
+//! Tests of the user-facing interfaces and their limits: HTTP, DNS and the command line.
 
 mod agent_cache;
 mod bad_input;

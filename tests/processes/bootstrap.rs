@@ -1,4 +1,4 @@
-//! Forming a cluster and keeping it one: by hand, with `-bootstrap-expect`, and by `operator local`.
+//! Tests of forming a cluster and preventing split brain: manually, with `-bootstrap-expect`, and with `operator local`.
 
 mod autopilot;
 mod clone;

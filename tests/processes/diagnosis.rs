@@ -1,4 +1,4 @@
-//! `agent status`: each test causes a problem, follows the remedy as it is printed, and sees the problem go.
+//! Tests of `agent status`. Each test causes a problem, follows the printed remedy, and checks that the problem disappears.
 
 mod alarms;
 mod certificates;
@@ -16,7 +16,7 @@ use tests::{Cluster, Output, binary, eventually};
 /// A problem as `agent status` reports it.
 struct Remedy {
     problem: Value,
-    /// The output for people.
+    /// The human-readable output of `agent status`.
     screen: Output,
 }
 
@@ -57,7 +57,7 @@ fn wait_for_kinds(cluster: &Cluster, asked: &str, kinds: &[&str]) {
     });
 }
 
-/// Runs a command line in a shell. On the machine of a node, the default address is that of its agent.
+/// Runs a command line in a shell as if on the machine of `node`, where the default address is that of the node's agent.
 fn shell(cluster: &Cluster, node: &str, line: &str) -> Output {
     let programs = binary("agent").parent().expect("a directory").to_owned();
     let address = match node {
@@ -83,7 +83,7 @@ impl Remedy {
         found.unwrap_or_else(|| panic!("no step {number} in {}", self.problem))
     }
 
-    /// Runs the command of a step where the step says.
+    /// Runs the command of a step on the node that the step names.
     #[track_caller]
     fn run(&self, cluster: &Cluster, number: usize) -> Output {
         let command = self.field(number, "Command");
@@ -91,7 +91,7 @@ impl Remedy {
         shell(cluster, self.field(number, "Node"), command)
     }
 
-    /// Checks that a step asks for what the test does next.
+    /// Checks that the text of a step contains `part`, which describes what the test does next.
     #[track_caller]
     fn says(&self, number: usize, part: &str) {
         assert!(
@@ -101,7 +101,7 @@ impl Remedy {
         );
     }
 
-    /// The setting `retry_join` in a step, as a flag.
+    /// Extracts the `retry_join` setting from the text of a step, and returns it as a flag.
     fn retry_join(&self, number: usize) -> String {
         let mut code = self.field(number, "Text").split('`');
         let setting = code.find(|code| code.starts_with("retry_join = "));
@@ -115,7 +115,7 @@ fn put(cluster: &Cluster, path: &str, body: &str) {
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
-/// Starts servers that form a cluster, and keep failed ones in the Raft configuration.
+/// Starts servers that form a cluster and keep failed servers in the Raft configuration.
 fn servers(names: &[&str]) -> Cluster {
     let mut cluster = Cluster::new();
     let expect = format!("-bootstrap-expect={}", names.len());

@@ -1,7 +1,7 @@
 //! Integration tests with real agents and operators as processes on loopback, one module per subject.
 //!
-//! They are one program, because every further program would link the whole agent again. The tests mostly wait, so more of
-//! them run at once than there are cores. `cargo test --workspace --test processes kv::` runs one module.
+//! All modules are in one test binary, because every further binary would link the whole agent again. The tests mostly wait, so
+//! more of them run at once than there are cores. `cargo test --workspace --test processes kv::` runs one module.
 
 mod accidents;
 mod api;

@@ -133,7 +133,7 @@ fn changed_files_are_reloaded_without_a_signal() {
     });
 }
 
-/// The procedure of `docs/operate/maintenance.md`.
+/// Follows the procedure in `docs/operate/maintenance.md`.
 #[test]
 #[ignore = "make test-all"]
 fn a_client_that_restarts_without_a_leave_keeps_its_services_in_the_catalog() {
@@ -178,7 +178,7 @@ fn process_1_reaps_orphans_and_follows_signals() {
     a.start_through(&launcher);
     a.start(&["-enable-script-checks"]);
     a.wait_until_up();
-    // A zombie still accepts signals.
+    // `kill -0` succeeds for a zombie, so the loop ends only when the orphan is reaped.
     let script = "orphan=$(sleep 60 >&- 2>&- & echo $!); kill $orphan; while kill -0 $orphan; do sleep 0.05; done";
     let check = json!({"Name": "c", "Args": ["sh", "-c", script], "Interval": "1s"});
     register_check(a, &check);

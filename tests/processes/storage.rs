@@ -1,4 +1,4 @@
-//! What is on disk: crashes, damage, shortages, rollbacks, recovery and snapshots.
+//! Storage tests: crashes, corruption, resource exhaustion, rollbacks, recovery and snapshots.
 
 mod damage;
 mod full_disk;

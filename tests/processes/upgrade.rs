@@ -1,4 +1,4 @@
-//! Releases: their files, data, names and protocols, and the move from Consul.
+//! Tests of release artifacts, of compatibility between releases (data, names and protocols), and of migration from Consul.
 
 mod data_dirs;
 mod entry_point;

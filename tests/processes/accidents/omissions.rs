@@ -1,4 +1,4 @@
-//! Commands that copy, restore or purge name what they leave out, and make no key of a session permanent in silence.
+//! Commands that copy, restore or purge report what they skip, and warn when a key held by a session would become permanent.
 
 use super::*;
 
@@ -20,6 +20,7 @@ fn each_command_names_what_it_leaves_out() {
             .put(&format!("/v1/{path}&token={ROOT}"), body);
         reply.expect("an answer").json()
     };
+
     for behavior in ["delete", "release"] {
         let body = json!({"Behavior": behavior, "Node": "n", "NodeChecks": []});
         write(
@@ -42,6 +43,7 @@ fn each_command_names_what_it_leaves_out() {
     for end in ["old", "new"] {
         write("kv/long?", &("x".repeat(300) + end));
     }
+
     let file = cluster.path("saved").display().to_string();
     let restore = |prefix: &str| format!("snapshot restore -yes -prefix={prefix} {file}");
     for (token, line, code, part) in [
@@ -100,6 +102,7 @@ fn a_secondary_datacenter_has_its_own_history_of_entries() {
     let join = format!("-retry-join-wan={}", cluster.address("A"));
     cluster["D"].start(&[&both[..], &["-datacenter=dc2", &join]].concat());
     wait_for_history(&cluster);
+
     // The indexes of the two datacenters must differ.
     (0..50).for_each(|_| cluster["A"].put("/v1/kv/a", ""));
     for protocol in ["http", "grpc"] {
@@ -111,6 +114,7 @@ fn a_secondary_datacenter_has_its_own_history_of_entries() {
             (is_on && text.contains(protocol)).then_some(()).ok_or(text)
         });
     }
+
     expect(&cluster, "", "config undo -yes", 1, "not the primary");
     expect(
         &cluster,

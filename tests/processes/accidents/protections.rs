@@ -1,4 +1,4 @@
-//! The quota and the limits hurt only their cause, and never hold up bad news.
+//! The state quota and rate limits affect only the client that causes the load, and never delay failure reports.
 
 use serde_json::{Value, json};
 use tests::{Cluster, SERVERS, eventually};
@@ -33,7 +33,7 @@ fn register(cluster: &Cluster, agent: &str, id: &str) {
     accepted(cluster, agent, "agent/service/register", &body);
 }
 
-/// Waits until so many instances pass. Reads with the anonymous token, which no test limits.
+/// Waits until `count` instances are passing. Reads with the anonymous token, which no test limits.
 fn wait_for_passing(cluster: &Cluster, count: usize) {
     for server in SERVERS {
         eventually(&format!("{count} instances pass"), || {
@@ -68,7 +68,7 @@ fn set_limits(cluster: &Cluster, config: &Value) {
     }
 }
 
-/// `limit` makes all agents refuse the token `ROOT`.
+/// Checks that failure reports and repair operations are exempt from a limit. `limit` makes all agents reject the token `ROOT`.
 fn bad_news_and_repairs_pass(limit: impl FnOnce(&Cluster)) {
     let cluster = &start_readable("");
     let none = &Value::Null;
@@ -97,7 +97,7 @@ fn bad_news_and_repairs_pass(limit: impl FnOnce(&Cluster)) {
         for path in paths.clone() {
             assert_eq!(get(cluster, agent, path).status, 200, "{agent} {path}");
         }
-        // The web interface shows its button Remove only with this answer.
+        // The web UI shows its Remove button only if this request succeeds.
         let rights = json!([{"Resource": "operator", "Access": "write"}]).to_string();
         let reply = cluster[agent].http().request(
             "POST",

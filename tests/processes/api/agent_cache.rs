@@ -1,4 +1,5 @@
-//! A client agent shields the servers: it shares blocking queries, and answers from its cache while they are away.
+//! A client agent reduces the load on the servers: it shares blocking queries, and answers from its cache while the servers are
+//! unreachable.
 
 use std::io::{self, Write as _};
 use std::net::{Shutdown, TcpStream};
@@ -19,11 +20,11 @@ pub(super) const WITH_ACLS: &str = r#"acl {
 
 const WEB: &str = "/v1/health/service/web?cached";
 
-/// The server A, and the client B with more configuration.
+/// Starts server A and client B. `of_both` is HCL for both agents, and `of_client` is HCL for the client only.
 fn server_and_client(of_both: &str, of_client: &str) -> Cluster {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap", "-hcl", of_both]);
-    // A join that comes too early is repeated only after 30 s.
+    // Wait for the server, because a failed join is only retried after 30 s.
     cluster["A"].wait_until_up();
     let a = cluster.address("A");
     cluster["B"].start(&["-retry-join", &a, "-hcl", of_both, "-hcl", of_client]);
@@ -43,14 +44,14 @@ pub(super) fn create_token(server: &Agent, service: &str) -> (String, String) {
             .put(&format!("{path}?token={MANAGEMENT}"), body.to_string())
             .expect("an answer")
     };
-    // It may exist already.
+    // The policy may already exist.
     put("/v1/acl/policy", json!({"Name": service, "Rules": rules}));
     let token = put("/v1/acl/token", json!({"Policies": [{"Name": service}]})).json();
     let field = |name: &str| token[name].as_str().expect("text").to_owned();
     (field("AccessorID"), field("SecretID"))
 }
 
-/// Waits until so many blocking queries wait at a server.
+/// Waits until a server holds exactly `count` blocking queries.
 pub(super) fn wait_for_blocking_queries(server: &Agent, count: usize) {
     eventually("the queries wait", || match blocking_queries(server) {
         found if found == count => Ok(()),
@@ -104,11 +105,13 @@ fn identical_blocking_queries_of_a_client_are_one_at_the_server() {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.current.map(|current| current.max(4096));
     setrlimit(Resource::Nofile, files).expect("the hard limit allows it");
+
     let cluster = server_and_client("", "limits { http_max_conns_per_client = 2000 }");
     let server = &cluster["A"];
     let client = cluster["B"].http();
     register(server, 1);
     let index = server.get("/v1/health/service/web").index();
+
     let path = |wait: &str| format!("/v1/health/service/web?index={index}&wait={wait}");
     let request = format!("GET {} HTTP/1.0\r\n\r\n", path("100s"));
     let watchers: Vec<_> = (0..WATCHERS)
@@ -120,14 +123,15 @@ fn identical_blocking_queries_of_a_client_are_one_at_the_server() {
         })
         .collect();
     wait_for_blocking_queries(server, 1);
-    // One with a shorter time has its own request, and ends in its own time. It is accepted after all the others.
+
+    // A query with a shorter wait time gets its own request and its own timeout. It is accepted after all the watchers.
     let begun = Instant::now();
     let short = client.request_within(DEADLINE, "GET", &path("300ms"), b"");
     assert_eq!(instances(&short.unwrap()), 1);
     assert!(begun.elapsed() >= Duration::from_millis(250));
     assert_eq!(blocking_queries(server), 1);
 
-    // A watcher that was answered too early has one instance.
+    // A watcher that was answered too early would see only one instance.
     register(server, 2);
     for watcher in watchers {
         let response = io::read_to_string(watcher).unwrap();
@@ -185,6 +189,7 @@ fn cached_results_follow_changes_and_outlast_the_servers() {
             .status,
         200
     );
+
     let client = cluster["B"].http();
     let addresses = |cluster: &Cluster| {
         resolve(&cluster["B"], "web.service.consul.", RecordType::A)
@@ -218,6 +223,7 @@ fn cached_results_follow_changes_and_outlast_the_servers() {
                 .ok_or(format!("{seen:?}"))
         });
     };
+
     let oversized = format!("/v1/health/service/{}?cached", "n".repeat(60_000));
     for _ in 0..2 {
         assert_eq!(
@@ -225,6 +231,7 @@ fn cached_results_follow_changes_and_outlast_the_servers() {
             Some("MISS")
         );
     }
+
     let first = client.get(WEB).unwrap();
     assert_eq!(
         (first.header("x-cache"), instances(&first)),
@@ -280,6 +287,7 @@ fn stale_if_error_does_not_wait_for_servers_that_are_known_to_be_away() {
     let path = "/v1/query/q/execute?cached";
     assert_eq!(client.get(path).unwrap().status, 200);
     wait_for_blocking_queries(&cluster["A"], 2);
+
     cluster["A"].kill();
     eventually("the client knows", || {
         match client.get(path).unwrap().header("age") {
@@ -289,7 +297,7 @@ fn stale_if_error_does_not_wait_for_servers_that_are_known_to_be_away() {
     });
     eventually("the stale result is served", || {
         let mut stream = TcpStream::connect(client.address)?;
-        // Below `rpc_hold_timeout`. A slow machine only needs another attempt.
+        // Shorter than `rpc_hold_timeout`. On a slow machine, the request is simply retried.
         stream.set_read_timeout(Some(Duration::from_secs(5)))?;
         let control = "Cache-Control: max-age=1, stale-if-error=3600";
         write!(stream, "GET {path} HTTP/1.0\r\n{control}\r\n\r\n")?;
@@ -307,6 +315,7 @@ fn the_cache_answers_each_token_by_its_own_permissions_until_it_is_deleted() {
     register(server, 1);
     let (accessor, web) = create_token(server, "web");
     let (_, db) = create_token(server, "db");
+
     let read = |token: &str| client.get(&format!("{WEB}&token={token}"));
     assert_eq!(
         [&web, &db, "", &web].map(|token| instances(&read(token))),
@@ -321,6 +330,7 @@ fn the_cache_answers_each_token_by_its_own_permissions_until_it_is_deleted() {
         assert!(output.stderr.contains(permission), "{}", output.stderr);
         assert_eq!(output.success(), "");
     }
+
     let deleted = server
         .http()
         .delete(&format!("/v1/acl/token/{accessor}?token={MANAGEMENT}"));
@@ -344,7 +354,7 @@ fn a_cached_blocking_query_returns_when_its_token_may_see_more() {
         .index();
     let path = format!("{WEB}&token={secret}&index={index}&wait=10m");
     let watcher = std::thread::spawn(move || client.get(&path).expect("an answer"));
-    // The watcher has created the entry that waits.
+    // The watcher has created the cache entry, whose blocking query reaches the server.
     wait_for_blocking_queries(server, 1);
     let wider = json!({"Policies": [{"Name": "global-management"}]});
     let path = format!("/v1/acl/token/{accessor}?token={MANAGEMENT}");

@@ -99,7 +99,7 @@ fn a_data_dir_in_use_prevents_the_start() {
 #[test]
 fn an_unwritable_data_dir_prevents_the_start() {
     let mut cluster = Cluster::new();
-    // A file in place of the folder is refused even for root.
+    // A file in place of the directory is an error even for root.
     let data = cluster["A"].data.clone();
     fs::write(&data, "a file").expect("writable");
     let error = start_error(&mut cluster, "A", &["-server", "-bootstrap"]);
@@ -108,7 +108,8 @@ fn an_unwritable_data_dir_prevents_the_start() {
     let data = cluster["B"].data.clone();
     fs::create_dir(&data).expect("writable");
     fs::set_permissions(&data, fs::Permissions::from_mode(0o500)).expect("own");
-    // Makes the processes of this thread obey permissions as root, too. Other users get an error, and obey them anyway.
+    // Makes file permissions apply to this thread's child processes even as root. For other users the call fails, but permissions
+    // apply anyway.
     let _ = remove_capability_from_bounding_set(CapabilitySet::DAC_OVERRIDE);
     let error = start_error(&mut cluster, "B", &["-server", "-bootstrap"]);
     assert!(error.contains(&data.display().to_string()), "{error}");
@@ -139,6 +140,7 @@ fn without_self_healing_a_corrupt_log_prevents_the_start_and_stays_unchanged() {
             "some value that is easy to find",
         );
     }
+
     cluster["A"].kill();
     let (file, offset) = find(
         &cluster["A"].data.join("raft"),
@@ -147,6 +149,7 @@ fn without_self_healing_a_corrupt_log_prevents_the_start_and_stays_unchanged() {
     let mut bytes = fs::read(&file).expect("readable");
     bytes[offset] ^= 0x40;
     fs::write(&file, &bytes).expect("writable");
+
     let flags = ["-server", "-hcl", "raft_self_heal = false"];
     let error = start_error(&mut cluster, "A", &flags);
     assert!(
@@ -159,6 +162,7 @@ fn without_self_healing_a_corrupt_log_prevents_the_start_and_stays_unchanged() {
         bytes,
         "the file must not change"
     );
+
     // The other servers keep working.
     cluster.leader_among(&["B", "C"]);
     assert_eq!(
@@ -167,7 +171,7 @@ fn without_self_healing_a_corrupt_log_prevents_the_start_and_stays_unchanged() {
     );
 }
 
-/// The first file below `folder` that contains `wanted`, and the offset.
+/// The first file under `folder` that contains `wanted`, and the offset of the match.
 fn find(folder: &std::path::Path, wanted: &[u8]) -> (std::path::PathBuf, usize) {
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -247,6 +251,7 @@ fn a_join_to_an_address_without_an_agent_fails() {
 fn garbage_on_every_port_is_dropped() {
     let mut random = Random::new(seed());
     let cluster = Cluster::formed();
+
     for round in 0..300 {
         let host = 1 + random.below(3) as u8;
         let length = [0, 1, 4, 100, 1400, 9000][random.below(6) as usize];
@@ -263,6 +268,7 @@ fn garbage_on_every_port_is_dropped() {
             send_tcp(cluster.block.socket(host, port), &bytes);
         }
     }
+
     cluster.wait_for_voters(&SERVERS);
     for name in SERVERS {
         cluster[name].put(&format!("/v1/kv/{name}"), "alive");
@@ -291,7 +297,9 @@ fn unknown_fields_of_a_body_are_refused_only_where_they_could_do_harm() {
     cluster["A"].wait_for_leader();
     let http = cluster["A"].http();
     cluster["A"].wait_for_token("root");
-    // The status, and whether the error or the warning names the field. `@` stands for it, and `%` makes a name unique.
+
+    // Returns the status, and whether the error or warning names the unknown field. In `body`, `@` is replaced by that field, and
+    // `%` makes a name unique.
     let send = |request: &str, body: &str, value: &str| {
         let (method, path) = request.split_once(' ').expect("a method and a path");
         let body = body.replace('@', &format!(r#""ServiceScope": {value}"#));
@@ -307,6 +315,7 @@ fn unknown_fields_of_a_body_are_refused_only_where_they_could_do_harm() {
         };
         (reply.status, text.contains("\"ServiceScope\""))
     };
+
     for (request, body, wanted) in [
         ("PUT acl/policy", r#"{"Name": "p", @}"#, REFUSED),
         ("PUT acl/role", r#"{"Name": "r", @}"#, REFUSED),
@@ -377,6 +386,7 @@ fn unknown_fields_of_a_body_are_refused_only_where_they_could_do_harm() {
         );
         assert_eq!(send(request, body, "[]"), IGNORED, "{request} {body}");
     }
+
     let without_config = r#"{"Provider": "consul", @}"#;
     assert_eq!(
         send("PUT connect/ca/configuration", without_config, "1"),

@@ -92,7 +92,7 @@ fn a_snapshot_has_the_format_that_its_client_reads_and_each_is_restored() {
     let go = "User-Agent: Go-http-client/1.1\r\n";
     for (query, header, is_container) in [
         ("", go, true),
-        // As the command line of release 0.2.0 asks, which cannot read the container.
+        // The request of the 0.2.0 CLI, which cannot read Consul's container format.
         ("", "", false),
         ("?format=plain", go, false),
         ("?format=consul", "", true),
@@ -144,6 +144,7 @@ fn keys_are_exported_and_imported() {
     assert_eq!(entries[0]["key"], "app/one");
     assert_eq!(entries[0]["flags"], 5);
     assert!(exported.starts_with("[\n\t{\n\t\t\"key\""), "{exported}");
+
     let output = a
         .cli(&["kv", "import", "-prefix=copy/", &exported])
         .success();
@@ -152,12 +153,14 @@ fn keys_are_exported_and_imported() {
     let answer = a.json("/v1/kv/app/?recurse").to_string();
     let output = a.cli(&["kv", "import", "-prefix=again", &answer]).success();
     assert_eq!(output, "Imported: again/app/one\nImported: again/app/two\n");
+
     let nodes = a.cli(&["catalog", "nodes"]).success();
     assert!(nodes.starts_with("Node  ID"), "{nodes}");
     let services = a.cli(&["catalog", "services"]).success();
     assert_eq!(services, "consul\n");
     assert_eq!(a.cli(&["catalog", "datacenters"]).success(), "dc1\n");
-    // Off by default.
+
+    // Remote exec is disabled by default.
     let output = a.cli(&["exec", "true"]).success();
     assert_eq!(output, "0 / 0 node(s) completed / acknowledged\n");
 }
@@ -196,7 +199,7 @@ fn everything_that_a_command_started_ends_before_its_lock_is_released() {
     let cluster = Cluster::bootstrapped();
     let a = &cluster["A"];
     let done = cluster.folder().join("done");
-    // The shell ends at once, and what it has started takes a while.
+    // On SIGTERM the shell exits at once, but its child takes a while.
     let slow = format!(
         "trap 'sleep 0.5; touch {}; exit' TERM; echo ready; while :; do sleep 0.01; done",
         done.display()
@@ -241,6 +244,7 @@ fn events_coordinates_config_entries_and_intentions_have_commands() {
         }
     });
     assert_eq!(payload, "djI=");
+
     let output = eventually("the coordinates of the nodes are known", || {
         let output = cluster["B"].cli(&["rtt", "A", "C"]);
         if output.code == Some(0) {
@@ -250,6 +254,7 @@ fn events_coordinates_config_entries_and_intentions_have_commands() {
         }
     });
     assert!(output.starts_with("Estimated A <-> C rtt: "), "{output}");
+
     let file = cluster.folder().join("entry.hcl");
     fs::write(
         &file,
@@ -273,6 +278,7 @@ fn events_coordinates_config_entries_and_intentions_have_commands() {
         ])
         .success();
     assert!(output.contains("\"Protocol\": \"http\""), "{output}");
+
     let output = cluster["A"]
         .cli(&["intention", "create", "-deny", "web", "db"])
         .success();
@@ -313,7 +319,7 @@ fn commands_are_run_where_the_configuration_allows_it() {
         ),
         "{output:?}"
     );
-    // Its keys and its session are removed.
+    // The job's keys and session are removed.
     assert_eq!(cluster["B"].get("/v1/kv/_rexec/?keys").status, 404);
     let sessions = cluster["B"].json("/v1/session/list");
     assert_eq!(sessions.as_array().map(Vec::len), Some(0));
@@ -331,7 +337,7 @@ fn a_semaphore_admits_no_more_than_its_limit() {
             agent.display()
         )
     };
-    // Inside of the first slot the second one is free. There is no third one.
+    // While the first slot is held, the second is free. There is no third slot.
     let second = inner("true");
     let output = a.cli(&["lock", "-n=2", "-child-exit-code", "jobs", &second]);
     assert_eq!(output.code, Some(0), "{output:?}");
@@ -342,6 +348,7 @@ fn a_semaphore_admits_no_more_than_its_limit() {
         output.stderr.contains("Lock acquisition failed"),
         "{output:?}"
     );
+
     let other = a.cli(&[
         "lock",
         "-n=2",
@@ -380,6 +387,7 @@ fn a_debug_archive_has_consuls_layout() {
         "{output:?}"
     );
     assert!(output.stdout.contains(" Agent Version: '"), "{output:?}");
+
     let read = |name: &str| {
         let path = format!("{folder}/{name}");
         fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"))

@@ -1,4 +1,4 @@
-//! `retry_join` with the providers of clouds. Agents get no environment but the endpoints of a mock.
+//! `retry_join` with cloud providers. The agents' environment contains only the endpoints of a mock.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
@@ -10,9 +10,9 @@ use tests::{Cluster, eventually, run, source_path};
 
 const SECRET: &str = "very-secret";
 
-/// All three clouds, each with one instance. They refuse until `is_open` is set.
+/// Starts a mock of all three cloud APIs, each listing one instance. It responds with 403 until `is_open` is set.
 fn start_clouds(cluster: &Cluster, is_open: Arc<AtomicBool>) -> SocketAddr {
-    // It outlives the test, so it must not have a fixed port that the next user of these addresses needs.
+    // The listener outlives the test, so it must not take a fixed port that the next user of these addresses needs.
     let listener = TcpListener::bind(cluster.block.socket(9, 0)).expect("a free port");
     let address = listener.local_addr().expect("an address");
     let ip = cluster.address("A");
@@ -28,6 +28,7 @@ fn start_clouds(cluster: &Cluster, is_open: Arc<AtomicBool>) -> SocketAddr {
         _ => json!({"value": [{"properties": {"ipConfigurations": [{"properties": {"privateIPAddress": ip}}]}}]}).to_string(),
     }
     };
+
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let mut reader = BufReader::new(&stream);
@@ -66,6 +67,7 @@ fn agents_join_the_instances_that_clouds_list_and_show_no_secrets() {
         .into_iter()
         .chain(variables.iter().map(String::as_str));
     let launcher: Vec<&str> = launcher.collect();
+
     let aws = format!(
         "aws region=r tag_key=k tag_value=v access_key_id={SECRET} secret_access_key={SECRET}"
     );
@@ -85,6 +87,7 @@ fn agents_join_the_instances_that_clouds_list_and_show_no_secrets() {
         ("D", &lan, &azure),
         ("E", &wan, &aws),
     ];
+
     cluster["A"].start(&["-server", "-bootstrap"]);
     for (name, flags, arguments) in agents {
         let entry = format!("provider={arguments} endpoint=http://{mock}");
@@ -94,6 +97,7 @@ fn agents_join_the_instances_that_clouds_list_and_show_no_secrets() {
     for (name, ..) in agents {
         cluster[name].wait_for_line("answered 403");
     }
+
     is_open.store(true, Ordering::SeqCst);
     for (name, ..) in agents {
         cluster[name].wait_for_line("joined: number_of_nodes=1");
@@ -110,7 +114,7 @@ fn agents_join_the_instances_that_clouds_list_and_show_no_secrets() {
     });
 }
 
-/// `validate` sends nothing.
+/// `validate` makes no network requests.
 #[test]
 fn sample_configurations_are_valid() {
     let samples = source_path("deploy/agent-samples").display().to_string();

@@ -18,7 +18,7 @@ mod datacenters;
 const ROOTS: &str = "/v1/agent/connect/ca/roots";
 const CONFIGURATION: &str = "/v1/connect/ca/configuration";
 
-/// A service's certificate, with the index of the answer.
+/// A service's leaf certificate, with the index of the response.
 struct Leaf {
     chain: String,
     uri: String,
@@ -45,7 +45,7 @@ fn leaf(agent: &Agent, service: &str, params: &str) -> Leaf {
     }
 }
 
-/// The roots that an agent reports, once one of them is active.
+/// Waits until an agent reports an active root, and returns all its roots.
 fn roots(agent: &Agent) -> Value {
     eventually("there is an active root", || {
         let reply = agent.http().get(ROOTS).map_err(|e| e.to_string())?;
@@ -66,7 +66,7 @@ fn certs(roots: &Value) -> Vec<String> {
     all.iter().map(cert).collect()
 }
 
-/// Verifies a certificate chain against these roots, as a server's and as a client's.
+/// Verifies a certificate chain against these roots, for both server and client authentication.
 fn verify(chain: &str, roots: &[String]) -> Result<(), String> {
     let read = |pem: &String| CertificateDer::from_pem_slice(pem.as_bytes()).expect("PEM");
     let roots: Vec<_> = roots.iter().map(read).collect();
@@ -152,6 +152,7 @@ fn the_root_survives_leader_changes_and_restarts_and_is_in_snapshots() {
     }
     let api = leaf(&cluster["D"], "api", "");
     assert_eq!(verify(&api.chain, &certs(&first)), Ok(()));
+
     // The root also survives a restart of all servers at once.
     for name in SERVERS {
         cluster[name].kill();
@@ -177,6 +178,7 @@ fn during_a_root_rotation_old_and_new_certificates_verify() {
     cluster["D"].wait_for_leader();
     let old = roots(&cluster["D"]);
     let before = leaf(&cluster["D"], "web", "");
+
     let config = cluster["A"].cli(&["connect", "ca", "get-config"]).success();
     assert!(
         config.starts_with("{\n\t\"Provider\": \"consul\",\n"),
@@ -195,6 +197,7 @@ fn during_a_root_rotation_old_and_new_certificates_verify() {
         assert_eq!(output, "Configuration updated!\n");
         waiting.join().expect("an answer")
     });
+
     assert!(after.index > before.index && after.chain != before.chain);
     let new = roots(&cluster["D"]);
     let both = certs(&new);
@@ -209,6 +212,7 @@ fn during_a_root_rotation_old_and_new_certificates_verify() {
         Ok(()),
         "the old root signed the new one"
     );
+
     // A new leader keeps both roots.
     let leader = cluster.leader_among(&SERVERS);
     cluster[leader.as_str()].kill();
@@ -227,7 +231,7 @@ fn during_a_root_rotation_old_and_new_certificates_verify() {
         Err(format!("{} roots", found.len()))
     });
     let brief = leaf(&cluster["D"], "brief", "");
-    // A blocking query returns its replacement before it expires.
+    // A blocking query returns the renewed certificate before the old one expires.
     let params = format!("?index={}&wait=240s", brief.index);
     let next = leaf(&cluster["D"], "brief", &params);
     assert!(next.index > brief.index && next.chain != brief.chain);
@@ -308,6 +312,7 @@ fn a_native_service_authorizes_connections_without_servers() {
     ]);
     cluster["D"].wait_until_up();
     cluster["D"].wait_for_leader();
+
     let is_allowed = |agent: &Agent, source: &str| {
         let uri = format!("spiffe://a.consul/ns/default/dc/dc1/svc/{source}");
         let body = json!({"Target": "db", "ClientCertURI": uri}).to_string();
@@ -318,6 +323,7 @@ fn a_native_service_authorizes_connections_without_servers() {
         assert_eq!(reply.status, 200, "{}", reply.text());
         reply.json()["Authorized"] == true
     };
+
     let before = roots(&cluster["D"]);
     assert!(is_allowed(&cluster["D"], "web"));
     let own = leaf(&cluster["D"], "db", "");

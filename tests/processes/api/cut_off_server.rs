@@ -1,4 +1,5 @@
-//! A client does not wait on a server that it cannot reach or that has lost its leader, and says how old a result is if all have.
+//! A client does not wait on a server that is unreachable or has no leader. If no server has a leader, the client reports the age
+//! of its results.
 
 use std::process::Command;
 use std::thread;
@@ -8,7 +9,7 @@ use hickory_proto::rr::RecordType;
 use serde_json::json;
 use tests::{Agent, Cluster, DEADLINE, SERVERS, eventually, in_own_network, resolve};
 
-/// Queries of each kind. Each goes to a random server, so that one reaches every server.
+/// Number of queries of each kind. Each goes to a random server, so that every server gets at least one.
 const QUERIES: usize = 24;
 
 fn with_client(settings: &str) -> Cluster {
@@ -19,7 +20,7 @@ fn with_client(settings: &str) -> Cluster {
     cluster
 }
 
-/// Gives the services `s0`, `s1` and so on this port, and returns an index after that.
+/// Registers the services `s0`, `s1` and so on with this port, and returns the catalog index after the writes.
 fn register(server: &Agent, port: u16) -> u64 {
     for number in 0..QUERIES {
         let service = json!({"Service": format!("s{number}"), "Port": port});
@@ -34,7 +35,7 @@ fn register(server: &Agent, port: u16) -> u64 {
     server.get("/v1/catalog/services").index()
 }
 
-/// Drops the traffic between the server ports of two servers. Gossip goes on.
+/// Drops the server RPC traffic between two agents. Gossip is not affected.
 fn cut(one: &Agent, other: &Agent) {
     for (from, to) in [(one.ip, other.ip), (other.ip, one.ip)] {
         let rule = format!(
@@ -59,6 +60,7 @@ fn cache_and_watchers_of_a_client_leave_a_leader_that_is_cut_off() {
     let others: Vec<_> = SERVERS.into_iter().filter(|name| *name != leader).collect();
     let index = register(&cluster[&*leader], 1);
     cluster.wait_until_equal(&SERVERS);
+
     let port = move |number: usize, query: &str| {
         let path = format!("/v1/health/service/s{number}?{query}");
         let reply = client
@@ -67,6 +69,7 @@ fn cache_and_watchers_of_a_client_leave_a_leader_that_is_cut_off() {
         assert_eq!(reply.status, 200, "{path}: {}", reply.text());
         reply.json()[0]["Service"]["Port"].take()
     };
+
     let mut watchers = Vec::new();
     for number in 0..QUERIES {
         assert_eq!(port(number, "cached"), 1);
@@ -192,6 +195,7 @@ fn another_datacenter_leaves_a_server_that_is_cut_off() {
         let members = cluster["D"].json("/v1/agent/members?wan=1");
         members.get(3).map(drop).ok_or("not yet")
     });
+
     let remote = cluster["D"].http();
     let port = move |index: u64| {
         let path = format!("/v1/health/service/s0?dc=dc1&stale&index={index}");
@@ -204,6 +208,7 @@ fn another_datacenter_leaves_a_server_that_is_cut_off() {
         let waits = |name: &&str| super::agent_cache::blocking_queries(&cluster[*name]) > 0;
         SERVERS.into_iter().find(waits).ok_or("nowhere")
     });
+
     let others: Vec<_> = SERVERS.into_iter().filter(|name| *name != lone).collect();
     for other in &others {
         cut(&cluster[lone], &cluster[*other]);

@@ -1,4 +1,4 @@
-//! `agent exec`: what the agent does with a command and its output.
+//! Tests of how `agent exec` runs a command and returns its output.
 
 use std::fs;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::Value;
 use tests::{Cluster, Process, binary, eventually};
 
-/// Waits for the file `released`, but not for ever.
+/// Shell code that waits for the file `released`, with a timeout.
 const UNTIL_RELEASED: &str = "for _ in $(seq 6000); do test -e released && break; sleep 0.01; done";
 
 /// Server A, and client D, which runs commands.

@@ -155,6 +155,7 @@ fn one_join_connects_datacenters_and_they_stay_separate_clusters() {
         assert_eq!(error(agent, "/v1/kv/a?dc=dc2"), wanted, "{}", agent.name);
         assert_eq!(agent.json("/v1/catalog/datacenters"), json!(["dc1"]));
     }
+
     // Servers of one datacenter join each other in the WAN pool by themselves.
     eventually("the servers of dc1 are in the WAN pool", || {
         let members = wan_members(&both.dc1["C"]);
@@ -164,6 +165,7 @@ fn one_join_connects_datacenters_and_they_stay_separate_clusters() {
             Err(format!("{members:?}"))
         }
     });
+
     both.join();
     for (cluster, own, other) in [(&both.dc1, "dc1", "dc2"), (&both.dc2, "dc2", "dc1")] {
         for name in ["A", "C", CLIENT] {
@@ -185,12 +187,14 @@ fn one_join_connects_datacenters_and_they_stay_separate_clusters() {
         assert!(members[0]["Tags"]["segment"] == "", "{members}");
     }
     assert_ne!(cluster_id(&both.dc1["A"]), cluster_id(&both.dc2["A"]));
-    // The LAN pools cannot be joined, through neither port.
+
+    // The LAN pools of two datacenters cannot be joined through either port.
     for port in [8301, 8302] {
         let address = format!("{}:{port}", both.dc2.address("A"));
         let refused = both.dc1["A"].cli(&["join", &address]).failure();
         assert!(refused.contains("datacenter"), "{refused}");
     }
+
     let table = both.dc1["A"].cli(&["members", "-wan"]).success();
     assert_eq!(table.lines().count(), 7, "{table}");
     assert!(
@@ -204,6 +208,7 @@ fn one_join_connects_datacenters_and_they_stay_separate_clusters() {
         refused.contains("Must be a server to join WAN cluster"),
         "{refused}"
     );
+
     eventually("a round trip time is known", || {
         let output = both.dc1["A"].cli(&["rtt", "-wan", "A.dc1", "B.dc2"]);
         match output.code {
@@ -225,11 +230,12 @@ fn requests_are_forwarded_to_their_datacenter() {
         let key = format!("k{n}");
         agent.put(&format!("/v1/kv/{key}?dc=dc2"), "across");
         assert_eq!(there.value(&key, "consistent").as_deref(), Some("across"));
-        // Any server there may answer, also one that is behind.
+        // Any server of dc2 may answer, including one that lags.
         let stale = || agent.value(&key, "dc=dc2&stale").ok_or("no value");
         assert_eq!(eventually("a stale read has it", stale), "across");
         assert_eq!(agent.value(&key, ""), None);
     }
+
     blocks_until_a_change(here, there);
     names_are_resolved(here, there);
     let txn = r#"[{"KV":{"Verb":"set","Key":"txn","Value":"dg=="}}]"#;
@@ -237,6 +243,7 @@ fn requests_are_forwarded_to_their_datacenter() {
     assert_eq!(reply.status, 200, "{}", reply.text());
     assert_eq!(there.value("txn", "").as_deref(), Some("v"));
     sessions_are_forwarded(here, there);
+
     let fired = here
         .http()
         .put("/v1/event/fire/deploy?dc=dc2", "now")
@@ -253,6 +260,7 @@ fn requests_are_forwarded_to_their_datacenter() {
         }
     });
     assert_eq!(here.json("/v1/event/list?name=deploy"), json!([]));
+
     let leader = |agent: &Agent, dc: &str| agent.json(&format!("/v1/status/leader?dc={dc}"));
     assert_eq!(leader(here, "dc2"), leader(there, "dc2"));
     assert_ne!(leader(here, "dc1"), leader(here, "dc2"));
@@ -264,6 +272,7 @@ fn requests_are_forwarded_to_their_datacenter() {
         here.json("/v1/operator/autopilot/health?dc=dc2")["Healthy"],
         true
     );
+
     let saved = here.get("/v1/snapshot?dc=dc2");
     assert_eq!(saved.status, 200);
     there.put("/v1/kv/k0", "changed");
@@ -273,6 +282,7 @@ fn requests_are_forwarded_to_their_datacenter() {
         .expect("an answer");
     assert_eq!(put.status, 200, "{}", put.text());
     assert_eq!(there.value("k0", "").as_deref(), Some("across"));
+
     for agent in [here, &both.dc1["B"]] {
         let wanted = (500, "No path to datacenter".to_owned());
         for path in [
@@ -305,7 +315,7 @@ fn names_are_resolved(here: &Agent, there: &Agent) {
     let node =
         json!({"Node": "web1", "Address": "10.2.0.1", "Service": {"Service": "web", "Port": 80}});
     there.put("/v1/catalog/register", &node.to_string());
-    // Any server there may answer, also one that has not applied the last write yet.
+    // Any server of dc2 may answer, including one that has not applied the last write yet.
     let answers = |name: &str| {
         eventually(&format!("{name} is 10.2.0.1"), || {
             let message = lookup(here, name);
@@ -325,6 +335,7 @@ fn names_are_resolved(here: &Agent, there: &Agent) {
         let code = lookup(here, name).metadata.response_code;
         assert_eq!(code, ResponseCode::NXDomain, "{name}");
     }
+
     let query = json!({"Name": "far", "Service": {"Service": "web", "Failover": {"NearestN": 3}}});
     let made = here
         .http()
@@ -385,6 +396,7 @@ fn config_entries_are_written_in_the_primary_datacenter_and_replicated() {
             other => Err(format!("{other:?}")),
         }
     });
+
     let made = both.dc2["A"].cli(&["intention", "create", "-deny", "web", "db"]);
     assert_eq!(made.success(), "Created: web => db (deny)\n");
     eventually("the intention is replicated", || {
@@ -395,6 +407,7 @@ fn config_entries_are_written_in_the_primary_datacenter_and_replicated() {
             Err(format!("{output:?}"))
         }
     });
+
     both.dc1["B"].http().delete(path).expect("an answer");
     eventually("the deletion is replicated", || {
         match protocol(&both.dc2["A"]) {
@@ -432,6 +445,7 @@ fn an_unreachable_datacenter_has_its_own_error_and_can_return() {
         assert_eq!(error(&both.dc1[name], "/v1/kv/kept?dc=dc2"), down, "{name}");
         both.dc1[name].put("/v1/kv/own", "goes on");
     }
+
     both.wait_for_wan("failed");
     for name in ["B", CLIENT] {
         assert_eq!(error(&both.dc1[name], "/v1/kv/kept?dc=dc2"), down, "{name}");
@@ -444,6 +458,7 @@ fn an_unreachable_datacenter_has_its_own_error_and_can_return() {
             .response_code,
         ResponseCode::ServFail
     );
+
     start_servers(&mut both.dc2, "dc2");
     both.dc2.wait_for_voters(&SERVERS);
     // The servers remember each other and dc1.
@@ -475,6 +490,7 @@ fn a_leaving_server_leaves_both_pools_and_requests_go_to_others() {
             assert_eq!(value.as_deref(), Some("v"));
         }
     }
+
     // Requests skip a failed server before gossip detects the failure.
     both.dc2["B"].kill();
     let mode = "stale&dc=dc2";
@@ -489,6 +505,7 @@ fn a_leaving_server_leaves_both_pools_and_requests_go_to_others() {
             Err(format!("{members:?}"))
         }
     });
+
     let forced = both.dc1["A"].cli(&["force-leave", "-wan", "B.dc2"]);
     assert_eq!(forced.success(), "");
     eventually("it has left", || {

@@ -363,6 +363,7 @@ fn grpc_over_tls_verifies_clients_and_drops_them_with_their_ca() {
         server: true,
     };
     let pair = issue::certificate(&ca, &names, lifetime).expect("a certificate");
+
     write("ca.pem", &ca.cert);
     write("clients.pem", &ca.cert);
     write("cert.pem", &pair.cert);
@@ -374,6 +375,7 @@ fn grpc_over_tls_verifies_clients_and_drops_them_with_their_ca() {
                           verify_incoming = true }} }}"#
     );
     start(&mut cluster["A"], &settings);
+
     let own = cluster["A"].json("/v1/agent/self");
     assert_eq!(own["xDS"]["Port"], 8503);
     assert_eq!(own["xDS"]["Ports"], json!({"Plaintext": 8502, "TLS": 8503}));

@@ -1,4 +1,4 @@
-//! No file is read whole whatever its size. The files are sparse.
+//! Every file that is read into memory has a size limit. The test files are sparse.
 
 use std::fs::{self, File};
 use std::io::Write as _;

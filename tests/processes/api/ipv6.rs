@@ -1,4 +1,4 @@
-//! Agents with the arguments of the operator's pods, where there is IPv6 alone, and where there are both families.
+//! Runs agents with the arguments of the operator's pods, on IPv6-only and dual-stack networks.
 //!
 //! Each pod has a network namespace of its own, as on Kubernetes. This needs `ip`, and root or unprivileged user namespaces.
 
@@ -14,21 +14,21 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tests::{Http, Process, SmallDisk, binary, eventually, in_own_network, ip, resolve_at};
 
-/// What the operator creates for a cluster of three servers.
+/// The objects that the operator creates for a cluster of three servers.
 const OBJECTS: &str = include_str!("../../../operator/tests/golden/plain.yaml");
 
-/// The name under which Kubernetes publishes the addresses of the servers, and which they join.
+/// The DNS name under which Kubernetes publishes the servers' addresses. The servers join through this name.
 const SERVICE: &str = "demo-server.prod.svc";
 
-/// The bridge to which all pods are connected, and this test.
+/// The network bridge that connects all pods and this test process.
 const BRIDGE: &str = "pods";
 
 /// The pod template of a server.
 #[derive(Clone, Copy)]
 enum Template {
-    /// Of the server that forms the cluster.
+    /// Template of the server that bootstraps the cluster.
     First,
-    /// Of all servers after that.
+    /// Template of all later servers.
     Later,
 }
 
@@ -47,7 +47,7 @@ impl Template {
     }
 }
 
-/// The network of all pods, and a folder for their volumes. Everything is gone when it is dropped.
+/// The network of all pods, and a directory for their volumes. Both are removed on drop.
 struct Pods {
     folder: TempDir,
     // Dropped last.
@@ -57,13 +57,14 @@ struct Pods {
 impl Pods {
     /// Creates a network namespace for each pod, whose interface has these addresses.
     fn new(addresses: &[&[IpAddr]]) -> Self {
-        // The names of network namespaces are files in this folder.
+        // The names of network namespaces are files in this directory.
         let names = SmallDisk::mount("/run".as_ref(), 1);
         let folder = tempfile::tempdir().expect("a temporary folder");
         ip(&format!("link add name {BRIDGE} type bridge"));
         ip(&format!("link set {BRIDGE} up"));
         add_address("", BRIDGE, [10, 9, 0, 9].into());
         add_address("", BRIDGE, [0xfd00, 0, 0, 0, 0, 0, 0, 9].into());
+
         let mut hosts = "127.0.0.1 localhost\n::1 localhost\n".to_owned();
         for (number, addresses) in addresses.iter().enumerate() {
             let pod = format!("-n {} ", namespace(number));
@@ -80,6 +81,7 @@ impl Pods {
                 hosts += &format!("{address} {SERVICE}\n");
             }
         }
+
         let file = folder.path().join("hosts");
         fs::write(&file, hosts).expect("room");
         let mounted = Command::new("mount")
@@ -101,6 +103,7 @@ impl Pods {
         fs::create_dir_all(&revision).expect("a directory");
         fs::write(revision.join(format!("{number}.json")), config).expect("room");
         fs::write(revision.join(format!("{number}-live.json")), "{}").expect("room");
+
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/run/netns/{}", namespace(number)));
         command.arg(binary("agent"));
@@ -125,11 +128,11 @@ fn namespace(number: usize) -> String {
     format!("pod{number}")
 }
 
-/// `netns_option` is `-n NAME ` or empty, for the network of this process.
+/// Adds an address to an interface. `netns_option` is `-n NAME `, or empty for the network of this process.
 fn add_address(netns_option: &str, interface: &str, address: IpAddr) {
     let (length, option) = match address {
         IpAddr::V4(_) => (24, ""),
-        // Without the option, it can only be used after a second.
+        // Without `nodad`, the address only becomes usable after a second.
         IpAddr::V6(_) => (64, " nodad"),
     };
     ip(&format!(
@@ -154,6 +157,7 @@ fn servers_with_ipv6_alone_form_a_cluster() {
     for number in 0..ips.len() {
         ip(&format!("-n {} -4 addr flush dev lo", namespace(number)));
     }
+
     let start = |number: usize, template| {
         let config = r#"{"log_level": "debug"}"#;
         pods.start(number, template, ips[number], config)
@@ -161,6 +165,7 @@ fn servers_with_ipv6_alone_form_a_cluster() {
     let first = start(0, Template::First);
     first.wait_for_line("consul: cluster leadership acquired");
     let servers = [first, start(1, Template::Later), start(2, Template::Later)];
+
     let voters = ips.map(|ip| format!("[{ip}]:8300"));
     for ip in ips {
         eventually(&format!("{ip} knows three voters"), || {
@@ -177,6 +182,7 @@ fn servers_with_ipv6_alone_form_a_cluster() {
             }
         });
     }
+
     let written = http(ips[1]).put("/v1/kv/a", "b").expect("an answer");
     assert_eq!(written.text().trim(), "true");
     for ip in ips {
@@ -198,7 +204,7 @@ fn servers_with_ipv6_alone_form_a_cluster() {
     }
 }
 
-/// A client of each family asks an agent that listens on 0.0.0.0, alone and next to `::1`.
+/// IPv4 and IPv6 clients query an agent that listens on 0.0.0.0, first alone and then together with `::1`.
 #[test]
 #[ignore = "make test-e2e"]
 fn clients_of_both_families_reach_one_wildcard_address() {
@@ -235,7 +241,7 @@ fn clients_of_both_families_reach_one_wildcard_address() {
                 }
             });
         }
-        // The log has the addresses of clients as they know them.
+        // The log shows each client's address as the client itself sees it.
         for ip in ips {
             let mut stream = TcpStream::connect((ip, 8300)).expect("accepted");
             stream.write_all(b"garbage").expect("received");

@@ -1,4 +1,4 @@
-//! The metrics on which dashboards and alerts for Consul rest.
+//! Tests of the metrics that Consul dashboards and alerts depend on.
 
 use tests::{Agent, Cluster, SERVERS, eventually};
 
@@ -7,7 +7,7 @@ const CANDIDATE: &str = "consul_raft_state_candidate";
 const LEADER: &str = "consul_raft_state_leader";
 const LAST_CONTACT: &str = r#"consul_raft_leader_lastContact{quantile="0.9"}"#;
 
-/// The value of a series. It must exist before its first event, or `increase` would miss that.
+/// The value of a series. The series must exist before its first event, or PromQL's `increase` would miss that event.
 #[track_caller]
 fn scrape(agent: &Agent, series: &str) -> f64 {
     let text = agent.get("/v1/agent/metrics?format=prometheus").text();

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tests::{Cluster, Reply, SERVERS};
 
-/// Three servers and the client agent D, with the names of a leader, a follower and the client.
+/// Starts three servers and the client agent D. Also returns the names of the leader, a follower and the client.
 fn cluster_with_client() -> (Cluster, [String; 3]) {
     let mut cluster = Cluster::formed();
     let b = cluster.address("B");
@@ -73,7 +73,7 @@ fn leader_follower_and_client_give_the_same_answers() {
         let all = agent.json(&format!("{root}/?recurse"));
         assert_eq!(all.as_array().map(Vec::len), Some(4));
 
-        // An equal write changes nothing.
+        // Writing the same value and flags does not change the entry.
         agent.put(&format!("{root}/a?flags=42"), "hello");
         assert_eq!(entry(&agent.get(&format!("{root}/a"))), first);
 
@@ -100,7 +100,7 @@ fn leader_follower_and_client_give_the_same_answers() {
             "true"
         );
     }
-    // A write through one agent is read through every other.
+    // A write through one agent is visible through every other agent.
     for reader in &names {
         for writer in &names {
             for mode in ["", "consistent"] {
@@ -124,7 +124,7 @@ fn blocking_queries_wake_only_for_their_own_key() {
         agent.put(&format!("/v1/kv/{key}"), "1");
         let index = agent.get(&format!("/v1/kv/{key}")).index();
 
-        // It times out without a change.
+        // Without a change, the query times out.
         let start = Instant::now();
         let same = agent.get(&format!("/v1/kv/{key}?index={index}&wait=300ms"));
         assert!(
@@ -134,7 +134,7 @@ fn blocking_queries_wake_only_for_their_own_key() {
         );
         assert_eq!((same.status, same.index()), (200, index));
 
-        // A change of another key does not wake it. A change of its own key does, through any server.
+        // A change of another key does not wake the query. A change of its own key does, through any server.
         let http = agent.http();
         let path = format!("/v1/kv/{key}?index={index}&wait=60s");
         let waiter =
@@ -160,7 +160,7 @@ fn blocking_queries_wake_only_for_their_own_key() {
     }
 }
 
-/// Its lease is still valid, and its log is applied: only the missing answers can stop the read.
+/// The leader's lease is still valid and its log is applied, so only the missing quorum of responses can fail the read.
 #[test]
 fn leader_answers_no_consistent_read_once_its_followers_are_gone() {
     let mut cluster = Cluster::formed();
@@ -200,7 +200,7 @@ fn without_a_quorum_only_stale_reads_are_answered() {
     let consistent = cluster["A"].get("/v1/kv/known?consistent");
     assert_eq!(consistent.status, 500, "{}", consistent.text());
 
-    // With one of them back, there is a quorum again.
+    // With one of the two servers back, there is a quorum again.
     cluster["C"].start(&["-server"]);
     tests::eventually("writes are accepted", || {
         match cluster["D"].http().put("/v1/kv/again", "x") {

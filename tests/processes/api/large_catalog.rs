@@ -1,4 +1,4 @@
-//! Large reads: they are streamed, they are shared only where permissions agree, and they look like no failure.
+//! Large reads are streamed, are shared only between tokens with the same permissions, and do not trigger failure detection.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -46,7 +46,7 @@ fn curl(agent: &Agent, flags: &[&str], path: &str) -> String {
 #[test]
 #[ignore = "make test-all"]
 fn no_read_load_makes_a_server_suspect_or_ends_a_session() {
-    // One core, so that the load is the same on every machine, and leaves other tests theirs.
+    // Use one core, so that the load is the same on every machine and other tests keep their cores.
     let (cluster, _) = with_catalog(6000, &["-hcl", "performance { request_threads = 1 }"]);
     let server = cluster["A"].http();
     let session = server
@@ -54,13 +54,14 @@ fn no_read_load_makes_a_server_suspect_or_ends_a_session() {
         .unwrap()
         .json();
     let renew = format!("/v1/session/renew/{}", session["ID"].as_str().unwrap());
+
     let readers = AtomicUsize::new(40);
     let mut renewals = 0;
     std::thread::scope(|scope| {
         for reader in 0..readers.load(Ordering::Relaxed) {
             let readers = &readers;
             scope.spawn(move || {
-                // Each has a filter of its own, so that they share nothing.
+                // Each reader has its own filter, so that no results are shared.
                 let path = format!("/v1/internal/ui/nodes?filter=Node!=n{reader}");
                 let reply = server.request_within(DEADLINE, "GET", &path, b"");
                 readers.fetch_sub(1, Ordering::Relaxed);
@@ -73,10 +74,11 @@ fn no_read_load_makes_a_server_suspect_or_ends_a_session() {
             std::thread::sleep(Duration::from_millis(10));
         }
     });
-    // A renewal that waited for its turn among the readers would be one of a few.
+
+    // If renewals had to queue behind the readers, only a few would complete.
     assert!(renewals > 10, "{renewals} renewals");
     for name in ["A", "B"] {
-        // The first is logged about a suspect that turns out to be alive.
+        // The first line is logged for a suspected member that turns out to be alive.
         for line in ["responds over TCP but not over UDP", "EventMemberFailed"] {
             assert_eq!(cluster[name].count(line), 0, "{name}: {line}");
         }
@@ -104,7 +106,7 @@ fn a_long_list_is_the_same_however_it_is_sent_and_whoever_is_asked() {
     }
     assert!(server.json(&format!("{ALL_CHECKS}?pretty")) == reply.json());
 
-    // The server keeps summaries of services, and the client makes them anew.
+    // The server caches service summaries, while the client recomputes them.
     let proxy = json!({"Kind": "connect-proxy", "Service": "p", "Port": 1, "Proxy": {"DestinationServiceName": "SVC-1"}});
     let check = json!({"CheckID": "disk", "Name": "disk", "Status": "critical"});
     let on_node = |field: &str, value: Value| {
@@ -149,21 +151,24 @@ fn a_reader_that_stalls_gets_one_version_of_the_state() {
     cluster["A"].start(&["-server", "-bootstrap"]);
     let server = &cluster["A"];
     server.wait_for_leader();
-    // More than the buffers of the sockets take.
+    // Write more than the socket buffers can hold.
     for key in 10..50 {
         server.put(&format!("/v1/kv/big/{key}"), &"x".repeat(300_000));
     }
+
     let mut stalled = TcpStream::connect(server.http().address).unwrap();
     stalled.set_read_timeout(Some(DEADLINE)).unwrap();
     stalled
         .write_all(b"GET /v1/kv/big/?recurse HTTP/1.0\r\n\r\n")
         .unwrap();
     stalled.read_exact(&mut [0]).unwrap();
+
     assert_eq!(
         server.http().delete("/v1/kv/big/?recurse").unwrap().status,
         200
     );
     assert_eq!(server.get("/v1/kv/big/?recurse").status, 404);
+
     let mut rest = String::new();
     stalled.read_to_string(&mut rest).unwrap();
     let entries: Vec<Value> = serde_json::from_str(rest.split_once("\r\n\r\n").unwrap().1).unwrap();
@@ -185,6 +190,7 @@ fn watchers_of_the_same_list_get_what_their_own_token_may_read() {
     };
     register("web");
     let [web, also_web, db] = ["web", "web", "db"].map(|name| create_token(server, name).1);
+
     let index = server.get("/v1/catalog/services").index();
     let seen = std::thread::scope(|scope| {
         let watchers = [&web, &db, MANAGEMENT, &also_web, ""].map(|token| {
@@ -202,6 +208,7 @@ fn watchers_of_the_same_list_get_what_their_own_token_may_read() {
             ])
         })
     });
+
     let of_web = json!([{"web": []}, "true"]);
     let all = json!([{"consul": [], "db": [], "web": []}, null]);
     assert_eq!(

@@ -1,4 +1,4 @@
-//! `agent lock` with a short timeout, beside a semaphore, and with signals.
+//! Tests of `agent lock` with a short timeout, on the key of a semaphore, and with signals.
 
 use std::process::Command;
 

@@ -17,7 +17,7 @@ const REFUSED: u8 = 5;
 /// The expected answer to a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Answer {
-    /// No answer: it could start a loop, or the message has no id to answer to.
+    /// No response, because one could start a loop, or because the message has no ID to respond to.
     Nothing,
     /// An answer with this response code.
     Code(u8),
@@ -206,8 +206,8 @@ impl Client {
         id
     }
 
-    /// Sends a valid query, and returns the answers that arrive before its own. They belong to earlier messages: datagrams
-    /// of one socket are answered in order.
+    /// Sends a valid query, and returns the responses that arrive before the response to that query. They belong to earlier
+    /// messages, because datagrams from one socket are answered in order.
     #[track_caller]
     fn answers_until_valid(&mut self, what: &str) -> Vec<Vec<u8>> {
         let id = self.send(valid_query());
@@ -261,7 +261,7 @@ fn outcome(answer: Option<&Vec<u8>>) -> Answer {
     answer.map_or(Nothing, |answer| Code(answer[3] & 0x0f))
 }
 
-/// Starts one agent, and returns the address of its DNS.
+/// Starts one agent, and returns it with the address of its DNS server.
 fn server() -> (Cluster, SocketAddr) {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-dev"]);
@@ -344,7 +344,7 @@ fn incomplete_messages_over_tcp_do_not_affect_later_queries() {
 #[test]
 #[ignore = "make test-all"]
 fn tcp_connections_over_the_limit_are_closed_at_once() {
-    // The same as in the server.
+    // Must match the limit in the DNS server.
     const CONNECTIONS_MAX: usize = 1024;
     let (cluster, server) = server();
     let connect = || {
@@ -377,7 +377,7 @@ fn tcp_connections_over_the_limit_are_closed_at_once() {
 #[test]
 fn thousands_of_broken_messages_do_no_harm() {
     const ROUNDS: usize = 100;
-    // This many fit into the buffer of a socket.
+    // A batch of this size fits into a socket buffer.
     const BATCH: usize = 30;
     let (cluster, server) = server();
     let seed = seed();

@@ -9,7 +9,7 @@ use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
 use tests::{Agent, Cluster, SERVERS, eventually};
 
-/// The splitter of `web` needs the protocol that the entry after it sets.
+/// Bootstrap config entries. The splitter of `web` needs the protocol that a later entry sets.
 const ENTRIES: &str = r#"
 config_entries {
   bootstrap {
@@ -45,7 +45,7 @@ fn sidecar(of: &str) -> String {
     json!({"Node": "n", "Address": "10.0.0.1", "Service": service}).to_string()
 }
 
-/// The virtual address of a service, once all of these agents know it.
+/// Waits until all of these agents know the virtual IP of a service, and returns it.
 #[track_caller]
 fn virtual_ip(cluster: &Cluster, names: &[&str], service: &str) -> String {
     let name = format!("{service}.virtual.consul.");
@@ -104,7 +104,7 @@ fn config_entries_from_files_are_written_once_and_stay_consistent() {
     let none = cluster["B"].get("/v1/config/service-splitter/db");
     assert_eq!(none.status, 404, "{}", none.text());
 
-    // An entry that the chain needs cannot be deleted, through any agent.
+    // No agent allows the deletion of an entry that the chain needs.
     for name in ["A", "C", "D"] {
         let reply = cluster[name]
             .http()
@@ -160,6 +160,7 @@ fn register_mesh(d: &Agent) {
         }
         json!({"Kind": "connect-proxy", "Service": format!("{of}-proxy"), "Port": 20000, "Proxy": proxy})
     };
+
     let to = json!({"Upstreams": [{"DestinationName": "orders", "LocalBindPort": 1}]});
     for name in ["web", "api", "db", "old"] {
         register(json!({"Service": name}));
@@ -167,6 +168,7 @@ fn register_mesh(d: &Agent) {
     register(proxy("web", to));
     register(proxy("api", json!({"Mode": "transparent"})));
     register(proxy("db", json!({})));
+
     let entry = |entry: Value| d.put("/v1/config", &entry.to_string());
     entry(json!({"Kind": "service-resolver", "Name": "orders", "Redirect": {"Service": "db"}}));
     entry(json!({"Kind": "ingress-gateway", "Name": "door",
@@ -184,9 +186,11 @@ fn assert_topology(agent: &Agent) {
     );
     let expected = ["api default-allow", "door proxy-registration"];
     assert_eq!(linked_services(&web, "Downstreams"), expected);
+
     let db = get("db?kind=");
     let expected = ["api default-allow", "web proxy-registration"];
     assert_eq!(linked_services(&db, "Downstreams"), expected);
+
     let api = get("api?kind=");
     assert_eq!(api["TransparentProxy"], true);
     let expected = [
@@ -196,6 +200,7 @@ fn assert_topology(agent: &Agent) {
         "orders routing-config",
     ];
     assert_eq!(linked_services(&api, "Upstreams"), expected);
+
     let door = get("door?kind=ingress-gateway");
     assert_eq!(
         linked_services(&door, "Upstreams"),
@@ -206,6 +211,7 @@ fn assert_topology(agent: &Agent) {
         behind[0]["GatewayConfig"]["Addresses"],
         json!(["web.ingress.dc1.consul:8080"])
     );
+
     let services = agent.json("/v1/internal/ui/services");
     let of = |name: &str| {
         let services = services.as_array().expect("a list").iter();
@@ -317,7 +323,7 @@ fn an_agent_merges_central_configuration_into_its_proxies() {
     });
 }
 
-/// Without an index, consul-template polls in a tight loop and never renders.
+/// If the response has no index, consul-template polls in a tight loop and never renders.
 #[test]
 fn the_empty_list_of_peerings_has_an_index_and_blocks() {
     let cluster = Cluster::bootstrapped();

@@ -1,5 +1,5 @@
-//! Alert rules and dashboard of the chart: every query is valid, and every metric in it is exported by the operator or an
-//! agent. Also the metrics of the leader's tasks.
+//! Tests of the chart's alert rules and dashboard: every query is valid, and every metric in a query is exported by the operator
+//! or an agent. Also tests the metrics of the leader's tasks.
 
 use std::collections::BTreeSet;
 
@@ -41,6 +41,7 @@ fn queries() -> Vec<(String, String)> {
             )
         })
         .collect();
+
     let text = std::fs::read_to_string(format!("{CHART}/dashboard.json")).expect("a dashboard");
     let dashboard: Value = serde_json::from_str(&text).expect("JSON");
     for panel in dashboard["panels"].as_array().expect("panels") {
@@ -50,6 +51,7 @@ fn queries() -> Vec<(String, String)> {
             all.push((panel["title"].to_string(), query));
         }
     }
+
     for variable in dashboard["templating"]["list"]
         .as_array()
         .expect("variables")
@@ -95,7 +97,7 @@ fn every_query_is_valid_promql() {
             "{source} uses no metric of this project: {query}"
         );
     }
-    // The parser does reject an invalid query.
+    // Check that the parser does reject an invalid query.
     assert!(parser::parse("sum by (x) (rate(operator_steps_total[5m])").is_err());
 }
 
@@ -117,7 +119,7 @@ fn every_alert_has_a_severity_a_summary_and_a_description() {
     }
 }
 
-/// Conditions for the name of a volume claim in a query.
+/// Collects the matchers on the label `persistentvolumeclaim` in a query.
 fn claim_matchers<'a>(query: &'a Expr, found: &mut Vec<&'a Matcher>) {
     match query {
         Expr::Binary(binary) => {
@@ -198,6 +200,7 @@ fn every_metric_in_rules_and_dashboard_is_exported() {
     let b = cluster.address("B");
     cluster["A"].cli(&["join", &b]).success();
     cluster.wait_for_voters(&SERVERS[..2]);
+
     let known: BTreeSet<String> = operator::controller::Metrics::names().into_iter().collect();
     let used: BTreeSet<String> = queries()
         .iter()
@@ -243,7 +246,8 @@ fn only_the_leader_exports_metrics_of_the_leaders_tasks() {
     cluster["B"].wait_until_up();
     let b = cluster.address("B");
     cluster["A"].cli(&["join", &b]).success();
-    // A window is shown for ten seconds. The start of the leadership is in only one of them.
+
+    // Each metrics window is shown for ten seconds, and only one window contains the start of the leadership.
     let mut seen = BTreeSet::new();
     let wanted =
         ["reconcile", "reconcileMember", "barrier"].map(|name| format!("consul.leader.{name}"));

@@ -1,4 +1,4 @@
-//! More concurrent writes than a server accepts: the rest is refused at once, with `Retry-After`.
+//! When a server gets more concurrent writes than it accepts, it rejects the excess at once with `Retry-After`.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -19,10 +19,12 @@ fn writes_over_the_limit_are_refused_at_once_and_not_applied() {
         .into_iter()
         .filter(|name| **name != *leader)
         .collect();
+
     // Without a quorum no write completes, so that all of them stay in progress.
     for name in &others {
         cluster[*name].signal(Signal::STOP);
     }
+
     let value = "x".repeat(500_000);
     let http = cluster[&leader].http();
     let refused = AtomicUsize::new(0);
@@ -56,11 +58,13 @@ fn writes_over_the_limit_are_refused_at_once_and_not_applied() {
             .map(|writer| writer.join().expect("writers do not panic"))
             .collect()
     });
+
     let busy: Vec<_> = replies.iter().filter(|reply| reply.status == 503).collect();
     for reply in &busy {
         assert_eq!(reply.header("retry-after"), Some("1"));
         assert!(reply.text().contains("try again later"), "{}", reply.text());
     }
+
     eventually("writes are accepted again", || {
         let reply = http.put("/v1/kv/after", "x").map_err(|e| e.to_string())?;
         if reply.status == 200 {
@@ -81,7 +85,7 @@ fn writes_over_the_limit_are_refused_at_once_and_not_applied() {
     }
 }
 
-/// Two of four servers are stopped: there is no quorum, but a follower that knows its leader.
+/// Two of four servers are frozen, so there is no quorum, but one follower still knows its leader.
 #[test]
 #[ignore = "make test-all"]
 fn a_follower_passes_on_the_leaders_refusal_and_queues_nothing() {
@@ -94,6 +98,7 @@ fn a_follower_passes_on_the_leaders_refusal_and_queues_nothing() {
     for name in ["A", "B", "C", "D"] {
         cluster[name].set_common_flags(&["-config-file", &slow_raft]);
     }
+
     // A leader without a quorum holds requests for this time.
     let long_hold = cluster.path("long_hold.json");
     let settings = r#"{"performance": {"rpc_hold_timeout": "60s"}}"#;
@@ -113,6 +118,7 @@ fn a_follower_passes_on_the_leaders_refusal_and_queues_nothing() {
         ]);
     }
     cluster.wait_for_voters(&["A", "B", "C", "D"]);
+
     let stopped = ["C", "D"];
     for name in stopped {
         cluster[name].signal(Signal::STOP);
@@ -125,6 +131,7 @@ fn a_follower_passes_on_the_leaders_refusal_and_queues_nothing() {
         let reply = http.request_within(TIMEOUT, "PUT", &path, value.as_bytes());
         reply.expect("an answer")
     };
+
     std::thread::scope(|scope| {
         for number in 0..WRITERS {
             let put = &put;
@@ -142,8 +149,8 @@ fn a_follower_passes_on_the_leaders_refusal_and_queues_nothing() {
                 _ => Ok(()),
             }
         });
-        // These are more than the follower itself accepts at a time. If it queued them, it would be full at the end. Each is
-        // refused while the leader is still full.
+        // Send more writes than the follower itself accepts at a time, so that it would fill up if it queued them. Each write is
+        // rejected while the leader is still full.
         for number in 0..WRITERS {
             let reply = put(&at_follower, format!("/v1/kv/follower/{number}"));
             assert_eq!(reply.status, 503, "{}", reply.text());
@@ -154,6 +161,7 @@ fn a_follower_passes_on_the_leaders_refusal_and_queues_nothing() {
             cluster[name].signal(Signal::CONT);
         }
     });
+
     eventually("writes through the follower are accepted again", || {
         let reply = at_follower.put("/v1/kv/after", "x");
         let reply = reply.map_err(|e| e.to_string())?;

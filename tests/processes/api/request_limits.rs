@@ -98,7 +98,7 @@ fn three_servers() -> Cluster {
 fn servers_over_their_limit_refuse_requests_and_stay_a_cluster() {
     let mut cluster = three_servers();
 
-    // With a limit on the leader only, it refuses requests of its own clients and those that followers forward.
+    // With a limit on the leader only, the leader rejects both direct and forwarded requests.
     reload(&cluster, "A", &zero_rates("enforcing"));
     refused(&get(&cluster["A"], "/v1/kv/before"), 429, SERVER_LIMIT);
     refused(
@@ -130,7 +130,7 @@ fn servers_over_their_limit_refuse_requests_and_stay_a_cluster() {
             SERVER_LIMIT,
         );
     }
-    // Requests for the operation of the cluster are never refused.
+    // Requests that are needed to operate the cluster are never rejected.
     for name in SERVERS {
         for path in [
             "/v1/status/leader",
@@ -202,11 +202,11 @@ fn a_rate_limit_entry_limits_every_server_until_it_is_deleted() {
         assert_ok(&get(&cluster[name], "/v1/catalog/nodes"));
     }
     refused(&put(&cluster["A"], "/v1/kv/a"), 503, LEADER_LIMIT);
-    // It has precedence over the configuration.
+    // The config entry takes precedence over the configuration file.
     reload(&cluster, "A", &zero_rates("disabled"));
     refused(&get(&cluster["A"], "/v1/kv/before"), 429, SERVER_LIMIT);
 
-    // Whoever set the limit can see, change and delete it.
+    // The entry can still be read, changed and deleted while the limit applies.
     let path = "/v1/config/rate-limit/global";
     let shown = get(&cluster["C"], path).json();
     assert_eq!(shown["config"]["priority"], true);
@@ -351,7 +351,7 @@ fn connections_from_one_address_are_limited_and_closed_ones_free_their_slots() {
     );
     drop(first);
     eventually("another connection is accepted", || {
-        // The server counts invalid data only on connections that it accepts. So the result of this write does not matter.
+        // The server counts invalid data only on connections that it accepts, so the result of this write does not matter.
         let _ = open().write_all(b"nonsense");
         let count = cluster["A"].info("consul", "rpc_garbage").expect("a count");
         (count != "0").then_some(()).ok_or(count)

@@ -1,4 +1,4 @@
-//! An agent under a service manager: what it says about itself, and the watches in its files.
+//! Tests of an agent under a service manager: its `sd_notify` messages, and the watches in its configuration files.
 
 use std::fs;
 use std::os::unix::net::UnixDatagram;
@@ -18,12 +18,14 @@ fn agent_reports_its_state_and_runs_its_watches_until_it_ends() {
         let size = socket.recv(&mut buffer).expect("a message");
         String::from_utf8_lossy(&buffer[..size]).into_owned()
     };
+
     let file = folder.join("agent.hcl");
     let write = |key: &str| {
         let text = format!("watches {{ type = \"key\" key = \"{key}\" args = [\"cat\"] }}");
         fs::write(&file, text).expect("written");
     };
     write("one");
+
     let a = &mut cluster["A"];
     let variable = format!("NOTIFY_SOCKET={}", folder.join("notify").display());
     a.start_through(&["env", &variable]);
@@ -35,12 +37,14 @@ fn agent_reports_its_state_and_runs_its_watches_until_it_ends() {
     let mark = a.mark();
     a.cli(&["kv", "put", "one", "first"]).success();
     a.wait_for_line_after(mark, "watch handler output: kind=key output=\"{");
+
     write("two");
     let mark = a.mark();
     a.signal(Signal::HUP);
     assert!(message().starts_with("RELOADING=1\nMONOTONIC_USEC="));
     assert_eq!(message(), "READY=1");
     a.wait_for_line_after(mark, "watch handler output: kind=key output=\"null");
+
     a.signal(Signal::TERM);
     assert_eq!(message(), "STOPPING=1");
     a.wait_for_exit();
@@ -66,7 +70,8 @@ fn a_stuck_agent_says_so_gives_up_to_the_watchdog_and_still_ends_on_sigterm() {
             .expect("mkfifo runs")
             .success()
     );
-    // `/v1/agent/host` reads this file on a request thread. With a pipe in its place, that thread sleeps for ever.
+
+    // `/v1/agent/host` reads `/etc/os-release` on a request thread. With a FIFO in its place, that thread blocks forever.
     let script = format!(
         "mount --bind {} /etc/os-release && NOTIFY_SOCKET={} WATCHDOG_USEC=2000000 WATCHDOG_PID=$$ exec \"$@\"",
         pipe.display(),
@@ -118,7 +123,7 @@ fn sighup_during_the_start_reloads_and_user_signals_do_not_end_the_agent() {
             .success()
     );
     let a = &mut cluster["A"];
-    // The start waits until its PID file is read.
+    // The PID file is a FIFO, so startup blocks until the test reads it.
     a.start(&[&format!("-pid-file={}", pipe.display())]);
     tests::eventually("SIGHUP is caught", || {
         let status = fs::read_to_string(format!("/proc/{}/status", a.pid())).expect("it runs");

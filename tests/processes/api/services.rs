@@ -54,7 +54,7 @@ fn log_index(cluster: &Cluster) -> u64 {
     index.parse().expect("a number")
 }
 
-/// Starts an HTTP server that answers with the status in the first cell, and counts requests in the second.
+/// Starts an HTTP server. Returns its address, the status code that it responds with, and its request counter.
 fn web_server(cluster: &Cluster) -> (String, Arc<AtomicU16>, Arc<AtomicUsize>) {
     let listener = TcpListener::bind(cluster.block.socket(9, 0)).expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
@@ -103,7 +103,7 @@ fn the_catalog_follows_the_services_and_checks_of_an_agent() {
     status.store(200, Ordering::SeqCst);
     wait_for_health(&cluster["B"], "web", Some("passing"));
 
-    // A server has services too.
+    // Services can also be registered with a server.
     put_ok(
         &cluster["B"],
         "/v1/agent/service/register",
@@ -138,8 +138,8 @@ fn the_catalog_follows_the_services_and_checks_of_an_agent() {
         }
     });
 
-    // An idle cluster writes nothing while a check repeats its result. Three runs span two of the check's intervals, and
-    // as many of the leader's.
+    // An idle cluster writes nothing while a check repeats its result. Three runs span two check intervals, and also two of the
+    // leader's intervals.
     eventually("the log does not grow", || {
         let before = log_index(&cluster);
         let wanted = requests.load(Ordering::SeqCst) + 3;
@@ -196,17 +196,20 @@ fn a_reload_applies_changed_service_definitions() {
         "b.json",
         r#"{"node_meta": {"rack": "1"}, "check": {"name": "disk", "ttl": "1h", "status": "passing"}}"#,
     );
+
     let a = cluster.address("A");
     let path = folder.display().to_string();
     cluster["D"].start(&["-retry-join", &a, "-config-dir", &path]);
     for service in ["web", "side"] {
         wait_for_health(&cluster["A"], service, Some("passing"));
     }
+
     fs::write(&flag, "").expect("a file");
     for service in ["web", "side"] {
         wait_for_health(&cluster["A"], service, Some("critical"));
     }
     fs::remove_file(&flag).expect("there");
+
     // The check `disk` is removed, the service `new` is added, and `web` stays. The metadata of the node changes.
     write(
         "b.json",
@@ -243,7 +246,8 @@ fn a_reload_applies_changed_service_definitions() {
             }
         },
     );
-    // An invalid file changes nothing, and the answer names the mistake.
+
+    // An invalid file changes nothing, and the response names the error.
     write("b.json", r#"{"service": {"name": "new", "chek": {}}}"#);
     let reply = cluster["D"]
         .http()
@@ -296,7 +300,7 @@ fn a_sidecar_is_in_the_catalog_as_long_as_its_service() {
     assert_eq!(service["ID"], "web-sidecar-proxy");
     assert_eq!(service["Port"], 21000);
     assert_eq!(service["Proxy"]["LocalServicePort"], 80);
-    // It keeps its port after a restart.
+    // The sidecar keeps its port after a restart.
     let a = cluster.address("A");
     cluster["D"].kill();
     cluster["D"].start(&["-retry-join", &a]);
@@ -343,7 +347,7 @@ fn a_check_follows_the_session_of_a_monitor_without_an_agent() {
     assert_eq!(status(), "critical");
 }
 
-/// Runs `openssl` in the folder of a cluster.
+/// Runs `openssl` in the directory of a cluster.
 fn openssl(cluster: &Cluster, arguments: &str) -> Process {
     let mut command = Command::new("openssl");
     command.args(arguments.split_whitespace());
@@ -351,7 +355,7 @@ fn openssl(cluster: &Cluster, arguments: &str) -> Process {
     Process::start("openssl", command)
 }
 
-/// The servers are OpenSSL's, because rustls has neither these keys nor these cipher suites.
+/// Uses OpenSSL servers, because rustls supports neither these keys nor these cipher suites.
 #[test]
 #[ignore = "make test-e2e"]
 fn https_checks_accept_the_servers_that_go_accepts() {

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use tests::{Cluster, eventually};
 
-/// Longest wait for one datagram or line.
+/// Read timeout for one datagram or line.
 const WAIT: Option<Duration> = Some(Duration::from_secs(60));
 
-/// The lines of a sink up to the first that has both parts. `receive` reads one datagram.
+/// Reads a sink's lines until one starts with `parts[0]` and ends with `parts[1]`. `receive` reads one datagram.
 fn lines_until(parts: [&str; 2], receive: impl Fn(&mut [u8]) -> io::Result<usize>) -> String {
     let mut all = String::new();
     let mut buffer = [0; 2048];

@@ -1,4 +1,4 @@
-//! Watches on lists: only changes travel between agents, and programs get what a server would tell them.
+//! Watches on lists: agents exchange only the changes, and API clients get the same responses as from a server.
 
 use std::process::Command;
 
@@ -10,7 +10,7 @@ use tests::{
 
 const ROOT: &str = "3a1f6c1e-7f3b-4a55-9a86-0d6a8c1f2b10";
 
-/// A token whose policy changes.
+/// Secret of a token whose policy changes during the test.
 const TEAM: &str = "5d2c8a34-1f0e-49f1-8d0f-6a7b9c3e4d21";
 
 const PATHS: [&str; 9] = [
@@ -25,7 +25,7 @@ const PATHS: [&str; 9] = [
     "/v1/health/checks/web?consistent",
 ];
 
-/// A program that runs one blocking query after the other.
+/// An API client that runs blocking queries in a loop.
 struct Watcher {
     agent: &'static str,
     path: String,
@@ -41,7 +41,8 @@ impl Watcher {
         }
     }
 
-    /// Waits until its agent answers as the server A does. A wrong copy would stay wrong, because the list does not change.
+    /// Waits until the watcher's agent returns the same response as server A. The list does not change meanwhile, so an incorrect
+    /// cached copy would never match.
     fn catch_up(&mut self, cluster: &Cluster) {
         let essence = |reply: &Reply| {
             let filtered = reply.header("x-consul-results-filtered-by-acls");
@@ -65,7 +66,7 @@ impl Watcher {
                     essence(&expected)
                 ));
             }
-            // The index of an empty result also rises with other rows, and wakes no query.
+            // The index of an empty result also rises when other rows change, without waking any query.
             let is_empty = found.status == 404 || found.text() == "[]";
             if !is_empty && found.index() != expected.index() {
                 return Err(format!("index {}, not {}", found.index(), expected.index()));
@@ -123,7 +124,7 @@ fn policy(random: &mut Random) -> Value {
     json!({"Name": "team", "Rules": rules})
 }
 
-/// How many replies with only changes these servers have sent since their start.
+/// Number of delta replies that these servers have sent since they started.
 fn replies_with_changes(cluster: &Cluster, servers: &[&str]) -> u64 {
     let of_server = |name: &&str| {
         let metrics = cluster[*name].get("/v1/agent/metrics?format=prometheus");
@@ -216,7 +217,7 @@ fn watchers_get_the_answers_of_a_server_under_any_change() {
             _ => {}
         }
 
-        // The others are slow, and skip this version.
+        // Only some watchers catch up. The others act as slow clients and skip this version.
         for watcher in &mut watchers {
             if round == rounds || random.below(3) == 0 {
                 watcher.catch_up(&cluster);

@@ -109,7 +109,7 @@ fn an_isolated_server_returns_without_disturbing_the_leader() {
     load.wait_for_progress(50);
     let term = cluster[&leader].info("raft", "term").expect("an answer");
     for _ in 0..3 {
-        // It is stopped for longer than any election timeout.
+        // The follower is frozen for longer than any election timeout.
         cluster[isolated].signal(Signal::STOP);
         eventually("the leader reports the stopped server", || {
             let (_, shown) = health(&cluster[&leader])?;

@@ -1,4 +1,4 @@
-//! `agent clone`: copied data directories become a cluster of their own, beside the original.
+//! `agent clone` turns copied data directories into a new cluster that can run next to the original.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tests::{Agent, Cluster, Output, SERVERS, run};
 
-/// Copies a directory as people do: again, if a running agent has renamed a file meanwhile.
+/// Copies a directory with `cp -r`, and retries if a running agent renamed a file during the copy.
 pub(crate) fn copy(from: &Path, to: &Path) {
     tests::eventually("the directory is copied", || {
         let copied = Command::new("cp").arg("-r").args([from, to]).status();
@@ -168,7 +168,7 @@ fn a_server_pod_refuses_the_data_of_another_namespace_until_it_is_cloned() {
         "-hcl=raft_clone {{\n owner = \"drill/c\"\n node_name = \"A\"\n cluster_id = \"{id}\"\n}}"
     );
 
-    // The order was copied along into a third namespace.
+    // The clone request was copied to a third namespace together with the data.
     start_in(server, "third", &order);
     let (code, log) = server.wait_for_exit();
     assert_eq!(code, Some(1));

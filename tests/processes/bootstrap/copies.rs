@@ -64,7 +64,7 @@ fn copies_of_a_running_cluster_are_refused() {
         .text;
     assert!(warning.contains(&cluster.address("E")), "{warning}");
 
-    // A copy that does not know where the original runs is refused by the other members.
+    // A copy that does not know the original's address is rejected by the other members.
     std::fs::remove_dir_all(cluster["E"].data.join("serf")).expect("it has stopped");
     let join = format!("-retry-join={}", cluster.address("A"));
     cluster["E"].start(&["-server", &join]);

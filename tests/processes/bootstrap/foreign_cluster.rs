@@ -2,7 +2,7 @@
 
 use tests::{Cluster, SERVERS, eventually};
 
-/// Starts a cluster of one server, whose key `whose` has the server's name.
+/// Starts a single-server cluster, and sets its key `whose` to the server's name.
 fn start_alone(cluster: &mut Cluster, name: &str, flags: &[&str]) {
     cluster[name].start(&[&["-server", "-bootstrap"], flags].concat());
     cluster[name].wait_for_cluster_tag();

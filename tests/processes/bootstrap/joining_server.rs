@@ -12,7 +12,7 @@ fn a_joining_server_never_says_that_a_key_or_a_token_does_not_exist() {
     );
     cluster["A"].start(&["-server", "-bootstrap", &acl]);
     cluster["A"].wait_for_token(TOKEN);
-    // Heartbeats reach the new servers while the snapshot is on its way.
+    // Write enough data that heartbeats reach the new servers while the snapshot is still being sent.
     for number in 0..20 {
         let path = format!("/v1/kv/bulk/{number}?token={TOKEN}");
         cluster["A"].put(&path, &"x".repeat(500_000));
@@ -25,7 +25,7 @@ fn a_joining_server_never_says_that_a_key_or_a_token_does_not_exist() {
         cluster[*name].start(&["-server", &acl, impatient, "-retry-join", &first]);
         eventually(&format!("{name} is ready"), || {
             let http = cluster[*name].http();
-            // `eventually` pauses for longer than the fault would last.
+            // Poll in a tight loop, because the pause of `eventually` is longer than the fault would last.
             for _ in 0..50 {
                 let reply = http.get(&path).map_err(|error| error.to_string())?;
                 assert!(matches!(reply.status, 200 | 500), "{reply:?}");

@@ -1,4 +1,4 @@
-//! The manual bootstrap, command by command. Log lines and output must be those in the manual.
+//! Runs the manual bootstrap command by command. Log lines and output must match the manual.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use tests::{Cluster, Load, Process, SERVERS, eventually};
 
-/// Waits for a log line, and returns it without its time and with the addresses of the manual.
+/// Waits for a log line, and returns it without its timestamp and with the addresses that the manual uses.
 fn log_message(cluster: &Cluster, process: &Process, part: &str) -> String {
     let line = cluster
         .block
@@ -93,6 +93,7 @@ fn join_both(cluster: &Cluster) {
             format!("[INFO] raft: Added peer 127.0.0.{host}:8300, starting replication")
         );
     }
+
     cluster.wait_for_members("A", &[("A", "alive"), ("B", "alive"), ("C", "alive")]);
     let members = cluster["B"].cli(&["members"]).success();
     let rows = table(&cluster.block.with_manual_addresses(&members));
@@ -187,6 +188,7 @@ fn first_server_is_replaced(cluster: &mut Cluster) {
         cluster["A"].value("before", "stale").as_deref(),
         Some("the restart")
     );
+
     let peers = cluster["A"]
         .cli(&["operator", "raft", "list-peers"])
         .success();
@@ -243,7 +245,7 @@ fn events_of<'a>(history: &'a [Value], node: &str) -> Vec<&'a str> {
     events.filter(|event| *event != "leader").collect()
 }
 
-/// Every agent shows the history that the leaders wrote meanwhile.
+/// Every agent shows the cluster history that the leaders wrote during the bootstrap.
 fn history_tells_each_step(cluster: &Cluster) {
     for agent in ["A", "B", "C", "D"] {
         eventually(&format!("{agent} shows the whole history"), || {
@@ -257,7 +259,7 @@ fn history_tells_each_step(cluster: &Cluster) {
                 return Err(shown.to_string());
             }
             assert_eq!(history[0]["Text"], "A formed the cluster with -bootstrap");
-            // B or C took over before the first server was gone.
+            // B or C became the leader before the first server left.
             let position = |event: &str| history.iter().position(|entry| entry["Event"] == event);
             assert!(position("leader") < position("left"), "{shown}");
             Ok(())

@@ -1,15 +1,14 @@
-//! Nodes that come back under their old name with another node id: the catalog follows, and the log does not grow by
-//! itself.
+//! When a node returns under its old name with a new node ID, the catalog is updated and the Raft log does not keep growing.
 
 use std::fs;
 
 use tests::{Agent, Cluster, SERVERS, eventually};
 
-/// Writes by which the growth of the log is measured.
+/// Number of writes used to measure the growth of the log.
 const WRITES: u64 = 200;
 
-/// Checks that nearly all new log entries are the test's own writes. A leader that repeats a refused change adds at least
-/// as many of its own.
+/// Checks that nearly all new log entries are the test's own writes. A leader that keeps retrying a rejected change would add at
+/// least as many entries again.
 #[track_caller]
 fn assert_only_writes_are_logged(agent: &Agent) {
     let index = || -> u64 {

@@ -1,4 +1,4 @@
-//! `operator cluster` with real agents: the manual bootstrap from a file, changes, faults and recovery.
+//! `operator local` with real agents: the manual bootstrap from a file, changes, faults and recovery.
 
 mod commands;
 mod copies;

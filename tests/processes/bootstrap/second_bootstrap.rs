@@ -1,4 +1,4 @@
-//! Two servers started with `-bootstrap` by mistake: two clusters that meet and must not merge.
+//! Two servers that are started with `-bootstrap` by mistake form two clusters, which must not merge.
 
 use std::fs;
 use std::time::Duration;
@@ -44,7 +44,7 @@ fn two_bootstrapped_servers_never_merge_and_the_documented_repair_works() {
         assert_eq!(cluster[name].value("mine", "").as_deref(), Some(name));
     }
 
-    // As documented: stop it, move raft/ aside, start it without the flag, join.
+    // The documented repair: stop the server, move raft/ aside, start it without `-bootstrap`, and join.
     cluster["C"].interrupt();
     let data = cluster["C"].data.clone();
     fs::rename(data.join("raft"), data.join("raft.aside")).expect("C has stopped");

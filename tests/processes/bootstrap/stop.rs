@@ -1,4 +1,4 @@
-//! The end of an agent under a supervisor or behind a load balancer.
+//! Tests of agent shutdown under a supervisor or behind a load balancer.
 
 use tests::{Cluster, SERVERS, Signal};
 
@@ -12,7 +12,7 @@ fn a_server_that_lingers_after_its_leave_ends_with_a_signal() {
     };
     assert_eq!(leave(&cluster), 200);
     cluster.wait_for_voters(&["A", "B"]);
-    // An operator that has missed the response asks again.
+    // An operator that missed the response repeats the request.
     assert_eq!(leave(&cluster), 200);
     cluster["C"].signal(Signal::TERM);
     let (_, log) = cluster["C"].wait_for_exit();

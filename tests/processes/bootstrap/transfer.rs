@@ -1,4 +1,4 @@
-//! Transfers of leadership.
+//! Tests of leadership transfer.
 
 use tests::{Cluster, SERVERS};
 

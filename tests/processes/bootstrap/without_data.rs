@@ -4,7 +4,7 @@ use std::fs;
 
 use tests::{Cluster, SERVERS};
 
-/// Stops A, runs `remove` on its data folder, and starts it with `-bootstrap`. It must join the existing cluster.
+/// Stops A, runs `remove` on its data directory, and restarts it with `-bootstrap`. A must join the existing cluster.
 fn first_server_joins_after(remove: impl FnOnce(&std::path::Path)) {
     let mut cluster = Cluster::bootstrapped();
     cluster["A"].put("/v1/kv/before", "kept");
@@ -62,7 +62,7 @@ fn a_first_server_without_data_and_join_addresses_is_taken_back_by_the_others() 
     cluster.wait_for_voters(&SERVERS);
     cluster["A"].put("/v1/kv/before", "kept");
     cluster["A"].kill();
-    // As after `reconnect_timeout`, the others have no failed member left to wait for.
+    // Prune A as `reconnect_timeout` would, so that the others have no failed member to reconnect to.
     let others = [("B", "alive"), ("C", "alive")];
     cluster.wait_for_members("B", &[("A", "failed"), others[0], others[1]]);
     cluster["B"].cli(&["force-leave", "-prune", "A"]).success();

@@ -5,7 +5,7 @@ use tests::{Cluster, SERVERS, Signal, copy_data, eventually};
 use super::{servers, shell, status, wait_for_kinds, wait_for_problem};
 use crate::storage::state_check::tamper;
 
-/// Waits until no problem is left. These alarms outlast their cause by a minute.
+/// Waits until no problem is left. These alarms stay active for a minute after their cause is gone.
 fn wait_until_healthy(cluster: &Cluster, asked: &str) {
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(300);
     loop {
@@ -84,7 +84,7 @@ fn a_first_server_that_bootstraps_again_without_its_data_is_found_and_taken_back
     }
     cluster["A"].kill();
     std::fs::remove_dir_all(&cluster["A"].data).unwrap();
-    // A has formed its cluster before anybody contacts it.
+    // Freeze B and C, so that A forms its own cluster before they contact it.
     let pause = |cluster: &Cluster, signal| ["B", "C"].map(|name| cluster[name].signal(signal));
     pause(&cluster, Signal::STOP);
     cluster["A"].start(&["-server", "-bootstrap"]);
@@ -117,6 +117,7 @@ fn a_client_with_acls_moves_without_a_server_that_could_resolve_a_token() {
     let token = format!("-token={TOKEN}");
     let server = ["-server", "-bootstrap", &acl("initial_management")];
     let client = ["-retry-join", &a, "-retry-interval=1s", &acl("agent")];
+
     cluster["A"].start(&server);
     cluster["D"].start(&client);
     cluster["D"].wait_for_token(TOKEN);
@@ -125,6 +126,7 @@ fn a_client_with_acls_moves_without_a_server_that_could_resolve_a_token() {
         let text = std::fs::read_to_string(&snapshot).unwrap();
         text.contains("\"cluster\"").then_some(()).ok_or(text)
     });
+
     cluster["D"].kill();
     cluster["A"].kill();
     std::fs::remove_dir_all(&cluster["A"].data).unwrap();
@@ -174,6 +176,7 @@ fn a_server_with_another_history_gets_that_of_the_leader() {
     for name in ["B", "C"] {
         cluster[name].kill();
     }
+
     cluster["A"].start(&["-server"]);
     eventually("A is recovered", || {
         let output = shell(&cluster, "A", "agent operator raft recover");
@@ -190,7 +193,7 @@ fn a_server_with_another_history_gets_that_of_the_leader() {
     remedy.run(&cluster, 1).success();
     cluster["B"].wait_for_exit();
     cluster["B"].start(&["-server", "-retry-join", &a]);
-    // The remedy that a recovery prints for a lost server.
+    // This is the remedy that a recovery prints for a lost server.
     let offline = format!(
         "agent operator raft set-aside -data-dir={}",
         cluster["C"].data.display()

@@ -7,7 +7,7 @@ use tests::Cluster;
 
 use super::{put, servers, shell, wait_for_kinds, wait_for_problem};
 
-/// A self-signed CA certificate that is valid from 2020 for these days from now, and its key.
+/// Returns a self-signed certificate and its key, valid from 2020 until `days` from now. With `uri`, it is a CA certificate.
 fn certificate(days: i64, uri: Option<&str>) -> (String, String) {
     let key = rcgen::KeyPair::generate().expect("a key");
     let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("a name");

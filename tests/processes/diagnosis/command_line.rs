@@ -1,4 +1,4 @@
-//! Help, and suggestions for typing errors.
+//! Tests of the help output and of suggestions for typos.
 
 use std::fs;
 

@@ -8,7 +8,7 @@ use super::{wait_for_kinds, wait_for_problem};
 
 const KIND: &str = "datacenter-unreachable";
 
-/// Starts A as the only server of the primary, and B as that of a secondary.
+/// Starts A as the only server of the primary datacenter, and B as the only server of a secondary.
 fn federation() -> Cluster {
     let mut cluster = Cluster::new();
     let fast = r#"-hcl=primary_datacenter = "dc1"

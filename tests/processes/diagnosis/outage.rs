@@ -16,14 +16,14 @@ fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
     let mut cluster = servers(&all);
     let refusal = shell(&cluster, "A", RECOVER).failure();
     assert!(refusal.contains("needs no recovery"), "{refusal}");
-    // As the leader, B would give the write to A when A returns.
+    // Make C the leader. If B were the leader, it would replicate the write to A when A returns.
     cluster.make_leader("C", &all);
     cluster.wait_until_equal(&all);
     cluster["A"].kill();
     cluster.leader_among(&all[1..]);
     cluster["B"].put("/v1/kv/late", "1");
     cluster.wait_until_equal(&all[1..]);
-    // All at once: a new leader would give the write to A.
+    // Kill all three at once, because a new leader would replicate the write to A.
     for name in ["C", "D", "E"] {
         cluster[name].kill();
     }
@@ -55,6 +55,7 @@ fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
                 server["LastIndex"].is_null() != (server["Name"] == "A" || server["Name"] == "B")
             })
     );
+
     let refusal = eventually("A compares the logs", || {
         let said = shell(&cluster, "A", RECOVER).failure();
         if said.contains("run this command on B") {
@@ -67,6 +68,7 @@ fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
         !cluster["A"].data.join("raft/peers.json").exists(),
         "{refusal}"
     );
+
     let refusal = shell(&cluster, "B", "agent operator raft set-aside -node=B").failure();
     assert!(refusal.contains("may need this data"), "{refusal}");
 
@@ -81,7 +83,7 @@ fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
     );
 }
 
-/// The last step of the manual bootstrap, without `-retry-join`.
+/// Covers the last step of the manual bootstrap, when the server restarts without `-retry-join`.
 #[test]
 fn a_server_that_has_left_is_told_to_join_and_is_recovered_only_while_the_others_are_gone() {
     let mut cluster = Cluster::bootstrapped();
@@ -100,7 +102,7 @@ fn a_server_that_has_left_is_told_to_join_and_is_recovered_only_while_the_others
     let refusal = shell(&cluster, "A", RECOVER).failure();
     assert!(refusal.contains("has not joined B, C"), "{refusal}");
 
-    // Frozen servers do not answer, and yet they are not lost.
+    // Frozen servers do not respond, but must not be treated as lost.
     for name in ["B", "C"] {
         cluster[name].signal(Signal::STOP);
     }
@@ -114,13 +116,13 @@ fn a_server_that_has_left_is_told_to_join_and_is_recovered_only_while_the_others
     let peers = cluster["A"].data.join("raft/peers.json");
     let written = fs::read(&peers).unwrap();
 
-    // Their leader never contacts A, which must find out by itself that the recovery would form a second cluster.
+    // The leader of B and C never contacts A, so A must detect by itself that the recovery would form a second cluster.
     for name in ["B", "C"] {
         cluster[name].start(&["-server"]);
     }
     cluster["A"].wait_for_line("the quorum is back");
 
-    // As if they had returned while A was stopped.
+    // Simulate that B and C returned while A was stopped.
     cluster["A"].kill();
     fs::write(&peers, written).unwrap();
     cluster["A"].start(&["-server"]);
@@ -131,7 +133,7 @@ fn a_server_that_has_left_is_told_to_join_and_is_recovered_only_while_the_others
     cluster.wait_for_voters(&SERVERS);
 }
 
-/// Gossip declares such servers failed, as it does when their gossip key and TLS settings have changed.
+/// Gossip marks such servers as failed, as it does when their gossip key and TLS settings have changed.
 #[test]
 fn servers_that_reject_connections_are_not_given_up() {
     let mut cluster = servers(&SERVERS);
@@ -158,7 +160,7 @@ fn servers_that_reject_connections_are_not_given_up() {
     assert!(refusal.contains("TLS settings"), "{refusal}");
 }
 
-/// A backup that copies file by file may have a record of commits that is newer than its log.
+/// A file-by-file backup may contain a commit record that is newer than its log.
 #[test]
 #[ignore = "make test-all"]
 fn servers_that_all_lack_committed_entries_are_recovered() {
@@ -204,7 +206,7 @@ fn servers_that_all_lack_committed_entries_are_recovered() {
     assert_eq!(cluster["C"].value("early", "").as_deref(), Some("1"));
 }
 
-/// The follower still gets heartbeats.
+/// The remaining follower still receives heartbeats from the leader.
 #[test]
 #[ignore = "make test-all"]
 fn a_lost_quorum_is_recovered_when_the_leader_and_a_follower_remain() {
@@ -230,7 +232,7 @@ fn a_lost_quorum_is_recovered_when_the_leader_and_a_follower_remain() {
 #[test]
 #[ignore = "make test-all"]
 fn a_quorum_that_returns_makes_the_recovery_void() {
-    // A leads, and keeps that role without a quorum.
+    // A is the leader, and keeps that role without a quorum.
     let mut cluster = Cluster::bootstrapped();
     cluster.wait_until_equal(&SERVERS);
     let a = cluster.address("A");
@@ -240,7 +242,7 @@ fn a_quorum_that_returns_makes_the_recovery_void() {
         cluster[name].kill();
     }
     wait_for_problem(&cluster, "A", "quorum-lost", "recover on A");
-    // A client knows as much as a server.
+    // A client reports the same problem as a server.
     let remedy = wait_for_problem(&cluster, "D", "quorum-lost", "recover on A");
     remedy.run(&cluster, 2).success();
     let peers = cluster["A"].data.join("raft/peers.json");
@@ -253,7 +255,8 @@ fn a_quorum_that_returns_makes_the_recovery_void() {
     wait_for_kinds(&cluster, "D", &["bootstrap-flag"]);
     cluster["A"].wait_for_line("the quorum is back");
     assert!(!peers.exists());
-    // As if all had been killed before A noticed. Only its log can tell A that the file is outdated.
+
+    // Simulate that all servers were killed before A noticed the quorum. Only A's log then shows that `peers.json` is outdated.
     cluster["A"].put("/v1/kv/later", "1");
     cluster.wait_until_equal(&SERVERS);
     for name in SERVERS {
@@ -292,7 +295,7 @@ fn a_server_without_data_cannot_resolve_tokens_and_does_not_prevent_a_recovery()
     for name in ["B", "C"] {
         cluster[name].kill();
     }
-    // While A still leads, it would begin to replace B.
+    // Wait until A has stepped down. As the leader, it would begin to replace B.
     wait_for_problem(&cluster, "A", "quorum-lost", "1 of 3");
     std::fs::remove_dir_all(cluster["B"].data.join("raft")).unwrap();
     cluster["B"].start(&["-server", "-retry-join", &a]);

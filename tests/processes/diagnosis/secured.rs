@@ -1,4 +1,4 @@
-//! Remedies in a cluster with ACLs whose agents accept only TLS, and only clients with a certificate.
+//! Tests of remedies in a cluster with ACLs whose agents require TLS with client certificates.
 
 use serde_json::Value;
 use tests::{Cluster, Output, SERVERS, Signal, eventually, run};
@@ -9,7 +9,7 @@ use crate::security::tls::{Authority, write_authorities, write_certificate, writ
 const ROOT: &str = "0b7e3c52-8d41-4f6a-9c15-2e7a4d9b6f30";
 const RECOVERY: &str = "7c1d9e84-3b52-4a07-8f6e-5d2a0c4b9e13";
 
-/// Agents A to D, which are not started yet. Only A has the initial token.
+/// Configures agents A to D without starting them. Only A has the initial management token.
 fn secured() -> Cluster {
     let mut cluster = Cluster::new();
     let authority = Authority::new(&cluster, "authority");
@@ -53,7 +53,7 @@ fn status(cluster: &Cluster, asked: &str, token: &str, format: &str) -> Output {
     run("agent", &[verb, flags(cluster, asked, token)].concat())
 }
 
-/// Waits until `choose` finds something among the problems.
+/// Waits until `choose` returns `Some` for the reported problems.
 #[track_caller]
 fn wait_for<T>(
     cluster: &Cluster,
@@ -89,7 +89,7 @@ fn wait_until_well(cluster: &Cluster, asked: &str) {
     });
 }
 
-/// Runs the command in the text of a step on the data directory of a stopped server.
+/// Extracts the command from the text of a step, and runs it on the data directory of a stopped server.
 #[track_caller]
 fn set_aside(cluster: &Cluster, remedy: &Remedy, number: usize, node: &str) {
     let command = remedy
@@ -118,7 +118,7 @@ fn lost_servers_return_after_a_recovery_with_their_data_set_aside() {
             .then_some(()),
         _ => None,
     });
-    // Until A has had no leader since its start, and the others have entries that it lacks.
+    // Reach a state in which A has had no leader since its start, and the others have entries that A lacks.
     cluster["A"].kill();
     wait_for_problem(&cluster, ("B", ROOT), "Server A has failed");
     for name in ["B", "C"] {
@@ -142,7 +142,7 @@ fn lost_servers_return_after_a_recovery_with_their_data_set_aside() {
     cluster["A"].start(&["-server"]);
 
     let remedy = wait_for_problem(&cluster, ("A", ROOT), "2 members have failed");
-    // B is started against that advice, and then repaired.
+    // Start B with its old data, against the advice of the remedy, and then repair it.
     let join = remedy.retry_join(2);
     cluster["B"].start(&["-server", &join]);
     let diverged = wait_for_problem(&cluster, ("B", ROOT), "give up that of B");
@@ -152,7 +152,7 @@ fn lost_servers_return_after_a_recovery_with_their_data_set_aside() {
     for name in ["B", "C"] {
         cluster[name].start(&["-server", &join]);
     }
-    // The alarm outlasts its cause. It must neither lose the name, nor give the new data up.
+    // The alarm stays active after the repair. It must still name the server, and must not advise discarding the new data.
     wait_for(&cluster, ("A", ROOT), |problems| {
         let is_over = |one: &Value| {
             one["What"]
@@ -204,7 +204,8 @@ fn a_stray_server_that_knows_no_token_joins_the_cluster() {
     cluster["B"].start(&["-server", "-retry-join", &a]);
     wait_for_problem(&cluster, ("A", ROOT), "has 2 servers");
     cluster["C"].start(&["-server", "-bootstrap"]);
-    // It leads before it has stored the cluster ID. Without that it would join the pool, and rejoin it by itself.
+    // Wait for this line, because C becomes the leader before it stores the cluster ID. Without the ID, it would join the pool
+    // and later rejoin it by itself.
     cluster["C"].wait_for_line("consul: formed cluster");
     cluster["C"].kill();
     cluster["C"].start(&["-server", "-retry-join", &a]);

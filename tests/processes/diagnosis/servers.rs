@@ -11,7 +11,7 @@ use super::{put, servers, status, wait_for_kinds, wait_for_problem};
 fn failed_agents_are_removed_and_the_number_of_voters_is_corrected() {
     let mut cluster = servers(&SERVERS);
     let a = cluster.address("A");
-    // A name that a shell would take apart.
+    // Use a node name that needs quoting in a shell.
     cluster["F"].start(&["-retry-join", &a, "-node", "web$(1)'x"]);
     cluster["F"].wait_for_leader();
     wait_for_kinds(&cluster, "A", &[]);
@@ -106,7 +106,7 @@ fn wait_for_runs(cluster: &Cluster, wanted: &[&str]) {
 #[test]
 fn server_with_the_raft_id_of_another_gets_its_own() {
     let mut cluster = servers(&["A"]);
-    // A promise keeps the copied ID over a restart.
+    // Setting `promised_to` makes the server keep the copied ID across a restart.
     let identity = fs::read_to_string(cluster["A"].data.join("raft/identity.json"));
     let mut identity: Value = identity.expect("A has run").parse().expect("JSON");
     identity["promised_to"] = cluster["A"].json("/v1/agent/self")["Config"]["NodeID"].take();

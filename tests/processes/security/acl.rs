@@ -102,14 +102,14 @@ fn every_agent_denies_requests_without_a_token() {
             200
         );
 
-        // Lists are answered, without the entries that the token may not read.
+        // List requests succeed, but omit the entries that the token may not read.
         let keys = request(&cluster, name, "GET", "/v1/kv/?recurse", "");
         assert_eq!(keys.status, 404);
         let nodes = request(&cluster, name, "GET", "/v1/catalog/nodes", "");
         assert_eq!((nodes.status, nodes.text().as_str()), (200, "[]"));
         for reply in [keys, nodes] {
             let header = reply.header("x-consul-results-filtered-by-acls");
-            // Without a token one does not learn that there is more.
+            // An anonymous request must not reveal that results were filtered.
             assert_eq!(header, None, "{reply:?}");
         }
         let nodes = request(
@@ -178,7 +178,7 @@ struct AclServer {
     cluster: Cluster,
 }
 
-/// The ids of a token.
+/// The accessor ID and the secret of a token.
 struct Token {
     accessor: String,
     secret: String,
@@ -191,7 +191,7 @@ impl AclServer {
         ))
     }
 
-    /// Starts a server with these further settings in the block `acl`.
+    /// Starts a server with these additional settings in the `acl` block.
     fn with(more: &str) -> Self {
         Self::start(Cluster::new(), more)
     }

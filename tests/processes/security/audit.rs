@@ -1,4 +1,4 @@
-//! The audit log: who did what with which result, without secrets, also on a full disk.
+//! The audit log records the caller, request and result without secrets, and a full disk does not fail requests.
 
 use std::fs;
 use std::io::Write as _;
@@ -132,7 +132,7 @@ fn records_say_who_did_what_and_have_no_secrets() {
         status(agent, "GET", &format!("/v1/kv/gone?token={SECRET}"), ""),
         403
     );
-    // What is queued is written before the agent exits.
+    // Queued records are written before the agent exits.
     cluster["A"].interrupt();
     record(&path, "OperationComplete", "DELETE", &of_token);
     assert_eq!(
@@ -170,7 +170,7 @@ fn full_disk_loses_counted_records_and_no_request() {
     agent.put("/v1/kv/before", "1");
     record(&path, "OperationComplete", "PUT", "/v1/kv/before");
     disk.fill();
-    // More than the rest of the file's last page.
+    // Write more than fits into the rest of the file's last page.
     (0..100).for_each(|_| agent.put("/v1/kv/while-full", "1"));
     agent.wait_for_line("Cannot write the audit log, records are lost");
     let metrics = agent.get("/v1/agent/metrics?format=prometheus").text();

@@ -1,5 +1,5 @@
-//! `auto_encrypt`: a client that has only the CA of the servers gets a certificate from them, uses it, and renews it. Agents
-//! without a certificate get no other answer.
+//! `auto_encrypt`: a client that has only the servers' CA certificate gets its own certificate from them, uses it, and renews it.
+//! Servers answer no other request from an agent without a certificate.
 
 use std::fs;
 use std::path::Path;
@@ -21,7 +21,7 @@ const ALLOW_TLS: &str = "auto_encrypt { allow_tls = true }";
 /// Setting for clients that request a certificate.
 const REQUEST_TLS: &str = "auto_encrypt { tls = true }";
 
-/// A certificate authority other than that of the mesh. Its files are in the folder of the cluster.
+/// A CA other than the mesh CA. Its files are in the directory of the cluster.
 struct Authority(Pair);
 
 impl Authority {
@@ -171,10 +171,11 @@ fn a_client_gets_a_certificate_and_renews_it_while_in_use() {
         cluster[name].wait_until_up();
     }
     cluster.wait_for_voters(&SERVERS);
+
     let ip = cluster.address("D");
     let file = cluster.path("D.hcl");
     let ca = cluster.path("ca.pem");
-    // `verify_incoming` needs a certificate. The one that the client receives is enough.
+    // `verify_incoming` needs a certificate, and the one from `auto_encrypt` satisfies that.
     let text = format!(
         "ports {{ https = 8501 }} auto_encrypt {{ tls = true ip_san = [\"{ip}\"] }}
          tls {{ defaults {{ ca_file = \"{}\" verify_incoming = true }} https {{ verify_incoming = false }} }}",
@@ -188,6 +189,7 @@ fn a_client_gets_a_certificate_and_renews_it_while_in_use() {
     cluster["D"].wait_for_line(&named);
     cluster["D"].put("/v1/kv/a", "1");
     register_web(&cluster);
+
     let roots = cluster.path("roots.pem");
     fs::write(&roots, active_root(&cluster["D"])).expect("room");
     assert_eq!(over_https(&cluster["D"], &roots).success(), "1\n");
@@ -219,6 +221,7 @@ fn a_client_gets_a_certificate_and_renews_it_while_in_use() {
         assert_eq!(value.as_deref(), Some("1"));
     }
     register_web(&cluster);
+
     // New connections use a certificate of the remaining root.
     let leader = cluster.leader_among(&SERVERS);
     cluster[leader.as_str()].kill();
@@ -240,16 +243,18 @@ fn agents_without_an_agent_certificate_have_no_access() {
     // TLS without a certificate.
     let file = configure(&cluster, "E", "ca.pem", "verify_outgoing = true", "");
     start_client(&mut cluster, "E", &file);
-    // A service's certificate of the mesh.
+    // A mesh leaf certificate of a service.
     let leaf = cluster["A"].json("/v1/agent/connect/ca/leaf/web");
     let pem = |name: &str| leaf[name].as_str().expect("PEM");
     write_certificate(&cluster, "F", pem("CertPEM"), pem("PrivateKeyPEM"));
     let file = configure(&cluster, "F", "ca.pem", "verify_outgoing = true", "");
     start_client(&mut cluster, "F", &file);
+
     // No TLS.
     let a = cluster.address("A");
     cluster["G"].start(&["-retry-join", &a]);
     cluster["G"].wait_until_up();
+
     for name in ["E", "F", "G"] {
         cluster.wait_for_members(
             name,
@@ -262,6 +267,7 @@ fn agents_without_an_agent_certificate_have_no_access() {
         );
         assert_no_access(&cluster[name]);
     }
+
     // A client with a certificate of its own from the same root has access.
     let file = configure(&cluster, "D", "ca.pem", "", REQUEST_TLS);
     start_client(&mut cluster, "D", &file);
@@ -279,7 +285,8 @@ fn a_client_requests_certificates_from_trusted_servers_only() {
     cluster["D"].wait_for_line("no certificate for this agent yet, will retry: ");
     assert_no_access(&cluster["D"]);
     assert_eq!(cluster["D"].count(HAS_CERTIFICATE), 0);
-    // A server whose certificate has no server name gets no request, either.
+
+    // The client also sends no request to a server whose certificate lacks the server name.
     let names = Names {
         common_name: "client".to_owned(),
         dns: vec!["client.dc1.consul".to_owned()],
@@ -309,6 +316,7 @@ fn clients_report_that_servers_do_not_issue_certificates() {
     wait_for_reason(&cluster["D"], wanted);
     cluster["D"].wait_for_line(wanted);
     assert_no_access(&cluster["D"]);
+
     // The client keeps trying, and needs no restart.
     cluster["A"].kill();
     let file = configure(&cluster, "A", "ca.pem", "verify_outgoing = true", ALLOW_TLS);
@@ -341,6 +349,7 @@ fn with_acls_a_certificate_needs_permission_to_write_the_node() {
         let token = reply.expect("an answer").json();
         token["SecretID"].as_str().expect("a secret").to_owned()
     };
+
     let other = token("node \"E\" { policy = \"write\" }", "other");
     let own = token("node \"D\" { policy = \"write\" }", "own");
     let with = |secret: &str| {

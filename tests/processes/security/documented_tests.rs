@@ -74,7 +74,7 @@ fn tests_in(source: &str) -> Vec<&str> {
     names
 }
 
-/// Collects the names of all tests in a folder.
+/// Collects the names of all tests in a directory.
 fn all_tests(folder: &Path, names: &mut BTreeSet<String>) {
     for entry in fs::read_dir(folder).expect("the workspace can be read") {
         let path = entry.expect("the workspace can be read").path();

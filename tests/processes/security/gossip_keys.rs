@@ -68,6 +68,7 @@ fn keys_are_rotated_under_load_without_losing_a_member() {
         (&false.into(), &4.into())
     );
     assert_eq!(found[1]["Keys"][&old], 4);
+
     let done = AtomicBool::new(false);
     let marks = AGENTS.map(|name| cluster[name].mark());
     let http = cluster["D"].http();
@@ -112,6 +113,7 @@ fn keys_are_rotated_under_load_without_losing_a_member() {
         done.store(true, Ordering::Relaxed);
         writer.join().expect("no panic")
     });
+
     assert!(written > 0);
     for (name, mark) in AGENTS.into_iter().zip(marks) {
         let lines = cluster[name].lines();

@@ -11,7 +11,7 @@ use tests::{Cluster, SERVERS, binary};
 
 const AGENTS: [&str; 4] = ["A", "B", "C", "D"];
 
-/// A certificate authority, with its files in a folder of its own.
+/// A CA with its files in its own directory.
 pub(crate) struct Authority {
     folder: PathBuf,
 }
@@ -113,7 +113,7 @@ fn tls_cluster() -> (Cluster, Authority) {
     (cluster, authority)
 }
 
-/// Runs a command of two words over HTTPS, with `more` flags behind it.
+/// Runs a two-word sub-command over HTTPS, with the `more` flags after the sub-command.
 fn over_https(cluster: &Cluster, to: &str, words: &[&str], more: &[&str]) -> tests::Output {
     let file = |name: &str| cluster.path(name).display().to_string();
     let mut arguments: Vec<String> = words[..2].iter().map(|&w| w.to_owned()).collect();
@@ -168,7 +168,7 @@ fn connections_need_a_certificate_and_a_client_cannot_become_a_server() {
         let reply = cluster[name].http().put("/v1/kv/b", "2");
         assert_eq!(reply.expect("an answer").status, 500);
     }
-    // A leader that could connect to them would have added them by now.
+    // If the leader could connect to E and F, it would have added them by now.
     over_https(&cluster, "A", &["kv", "put", "c", "3"], &certificate).success();
     cluster.wait_for_voters(&SERVERS);
 }
@@ -210,7 +210,7 @@ fn authorities_and_certificates_are_rotated_under_load_without_a_failed_request(
         reload(&cluster);
         write_authorities(&cluster, &second.ca());
         reload(&cluster);
-        // A restarted server has only new connections.
+        // Restart a follower, so that all its connections use the new certificates.
         cluster[follower].kill();
         let a = cluster.address(&leader);
         let file = write_config(&cluster, follower);

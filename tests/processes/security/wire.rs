@@ -1,4 +1,4 @@
-//! What somebody on the network can read: nothing with TLS and encrypted gossip, everything without them.
+//! An eavesdropper can read nothing with TLS and gossip encryption, and everything without them.
 //!
 //! Three servers, a client agent and their users run in a network namespace of their own, in which the test captures every
 //! packet. This needs `ip`, and root or unprivileged user namespaces.
@@ -30,7 +30,7 @@ enum Transport {
 
 /// Three servers, and a client agent with the name [`NODE`].
 struct Fixture {
-    // Dropped before the cluster, because its files are in the folder of the cluster.
+    // Dropped before the cluster, because the client's files are in the cluster's directory.
     client: Agent,
     cluster: Cluster,
     transport: Transport,
@@ -223,14 +223,14 @@ fn plain_traffic_is_readable() {
     }
 }
 
-/// Firewalls of machines with several addresses allow only that one.
+/// On a machine with several addresses, firewalls allow only the bind address.
 #[test]
 fn connections_to_servers_come_from_the_bind_address() {
     let mut cluster = Cluster::bootstrapped();
     let a = cluster.address("A");
     cluster["D"].start(&["-retry-join", &a]);
     cluster["D"].wait_for_leader();
-    // As /proc/net/tcp shows addresses.
+    // The address format of /proc/net/tcp.
     let hex = |name: &str| format!("{:08X}", u32::from_ne_bytes(cluster[name].ip.octets()));
     let client = hex("D");
     let server = format!("{}:{:04X}", hex("A"), 8300);

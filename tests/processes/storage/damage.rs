@@ -23,7 +23,7 @@ fn three_servers() -> Cluster {
     cluster
 }
 
-/// Writes the key `name`, and then further keys. Damage in the last batch of a log would look like an interrupted write.
+/// Writes the key `name`, followed by more writes. Damage in the last batch of a log would look like an interrupted write.
 fn write(cluster: &Cluster, servers: &[&str], name: &str) {
     let agent = &cluster[servers[0]];
     agent.put(&format!("/v1/kv/{name}"), &format!("value-of-{name}"));
@@ -144,7 +144,7 @@ fn a_running_server_replaces_damaged_files_until_its_disk_keeps_failing() {
     assert!(output.contains("A has replaced a damaged file"), "{output}");
     wait_for_report(&cluster, "A", "rewritten", "A replaced a damaged file");
 
-    // The only server could not start on a damaged file.
+    // The restart proves the repair, because a single server cannot start on a damaged file.
     cluster["A"].kill();
     cluster["A"].start(&flags);
     cluster["A"].wait_for_leader();
@@ -250,7 +250,7 @@ fn a_leader_that_cannot_read_its_log_sends_a_snapshot_also_on_a_failing_disk() {
         cluster["A"].cli(&VERIFY).success();
     }
     write(&cluster, &["A", "B"], "key");
-    // More than the cache of the log holds.
+    // Write more than the log cache holds.
     for _ in 0..10 {
         cluster["A"].put("/v1/kv/large", &"x".repeat(400_000));
     }

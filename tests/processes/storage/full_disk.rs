@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tests::{Agent, Cluster, Load, SERVERS, SmallDisk, eventually};
 
-/// Mounts a small file system on the data folder of `name`.
+/// Mounts a small file system on the data directory of `name`.
 fn small_disk(cluster: &Cluster, name: &str, mebibytes: u32) -> SmallDisk {
     SmallDisk::mount(&cluster[name].data, mebibytes)
 }
@@ -23,7 +23,7 @@ fn fill(cluster: &Cluster, disk: &SmallDisk, name: &str, through: &str) {
     disk.fill();
     let value = "x".repeat(300_000);
     eventually(&format!("{name} reports a full disk"), || {
-        // The answer does not matter: only the attempt to write the log does.
+        // Ignore the response. The request only has to trigger a write to the log.
         let _ = cluster[through].http().put("/v1/kv/large", &value);
         is_full(&cluster[name])
     });
@@ -65,7 +65,7 @@ fn a_leader_with_a_full_disk_hands_over_and_recovers_when_there_is_room() {
         ready.text()
     );
 
-    // It starts no election: the term stays the same while others write and A answers stale reads.
+    // A starts no election: the term stays the same while the others write and A answers stale reads.
     let term = cluster[&leader].info("raft", "term").expect("an answer");
     load.wait_for_progress(500);
     assert!(cluster["A"].value("large", "stale").is_some());
@@ -128,6 +128,7 @@ fn the_only_server_refuses_writes_and_answers_reads_until_there_is_room() {
     let disk = small_disk(&cluster, "A", 24);
     cluster["A"].start(&["-server", "-bootstrap"]);
     cluster["A"].wait_for_line("consul: cluster leadership acquired");
+
     let value = "x".repeat(400_000);
     let mut written = 0;
     let refused = loop {
@@ -141,6 +142,7 @@ fn the_only_server_refuses_writes_and_answers_reads_until_there_is_room() {
         written += 1;
         assert!(written < 100, "the small disk never fills up");
     };
+
     assert_eq!(refused.status, 503, "{}", refused.text());
     assert!(refused.header("retry-after").is_some());
     assert!(
@@ -157,14 +159,15 @@ fn the_only_server_refuses_writes_and_answers_reads_until_there_is_room() {
     for mode in ["", "consistent", "stale"] {
         assert_eq!(cluster["A"].value("0", mode).as_deref(), Some(&*value));
     }
+
     disk.resize(80);
     cluster["A"].wait_for_line("disk space is available again");
     cluster["A"].put("/v1/kv/more", "is taken");
-    // A must end before its disk is unmounted.
+    // Stop A before its disk is unmounted.
     cluster["A"].kill();
 }
 
-/// The log grows with every write, and the state does not.
+/// The log grows with every write, while the state stays the same size.
 #[test]
 #[ignore = "make test-all"]
 fn a_value_that_is_overwritten_does_not_fill_a_small_disk() {
@@ -176,7 +179,7 @@ fn a_value_that_is_overwritten_does_not_fill_a_small_disk() {
     cluster["A"].start(&["-server", "-bootstrap"]);
     cluster["A"].wait_for_line("consul: cluster leadership acquired");
     let value = "z".repeat(400_000);
-    // More than twice the size of the disk.
+    // Write more than twice the size of the disk.
     for _ in 0..400 {
         eventually("the value is written", || {
             let reply = cluster["A"].http().put("/v1/kv/large", &value);
@@ -194,7 +197,7 @@ fn a_value_that_is_overwritten_does_not_fill_a_small_disk() {
     cluster["A"].kill();
 }
 
-/// More concurrent writes than the last segment has room for: Raft has accepted some that still wait for the disk.
+/// Sends more concurrent writes than fit into the last segment, so that some are accepted by Raft but still wait for the disk.
 #[test]
 #[ignore = "make test-all"]
 fn writes_that_wait_for_the_disk_complete_when_there_is_room() {
@@ -207,6 +210,7 @@ fn writes_that_wait_for_the_disk_complete_when_there_is_room() {
     cluster["A"].wait_for_line("consul: cluster leadership acquired");
     cluster["B"].start(&[]);
     cluster["B"].wait_until_up();
+
     let value = "y".repeat(500_000);
     let stop = AtomicBool::new(false);
     let acknowledged: Vec<String> = std::thread::scope(|scope| {
@@ -239,7 +243,7 @@ fn writes_that_wait_for_the_disk_complete_when_there_is_room() {
             .collect();
         eventually("A reports a full disk", || is_full(&cluster["A"]));
         stop.store(true, Ordering::Relaxed);
-        // News from gossip wakes tasks that find no leader, although Raft names one.
+        // A gossip event wakes tasks that find no usable leader, although Raft reports one.
         cluster["B"].cli(&["join", &cluster.address("A")]).success();
         cluster.wait_for_members("A", &[("A", "alive"), ("B", "alive")]);
         assert!(cluster["A"].get("/v1/kv/?keys&stale").status < 500);
@@ -249,6 +253,7 @@ fn writes_that_wait_for_the_disk_complete_when_there_is_room() {
             .flat_map(|writer| writer.join().expect("writers do not panic"))
             .collect()
     });
+
     wait_until_ready(&cluster["A"]);
     for key in &acknowledged {
         assert_eq!(
@@ -257,7 +262,8 @@ fn writes_that_wait_for_the_disk_complete_when_there_is_room() {
             "{key}"
         );
     }
-    // They are on the disk, too.
+
+    // The writes are also on disk: they survive a restart.
     cluster["A"].kill();
     cluster["A"].start(&["-server"]);
     cluster["A"].wait_for_line("consul: cluster leadership acquired");

@@ -1,4 +1,4 @@
-//! Servers killed with -9 at random moments under writes: every acknowledged write is read back.
+//! Servers are killed with SIGKILL at random moments under write load. Every acknowledged write must be read back.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn no_acknowledged_write_is_lost_to_kill_9() {
     let mut killed = 0;
     while killed < kills {
         std::thread::sleep(random.time_up_to(Duration::from_millis(400)));
-        // Mostly one server, sometimes the majority. Sometimes all, so that only the disks hold the writes.
+        // Usually kill one server, sometimes a majority, and sometimes all, so that only the disks hold the writes.
         let victims: Vec<&str> = match random.below(10) {
             0 => SERVERS.to_vec(),
             1 | 2 => {

@@ -1,5 +1,5 @@
-//! Recovery of servers by hand: `raft/peers.json` and `quorum_recovery` after a permanent loss of the quorum, and
-//! `raft_set_aside` for a corrupt Raft folder.
+//! Manual recovery of servers: `raft/peers.json` and `quorum_recovery` after a permanent loss of the quorum, and `raft_set_aside`
+//! for a corrupt Raft directory.
 
 use std::fs;
 
@@ -63,7 +63,7 @@ fn an_invalid_peers_json_prevents_the_start_and_changes_nothing() {
     assert_eq!(cluster["A"].value("kept", "").as_deref(), Some("yes"));
 }
 
-/// A `quorum_recovery` block for the log of a running server, with the last index moved `ahead`.
+/// A `quorum_recovery` block for the log of a running server, with `ahead` added to its last index.
 fn quorum_recovery(agent: &tests::Agent, ahead: u64) -> String {
     let info = agent.json("/v1/agent/self");
     let raft = &info["Stats"]["raft"];
@@ -112,12 +112,14 @@ fn quorum_recovery_is_applied_once_and_only_to_the_log_that_it_names() {
             Some(number.to_string())
         );
     }
+
     // A server that kept its log returns without further steps, and catches up.
     cluster["A"].put("/v1/kv/after", "yes");
     let a = cluster.address("A");
     cluster["B"].start(&["-server", "-retry-join", &a]);
     cluster.wait_for_voters(&["A", "B"]);
     assert_eq!(cluster["B"].value("after", "").as_deref(), Some("yes"));
+
     // The block is still in the configuration. It has no effect any more: B stays a voter.
     cluster["A"].kill();
     cluster["A"].start(&["-server", &right]);
@@ -145,7 +147,8 @@ fn raft_set_aside_moves_a_corrupt_folder_and_the_server_joins_again() {
     cluster.wait_for_voters(&tests::SERVERS);
     assert_eq!(cluster["C"].value("kept", "").as_deref(), Some("yes"));
     let identity = fs::read_to_string(raft.join("identity.json")).expect("a new one");
-    // A token is used only once, after any number of restarts.
+
+    // A token is applied only once, regardless of the number of restarts.
     cluster["C"].kill();
     cluster["C"].start(&flags);
     cluster.wait_for_voters(&tests::SERVERS);
@@ -178,7 +181,7 @@ fn raft_set_aside_in_a_pod_moves_the_keyring_of_another_cluster() {
     cluster["B"].wait_for_leader();
     let a = cluster.address("A");
     let serf = cluster["B"].data.join("serf");
-    // The second order finds the keyrings of this cluster.
+    // The second request finds the keyrings of this cluster, and moves none.
     for (token, expected) in [("t1", 2), ("t2", 0)] {
         cluster["B"].kill();
         let aside = format!("-hcl=raft_set_aside {{ node_name = \"B\" token = \"{token}\" }}");

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use tests::{Cluster, DEADLINE, LAST_RELEASE, SERVERS, eventually, released_agent};
 
-/// Whether a server has raised its indexes above those of the log.
+/// Whether a server has raised its state indexes above its Raft log indexes.
 fn has_index_offset(cluster: &Cluster, name: &str) -> bool {
     let formats = &cluster[name].json("/v1/agent/self")["Stats"];
     formats.to_string().contains("ft_index_offset")
@@ -65,6 +65,7 @@ fn agents_correct_their_services_after_each_restore_without_the_periodic_sync() 
             assert_eq!(reply.status, 200, "{name} {path}: {}", reply.text());
         }
     };
+
     let wait_for_instances = |wanted: [usize; 2]| {
         eventually("the instances of old and new", || {
             let found = ["old", "new"].map(|name| {
@@ -74,6 +75,7 @@ fn agents_correct_their_services_after_each_restore_without_the_periodic_sync() 
             (found == wanted).then_some(()).ok_or(format!("{found:?}"))
         });
     };
+
     on_both("register", r#"{"Name": "old"}"#);
     wait_for_instances([2, 0]);
     cluster["A"].cli(&["snapshot", "save", &file]).success();
@@ -121,17 +123,19 @@ fn a_restarted_survivor_saves_its_state_and_a_server_without_data_does_not() {
         .into_iter()
         .find(|name| *name != leader)
         .expect("a follower");
-    // The second write takes the commit of the first to the disk.
+    // The second write persists the commit index of the first.
     for key in ["k", "next"] {
         cluster["A"].put(&format!("/v1/kv/{key}"), "saved");
         cluster.wait_until_equal(&SERVERS);
     }
+
     let peers = cluster[survivor].json("/v1/operator/raft/configuration?stale");
     let peers = peers["Servers"].as_array().expect("a list");
     let longest = peers.iter().map(|peer| peer["LastIndex"].as_u64()).max();
     for peer in peers.iter().filter(|peer| peer["Leader"] == true) {
         assert_eq!(Some(peer["LastIndex"].as_u64()), longest, "{peers:?}");
     }
+
     for name in SERVERS {
         cluster[name].kill();
     }

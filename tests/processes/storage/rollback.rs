@@ -1,4 +1,4 @@
-//! Disks that go back in time, and voters that return after a recovery without them.
+//! Tests of disks that are rolled back to an earlier state, and of voters that return after a recovery that excluded them.
 
 use std::fs;
 use std::time::Duration;
@@ -23,7 +23,7 @@ fn roll_back(cluster: &mut Cluster, name: &str) {
 fn cluster_with_late_write(saved: &[&str]) -> Cluster {
     let cluster = Cluster::formed();
     for name in SERVERS {
-        // The saved directory must know the others.
+        // The saved data directory must list the other members.
         eventually("the members are saved", || {
             let path = cluster[name].data.join("serf/local.snapshot");
             let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
@@ -39,7 +39,7 @@ fn cluster_with_late_write(saved: &[&str]) -> Cluster {
     cluster.wait_for_voters(&SERVERS);
     cluster["A"].put("/v1/kv/late", "1");
     cluster.wait_until_equal(&SERVERS);
-    // With this entry the logs record that the one before is committed.
+    // This entry makes the logs record that the previous entry is committed.
     cluster["A"].put("/v1/kv/later", "1");
     cluster.wait_until_equal(&SERVERS);
     cluster
@@ -164,7 +164,7 @@ fn a_majority_that_went_back_unseen_never_overwrites_the_intact_server() {
     assert_eq!(cluster["A"].get("/v1/agent/ready").status, 503);
     assert_eq!(cluster["B"].value("late", "consistent"), None);
 
-    // The remedy.
+    // Repair A by moving its Raft data aside.
     cluster["A"].kill();
     let data = cluster["A"].data.clone();
     fs::rename(data.join("raft"), data.join("raft.aside")).expect("A has stopped");

@@ -12,16 +12,17 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use s3s::auth::SimpleAuth;
 use s3s::service::S3ServiceBuilder;
 
-/// The access key that it accepts.
+/// The access key that the server accepts.
 pub(crate) const KEY: &str = "AKIDEXAMPLE";
 /// The secret key that belongs to [`KEY`].
 pub(crate) const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
-/// The web identity token for which it issues both.
+/// The web identity token for which the server issues [`KEY`] and [`SECRET`].
 pub(crate) const TOKEN: &str = "eyJhbGciOiJSUzI1NiJ9.e30.token-of-the-pod";
 
-/// Serves the folders in `root` as buckets until the test ends, and returns the address on which it listens. The file
-/// `faults` there lists requests that fail, each once: `METHOD STATUS CODE`. The method `GetObject` is a GET of a snapshot.
-/// If the file `encryption` exists, each write must ask for the algorithm and the KMS key in it.
+/// Serves the directories in `root` as buckets until the test ends, and returns the listen address.
+///
+/// The file `root/faults` lists requests that fail once each, one `METHOD STATUS CODE` per line. The method `GetObject` matches a
+/// GET of a snapshot. If the file `root/encryption` exists, each write must request the algorithm and the KMS key in it.
 pub(crate) fn serve(root: &Path, at: &str) -> SocketAddr {
     let root = root.to_owned();
     let files = s3s_fs::FileSystem::new(&root).expect("a folder");
@@ -119,7 +120,7 @@ async fn issue(mut body: Incoming) -> Response<s3s::Body> {
     Response::new(s3s::Body::from(keys))
 }
 
-/// Takes the first fault for a method from the list.
+/// Removes the first fault for a method from the `faults` file, and returns it.
 fn next_fault(root: &Path, method: &str) -> Option<(StatusCode, String)> {
     let file = root.join("faults");
     let text = std::fs::read_to_string(&file).ok()?;

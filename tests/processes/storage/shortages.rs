@@ -1,5 +1,5 @@
-//! Agents that run out of descriptors, inodes or threads: they say so, do not exit, and recover by themselves. A full
-//! disk is in `full_disk.rs`.
+//! Agents that run out of file descriptors, inodes or threads report it, keep running, and recover by themselves. Full disks are
+//! tested in `full_disk.rs`.
 
 use std::fs;
 use std::io::Write as _;
@@ -11,7 +11,7 @@ use tests::{Agent, Cluster, Connection, DEADLINE, SmallDisk, eventually, holds};
 
 const LEADS: &str = "consul: cluster leadership acquired";
 
-/// Sets a soft limit of a running agent, and returns the one before.
+/// Sets a soft limit of a running agent, and returns the previous value.
 fn set_limit(agent: &Agent, resource: Resource, current: Option<u64>) -> Option<u64> {
     let pid = i32::try_from(agent.pid()).ok().and_then(Pid::from_raw);
     let maximum = rustix::process::getrlimit(resource).maximum;
@@ -32,7 +32,8 @@ fn send(connection: &mut Connection, method: &str, path: &str, body: &str) -> (u
     (reply.status, reply.text())
 }
 
-/// Fills more than half of the first log segment, so that the next one is needed, and waits for this report.
+/// Fills more than half of the first log segment, so that the next one is needed, and waits until the server is not ready for
+/// this `reason`.
 fn write_until_not_ready(connection: &mut Connection, reason: &str) {
     for _ in 0..2 {
         let written = send(connection, "PUT", "/v1/kv/large", &"x".repeat(300_000));
@@ -65,15 +66,16 @@ fn idle_connections_leave_descriptors_for_the_log_raft_and_gossip() {
     cluster["A"].wait_for_line(LEADS);
     let mut own = connect(&cluster["A"]);
     let mut idle = Vec::new();
-    // On the server port, some say that they are for requests, and some say nothing.
+    // On the server port, some connections send the RPC preamble, and others send nothing.
     for (port, first) in [(8500, ""), (8600, ""), (8300, "ccr\x03\x01"), (8300, "")] {
         for _ in 0..120 {
             let mut stream = TcpStream::connect((cluster["A"].ip, port)).expect("a connection");
-            // It may be closed already.
+            // The agent may have closed the connection already.
             let _ = stream.write_all(first.as_bytes());
             idle.push(stream);
         }
     }
+
     for refused in [
         "HTTP connections",
         "DNS connections",
@@ -81,7 +83,8 @@ fn idle_connections_leave_descriptors_for_the_log_raft_and_gossip() {
     ] {
         cluster["A"].wait_for_line(&format!("refusing {refused}: the rest of the limit of 256"));
     }
-    // A refusal or a handshake frees its descriptor later, so a client that still gets one keeps it.
+
+    // A rejection or a handshake frees its descriptor later, so a client may still be admitted. Keep those connections open.
     let mut admitted = Vec::new();
     eventually("a further client is told", || {
         let mut client = Connection::open(cluster["A"].http().address, DEADLINE).unwrap();
@@ -154,7 +157,7 @@ fn a_server_without_inodes_says_so_and_recovers() {
     cluster["A"].start(&["-server", "-bootstrap"]);
     cluster["A"].wait_for_line(LEADS);
     let mut own = connect(&cluster["A"]);
-    // Its own first writes are over, which need inodes for a moment.
+    // Wait until the server's initial writes are done, because they need inodes for a moment.
     assert_eq!(send(&mut own, "PUT", "/v1/kv/first", "1").0, 200);
     let filled = (0..64).find(|name| fs::write(data.join(name.to_string()), "").is_err());
     assert!(filled.is_some());
@@ -171,7 +174,7 @@ fn a_server_without_inodes_says_so_and_recovers() {
 fn an_agent_waits_for_threads_at_its_start_and_needs_no_new_ones_later() {
     const GIB: u64 = 1 << 30;
     let mut cluster = Cluster::new();
-    // The stack of one thread is as large as the address space may be.
+    // Make the stack of one thread as large as the address space limit, so that no thread can start.
     let limit = format!("--as={GIB}:");
     let stack = format!("RUST_MIN_STACK={GIB}");
     cluster["A"].start_through(&["prlimit", &limit, "env", &stack]);
@@ -181,7 +184,7 @@ fn an_agent_waits_for_threads_at_its_start_and_needs_no_new_ones_later() {
     set_limit(agent, Resource::As, None);
     agent.wait_for_line(LEADS);
 
-    // Longer than tokio keeps idle threads by default.
+    // Wait longer than tokio keeps idle threads by default.
     holds("it runs", Duration::from_secs(11), || {
         agent.is_running().then_some(()).ok_or("it has exited")
     });
@@ -192,7 +195,7 @@ fn an_agent_waits_for_threads_at_its_start_and_needs_no_new_ones_later() {
         .and_then(|pages| pages.parse::<u64>().ok());
     let used = pages.expect("a number") * 4096;
     set_limit(agent, Resource::As, Some(used + GIB / 2));
-    // These need the blocking pool, and a new log segment.
+    // These requests need the blocking pool and a new log segment.
     let service = agent
         .http()
         .put("/v1/agent/service/register", r#"{"Name":"web"}"#);

@@ -1,4 +1,4 @@
-//! `agent snapshot agent`, and what its snapshots are good for without a full restore.
+//! Tests of `agent snapshot agent`, and of uses of its snapshots other than a full restore.
 
 use std::fs;
 use std::path::Path;
@@ -36,15 +36,18 @@ fn one_of_two_saves_changes_and_the_other_takes_over_and_a_failure_is_a_critical
         command.arg(format!("-local-path={}", cluster.path(name).display()));
         Process::start(name, command)
     };
+
     let own = cluster.path("one/consul-20260102.snap");
     fs::create_dir(cluster.path("one")).expect("room");
     fs::write(&own, "somebody's").expect("room");
     let mut one = start("one");
     one.wait_for_line("Acquired the lock");
-    // A file is in the place of its directory.
+
+    // Put a file in place of the second agent's directory, so that its saves fail.
     fs::write(cluster.path("other"), "").expect("room");
     let other = start("other");
     other.wait_for_line("Waiting for the lock");
+
     for value in ["1", "2", "3"] {
         let mark = one.mark();
         cluster["A"].put("/v1/kv/a", value);
@@ -57,6 +60,7 @@ fn one_of_two_saves_changes_and_the_other_takes_over_and_a_failure_is_a_critical
             .then_some(())
             .ok_or(format!("{found:?}"))
     });
+
     let mark = one.mark();
     let mut names = snapshots(&cluster.path("one"));
     names.retain(|name| !own.ends_with(name));

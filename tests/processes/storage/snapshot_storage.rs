@@ -32,7 +32,7 @@ impl Fixture {
         }
     }
 
-    /// Runs `agent snapshot` with the environment that the pod of a job has.
+    /// Runs `agent snapshot` with the environment of a snapshot Job's pod.
     fn snapshot(&self, arguments: &[&str]) -> Output {
         let keys = [
             ("AWS_ACCESS_KEY_ID", KEY),
@@ -94,6 +94,7 @@ fn a_snapshot_is_saved_to_s3_and_restored() {
         output.starts_with("Saved and verified snapshot to index "),
         "{output}"
     );
+
     let text = std::fs::read_to_string(&report).expect("a report");
     let report: Value = serde_json::from_str(&text).expect("JSON");
     let object = std::fs::read(
@@ -162,7 +163,7 @@ fn a_role_takes_the_place_of_stored_keys() {
     assert_eq!(output.trim().lines().count(), 1, "{output}");
     assert_eq!(fixture.objects(), [""; 0]);
 
-    // The token service is busy first.
+    // The token service fails once with 503.
     std::fs::write(&file, format!("{TOKEN}\n")).expect("written");
     std::fs::write(&faults, "POST 503 ServiceUnavailable").expect("written");
     run(&["save", "s3://keep/nightly/one.snap"]).success();
@@ -187,6 +188,7 @@ fn storage_errors_are_reported_and_nothing_is_deleted() {
         output.contains("there is no bucket \"nobody\" at http://"),
         "{output}"
     );
+
     let output = fixture
         .snapshot(&["restore", "s3://keep/nightly/none.snap"])
         .failure();
@@ -194,6 +196,7 @@ fn storage_errors_are_reported_and_nothing_is_deleted() {
         output.contains("there is no object \"nightly/none.snap\" in the bucket \"keep\""),
         "{output}"
     );
+
     let output = fixture.snapshot(&["save", "s3://keep"]).failure();
     assert!(output.contains("expected s3://BUCKET/KEY"), "{output}");
     let damaged = fixture
@@ -259,7 +262,7 @@ fn an_old_snapshot_is_only_replaced_by_a_verified_one() {
     assert!(content() == old, "the old snapshot has changed");
     assert_eq!(fixture.objects(), ["one.snap"]);
 
-    // Problems that pass, and credentials that do not allow to see whether there is an object.
+    // Transient errors, and credentials that may not check whether an object exists.
     let passing = [
         "HEAD 503 ServiceUnavailable",
         "HEAD 403 AccessDenied",
@@ -267,7 +270,7 @@ fn an_old_snapshot_is_only_replaced_by_a_verified_one() {
         "GET 503 SlowDown",
         "DELETE 503 SlowDown",
     ];
-    // Credentials for this one key.
+    // Credentials that may write only this one key.
     let limited = ["PUT 403 AccessDenied"];
     for failing in [&passing[..], &limited[..]] {
         let old = content();
@@ -307,7 +310,7 @@ fn a_snapshot_is_saved_to_a_new_folder_before_the_old_one_is_deleted() {
     assert_eq!(left, ["two.snap"]);
 }
 
-/// The kubelet passes on 12 KiB of what the containers of a pod report, here for up to six of them.
+/// The kubelet keeps 12 KiB of termination messages per pod, which must suffice for up to six containers.
 #[test]
 fn a_report_names_every_deleted_snapshot_and_is_never_too_long() {
     let fixture = Fixture::new();

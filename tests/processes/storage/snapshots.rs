@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tests::{Agent, Cluster, Http, Load, SERVERS, eventually};
 
-/// Settings for a snapshot after a few writes, with a short log behind it.
+/// Settings that take a snapshot after a few writes and keep only a short trailing log.
 const FREQUENT_SNAPSHOTS: &str = r#"{"raft_snapshot_threshold": 200, "raft_trailing_logs": 10}"#;
 
-/// Also returns the path of the servers' configuration file.
+/// Starts a cluster with [`FREQUENT_SNAPSHOTS`]. Also returns the path of the servers' configuration file.
 fn cluster_with_frequent_snapshots() -> (Cluster, String) {
     let mut cluster = Cluster::formed();
     let config = cluster.path("snapshots.json");
@@ -33,7 +33,7 @@ fn a_follower_that_missed_purged_entries_catches_up_with_a_snapshot() {
         .info("raft", "last_log_index")
         .expect("an answer");
     let stopped_at: u64 = stopped_at.parse().expect("a number");
-    // Afterwards, the logs of A and C begin behind B's last entry.
+    // Wait until the logs of A and C begin after B's last entry.
     for name in ["A", "C"] {
         eventually(&format!("{name} takes snapshots"), || {
             let index = cluster[name].info("raft", "last_snapshot_index")?;
@@ -45,6 +45,7 @@ fn a_follower_that_missed_purged_entries_catches_up_with_a_snapshot() {
             }
         });
     }
+
     cluster["B"].start(&flags);
     eventually("B has a snapshot", || {
         let index = cluster["B"].info("raft", "last_snapshot_index")?;
@@ -55,10 +56,12 @@ fn a_follower_that_missed_purged_entries_catches_up_with_a_snapshot() {
             Err(index.to_string())
         }
     });
+
     load.wait_for_progress(200);
     let written = load.stop();
     cluster.wait_until_equal(&SERVERS);
     written.check(cluster["B"].http(), "w", "stale");
+
     // B also has everything on its disk.
     cluster["B"].kill();
     cluster["B"].start(&flags);
@@ -73,9 +76,10 @@ fn a_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
     let (mut cluster, config) = cluster_with_frequent_snapshots();
     let flags = ["-server", "-config-file", &config];
     cluster["B"].kill();
-    // A follower purges its log right after a snapshot. A leader waits while it tries to send the entries to B.
+    // Make C a follower, because a follower purges its log right after a snapshot. A leader waits while it tries to send the
+    // entries to B.
     cluster.make_leader("A", &["A", "C"]);
-    // Enough for one snapshot, and too few for a second.
+    // Write enough for one snapshot, but not for a second.
     for key in 0..250 {
         cluster["A"].put(&format!("/v1/kv/{key}"), "1");
     }
@@ -84,6 +88,7 @@ fn a_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
         let is_late = index.parse().is_ok_and(|index: u64| index >= 200);
         is_late.then_some(()).ok_or(index)
     });
+
     for file in fs::read_dir(cluster["C"].data.join("raft/snapshots")).expect("a directory") {
         let path = file.expect("an entry").path();
         let mut bytes = fs::read(&path).expect("a readable file");
@@ -99,7 +104,7 @@ fn a_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
     assert_eq!(cluster["B"].value("249", "stale").as_deref(), Some("1"));
 }
 
-/// Load balancers and rolling updates rely on this: a ready server must not serve an old state.
+/// Load balancers and rolling updates rely on a ready server not serving stale state.
 #[test]
 #[ignore = "make test-all"]
 fn a_restarted_follower_is_ready_only_when_it_has_almost_caught_up() {
@@ -128,7 +133,7 @@ fn a_restarted_follower_is_ready_only_when_it_has_almost_caught_up() {
     );
 }
 
-/// Number of keys: their state is much larger than the cache of the log.
+/// Number of keys. Their total size is much larger than the log cache.
 const KEYS: usize = 50_000;
 
 /// Operations in one transaction.
@@ -146,7 +151,7 @@ fn fill(server: Http, round: usize) {
                         break;
                     }
                     let keys = first..KEYS.min(first + BATCH);
-                    // Digits are base64 too.
+                    // A string of digits is valid base64.
                     let set = |key| {
                         format!(
                             r#"{{"KV": {{"Verb": "set", "Key": "m/{key}", "Value": "{round:04}{key:060}"}}}}"#
@@ -173,7 +178,7 @@ fn index(server: &Agent, of: &str) -> u64 {
     index.parse().expect("a number")
 }
 
-/// Total size of the files in a folder.
+/// Total size of the files in a directory.
 fn bytes_in(folder: &Path) -> u64 {
     let files = fs::read_dir(folder).expect("readable");
     files
@@ -185,7 +190,7 @@ fn bytes_in(folder: &Path) -> u64 {
         .sum()
 }
 
-/// Bytes that a process has read from files since its start, without what it read from sockets.
+/// Bytes that a process has read from files since its start, excluding sockets.
 fn bytes_read(server: &Agent) -> u64 {
     let text = fs::read_to_string(format!("/proc/{}/io", server.pid())).expect("it runs");
     let read = text.lines().find_map(|line| line.strip_prefix("rchar: "));
@@ -215,6 +220,7 @@ fn a_large_state_survives_a_snapshot_and_a_restart_reads_only_the_snapshot_and_t
             }
         });
     }
+
     cluster["B"].start(&flags);
     cluster.wait_until_equal(&SERVERS);
     assert!(
@@ -223,7 +229,7 @@ fn a_large_state_survives_a_snapshot_and_a_restart_reads_only_the_snapshot_and_t
     );
     let expected = content(&cluster[&leader]);
     assert_eq!(expected.matches("\"Key\"").count(), KEYS);
-    // Not `assert_eq`: a difference would print all of it.
+    // Avoid `assert_eq`, which would print the whole state on a mismatch.
     for name in SERVERS {
         assert!(
             content(&cluster[name]) == expected,

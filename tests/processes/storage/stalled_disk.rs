@@ -1,4 +1,4 @@
-//! A disk that does not respond: the agent says so, stays live, can be stopped, and continues when the disk does.
+//! When a disk stalls, the agent reports it, stays live, can be stopped, and continues when the disk responds again.
 
 use std::time::Duration;
 
@@ -41,11 +41,11 @@ fn a_stall_during_a_vote_is_named_as_such_and_fails_no_liveness_probe() {
     let cluster = Cluster::formed();
     cluster.make_leader("A", &SERVERS);
     let stall = SlowDisk::stall(cluster["B"].pid());
-    // Raft on B then waits for its vote, while the new leader keeps connecting to it.
+    // Raft on B then blocks on persisting its vote, while the new leader keeps connecting to B.
     cluster.make_leader("C", &["A", "C"]);
     cluster["B"].wait_for_line(STALLED);
     wait_for_status(&cluster["B"], 2, "The disk of B is stalled");
-    // Longer than the watchdog waits for Raft.
+    // Wait longer than the watchdog's timeout for Raft.
     holds("all are live", Duration::from_secs(35), || {
         SERVERS.iter().try_for_each(|name| {
             let reply = cluster[*name].get("/v1/agent/version");
@@ -134,7 +134,7 @@ fn sigterm_and_a_leave_end_an_agent_whose_disk_is_stalled() {
             let stat = stat.expect("a child of this process");
             stat.contains(") Z ").then_some(()).ok_or(stat)
         });
-        // The kernel tells the exit code only when the last call to the disk has returned.
+        // The kernel reports the exit code only after the last disk call has returned.
         drop(stall);
         assert_eq!(cluster[name].wait_for_exit().0, Some(1));
     }

@@ -1,4 +1,5 @@
-//! Servers compare their state: equal ones raise no alarm, and one that differs is named until it is replaced.
+//! Servers compare their state. Identical state raises no alarm, and a server whose state differs is reported until it is
+//! replaced.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +12,7 @@ use tests::{Agent, Cluster, Load, SERVERS, eventually};
 
 const VERIFY: [&str; 3] = ["operator", "raft", "verify"];
 
-/// Waits until all three servers were compared. None may differ meanwhile.
+/// Waits until all three servers have been compared. Fails if a mismatch is reported meanwhile.
 fn wait_until_all_agree(agent: &Agent) {
     eventually("all servers are compared", || {
         let output = agent.cli(&VERIFY);
@@ -90,7 +91,7 @@ fn a_server_that_differs_is_named_until_its_data_is_moved_aside() {
     cluster["C"].kill();
     tamper(&cluster["C"].data);
     cluster["C"].start(&["-server"]);
-    // Nobody has asked for it.
+    // The alarm is raised without an explicit `verify`.
     for name in SERVERS {
         cluster[name].wait_for_line(ALARM);
     }
@@ -113,7 +114,7 @@ fn a_server_that_differs_is_named_until_its_data_is_moved_aside() {
             .contains("agent operator raft set-aside -node=C")
     );
 
-    // The leader restarts while C is down: only B can tell it.
+    // The leader restarts while C is down, so it can learn of the mismatch only from B.
     cluster["C"].kill();
     cluster["A"].kill();
     cluster["A"].start(&["-server"]);

@@ -1,5 +1,5 @@
-//! Data folders and snapshots of earlier releases: this version opens them with all their data.
-//! `docs/internals/testing.md` describes how to add a release.
+//! This version must open the data directories and snapshots of earlier releases with all their data. `docs/internals/testing.md`
+//! describes how to add a release.
 //!
 //! Each release has these files in `tests/data-dirs`:
 //! - `data/`: the data directory of a killed server, with rows in both the Raft snapshot and the log
@@ -21,7 +21,7 @@ use tests::{Agent, Cluster, eventually, released_agent};
 
 use super::registrations::{self, CLIENT_ACLS, ROOT};
 
-/// Configuration of the server that makes the data, and of those that open it.
+/// Configuration of the server that creates the data, and of the servers that open it.
 const CONFIG: &str = r#"{"raft_snapshot_threshold": 100, "raft_trailing_logs": 20,
     "history": {"enabled": true, "max_age": "876000h", "exclude_prefixes": ["k/1"]},
     "acl": {"enabled": true, "default_policy": "deny", "tokens": {"initial_management": "root", "default": "root"}}}"#;
@@ -36,13 +36,13 @@ const SECONDARY: [&str; 3] = [
 /// The history of the servers, which a restore does not replace.
 const HISTORY: &str = "/v1/internal/ui/cluster#/History";
 
-/// The cluster whose snapshot was restored. It is kept with the epochs, outside the state.
+/// The ID of the cluster whose snapshot was restored. It is stored with the epochs, outside the state.
 const RESTORED_FROM: &str = "/v1/agent/self#/Member/Tags/restored_from";
 
 /// Whether the quota refuses writes, which depends on the release that formed the cluster.
 const QUOTA: &str = "/v1/operator/usage/state#/IsEnforced";
 
-/// Includes the formats and features that the stored data uses.
+/// The agent's stats, which include the formats and features that the stored data uses.
 const FORMATS: &str = "/v1/agent/self#/Stats";
 
 /// Requests whose answers are recorded, each with the JSON pointer of the part that does not change with time.
@@ -87,7 +87,7 @@ const RECORDED: [&str; 38] = [
     RESTORED_FROM,
 ];
 
-/// The expected contents of a data folder.
+/// The expected contents of a data directory.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Contents {
     /// Keys and values.
@@ -102,7 +102,7 @@ struct Contents {
     cluster: String,
 }
 
-/// The folder with the data of all releases.
+/// The directory with the data of all releases.
 fn data_dirs() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("data-dirs")
 }
@@ -122,7 +122,7 @@ fn expected(release: &Path) -> Contents {
     serde_json::from_slice(&text).expect("a file with its contents")
 }
 
-/// What the release answered, by request. Release 0.1.0 has no such record.
+/// The recorded responses of a release, by request. Release 0.1.0 has no such record.
 fn recorded_answers(release: &Path) -> BTreeMap<String, Value> {
     let path = release.join("answers.json");
     if !path.exists() {
@@ -138,7 +138,7 @@ fn answer(agent: &Agent, request: &str) -> Value {
     whole.pointer(pointer).cloned().unwrap_or_default()
 }
 
-/// Whether `found` has all of `recorded`. Later versions may add fields and rows.
+/// Whether `found` contains everything in `recorded`. Later versions may add fields and rows.
 fn includes(found: &Value, recorded: &Value) -> bool {
     match (found, recorded) {
         (Value::Object(_), Value::Object(fields)) => {
@@ -226,6 +226,7 @@ fn contents(agent: &Agent) -> Contents {
         let value = agent.value(&key, "").expect("a value");
         keys.insert(key, value);
     }
+
     let services = agent.json("/v1/catalog/services");
     let mut services: Vec<String> = services
         .as_object()
@@ -255,6 +256,7 @@ fn data_dirs_of_every_release_open_with_all_data() {
         cluster["A"].wait_for_line("consul: cluster leadership acquired");
         assert_eq!(contents(&cluster["A"]), expected);
         assert_answers(&cluster["A"], &recorded_answers(&release));
+
         // The server accepts writes, and keeps them after a restart.
         cluster["A"].put("/v1/kv/new", "x");
         let [old, new] = ["k/4", "new"]
@@ -341,7 +343,7 @@ fn clients_of_every_release_keep_their_checks_results_and_tokens() {
                 let count = |of: &Value| of[table].as_object().expect("a map").len();
                 assert_eq!(count(&found), count(&recorded), "{found:#}");
             }
-            // The catalog lacks the client, so this needs the stored tokens of the registrations.
+            // The client is not in the catalog, so the sync needs the tokens that are stored with the registrations.
             registrations::wait_until_synced(&cluster["B"]);
             eventually("the stored agent token writes the node", || {
                 let node = answer(&cluster["A"], "/v1/catalog/node/B#/Node");
@@ -374,11 +376,12 @@ fn snapshots_of_every_release_are_restored_with_all_data() {
             ..expected(&release)
         };
         assert_eq!(contents(&cluster["A"]), expected);
+
         let mut answers = recorded_answers(&release);
         answers.remove(HISTORY);
         answers.remove(RESTORED_FROM);
         answers.remove(QUOTA);
-        // A saved snapshot has no old values.
+        // A saved snapshot does not contain the KV and config entry history.
         answers.retain(|request, _| !request.starts_with("/v1/history/"));
         answers.values_mut().for_each(remove_indexes);
         assert_answers(&cluster["A"], &answers);
@@ -408,6 +411,7 @@ fn write_rows(agent: &Agent, name: &str, ca_key_bits: u32) {
         assert_eq!(reply.status, 200, "{path}: {}", reply.text());
     };
     let put = |path: &str, body: Value| write("PUT", path, body);
+
     put(
         "/v1/catalog/register",
         json!({"Node": name, "Address": "10.0.0.2",
@@ -421,6 +425,7 @@ fn write_rows(agent: &Agent, name: &str, ca_key_bits: u32) {
             "Service": {"Service": format!("{name}-proxy"), "Kind": "connect-proxy", "Port": 21000,
                 "Proxy": {"DestinationServiceName": name, "Mode": "transparent"}}}),
     );
+
     // The virtual IP of this service outlasts its proxy.
     eventually("virtual IPs are retained", || {
         let formats = answer(agent, FORMATS).to_string();
@@ -443,6 +448,7 @@ fn write_rows(agent: &Agent, name: &str, ca_key_bits: u32) {
         "/v1/catalog/deregister",
         json!({"Node": name, "ServiceID": "gone"}),
     );
+
     for entry in [
         json!({"Kind": "service-defaults", "Name": name, "Protocol": "http"}),
         json!({"Kind": "service-intentions", "Name": name, "Sources": [{"Name": "web", "Action": "allow"}]}),
@@ -464,12 +470,14 @@ fn write_rows(agent: &Agent, name: &str, ca_key_bits: u32) {
     ] {
         put("/v1/config", entry);
     }
+
     let accessor = "-accessor-id=55555555-5555-4555-8555-555555555555";
     for client in ["-address=192.0.2.7", accessor] {
         agent
             .cli(&["operator", "limit", client, "-rate=10"])
             .success();
     }
+
     let [undone, purged] = ["undone", "purged"].map(|key| format!("{name}/{key}"));
     for key in [&undone, &purged] {
         agent.put(&format!("/v1/kv/{key}"), "first");
@@ -477,6 +485,7 @@ fn write_rows(agent: &Agent, name: &str, ca_key_bits: u32) {
     }
     agent.cli(&["kv", "undo", "-yes", &undone]).success();
     write("DELETE", &format!("/v1/history/kv/{purged}"), Value::Null);
+
     let query = json!({"Name": name, "Service": {"Service": name}});
     write("POST", "/v1/query", query);
     let rules = r#"key_prefix "" { policy = "read" }"#;
@@ -493,14 +502,15 @@ fn write_rows(agent: &Agent, name: &str, ca_key_bits: u32) {
         "/v1/acl/binding-rule",
         json!({"AuthMethod": name, "BindType": "role", "BindName": name}),
     );
+
     put(
         "/v1/connect/ca/configuration",
         json!({"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": ca_key_bits}}),
     );
 }
 
-/// Restores the snapshot of another cluster into A, and restarts it, so that its epochs have a restore and two terms,
-/// and its indexes are raised. The client B is left as a member of the other cluster.
+/// Restores another cluster's snapshot into A and restarts A, so that its epochs record a restore and two terms, and its indexes
+/// are raised. The client B remains a member of the other cluster.
 fn write_epochs(cluster: &mut Cluster, program: &Path) {
     let file = cluster.path("other.snap").display().to_string();
     cluster["C"].set_program(program);
@@ -531,7 +541,7 @@ fn kill_client_of(cluster: &mut Cluster, server: &str) {
     cluster["B"].kill();
 }
 
-/// Lets B follow the restore to A and register everything, and copies its data folder as it is when B is killed.
+/// Makes B follow the restore to A and register everything, then kills B and copies its data directory.
 fn write_client(cluster: &mut Cluster, release: &Path) {
     let server = cluster.address("A");
     cluster["B"].start(&["-retry-join", &server, CLIENT_ACLS]);
@@ -543,7 +553,7 @@ fn write_client(cluster: &mut Cluster, release: &Path) {
     copy(&cluster["B"].data, &release.join("client"));
 }
 
-/// Makes the data folder and the snapshot of the release that `DATA_DIR_OF` names, with that release's agent.
+/// Creates the data directory and the snapshot of the release that `DATA_DIR_OF` names, with that release's agent.
 #[test]
 #[ignore = "changes the source tree: for releases"]
 fn make_the_data_dir_of_a_release() {
@@ -553,17 +563,20 @@ fn make_the_data_dir_of_a_release() {
     let binary = released_agent(&release);
     fs::create_dir_all(&folder).expect("a writable folder");
     fs::write(folder.join("config.json"), format!("{CONFIG}\n")).expect("a writable folder");
+
     let mut cluster = cluster_for(&folder);
     cluster["A"].set_program(&binary);
     cluster["A"].start(&["-server", "-bootstrap"]);
     wait_until_set_up(&cluster["A"]);
     write_epochs(&mut cluster, &binary);
+
     let agent = &cluster["A"];
     agent.wait_for_token(ROOT);
     eventually("the history is on", || {
         let reply = agent.get("/v1/history/kv/k");
         (reply.status == 200).then_some(()).ok_or(reply.text())
     });
+
     registrations::create_tokens(agent);
     write_rows(agent, "in-snapshot", 384);
     for number in 0..150 {
@@ -575,6 +588,7 @@ fn make_the_data_dir_of_a_release() {
             _ => Ok(()),
         }
     });
+
     write_rows(agent, "in-log", 256);
     agent.http().delete("/v1/kv/k/3").expect("an answer");
     agent.put("/v1/kv/k/4?flags=7", "with flags");
@@ -588,17 +602,20 @@ fn make_the_data_dir_of_a_release() {
     let id = session.json()["ID"].as_str().expect("an id").to_owned();
     agent.put(&format!("/v1/kv/lock?acquire={id}"), "held");
     agent.put("/v1/operator/autopilot/configuration", r#"{"MinQuorum":3}"#);
+
     let contents = contents(agent);
     assert_eq!(contents.locks.len(), 1);
     let answers = BTreeMap::from(RECORDED.map(|request| (request, answer(agent, request))));
     assert!(!answers.values().any(Value::is_null), "{answers:#?}");
     let text = serde_json::to_string_pretty(&answers).expect("plain data");
     fs::write(folder.join("answers.json"), text + "\n").expect("a writable folder");
+
     let file = folder.join("state.snap").display().to_string();
     agent.cli(&["snapshot", "save", &file]).success();
     cluster["A"].kill();
     copy(&cluster["A"].data, &folder.join("data"));
-    // After the copy, so that the server of a test looks for no client.
+
+    // Write the client's data after copying the server's, so that a server started from the copy does not look for a client.
     cluster["A"].start(&["-server"]);
     wait_until_set_up(&cluster["A"]);
     write_client(&mut cluster, &folder);
@@ -624,6 +641,6 @@ fn write_secondary(program: &Path, release: &Path) {
     wait_for_copy(&cluster["B"]);
     cluster["B"].kill();
     copy(&cluster["B"].data, &release.join("secondary"));
-    // The server of a test must not look for the primary at an address that another test has now.
+    // A server started from this copy must not look for the primary at an address that another test now uses.
     fs::remove_file(release.join("secondary/serf/remote.snapshot")).expect("a writable directory");
 }

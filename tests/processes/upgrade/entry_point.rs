@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 use tempfile::TempDir;
 use tests::{binary, source_path};
 
-/// Commands of the image. They print their arguments; `consul help` is that of the real agent.
+/// Stubs for the commands in the image. They print their arguments, except that `consul help` runs the real agent.
 const COMMANDS: [(&str, &str); 5] = [
     (
         "consul",

@@ -1,4 +1,4 @@
-//! Contents of the container images: one program and the libraries that it is linked with, and nothing else to run.
+//! A container image contains one binary and the libraries that it links, and no other executable.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,11 +10,11 @@ use tests::binary;
 
 const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy");
 
-/// Collects every file below `folder`, as its path relative to `below`.
+/// Collects every file under `folder`, as its path relative to `below`.
 fn files(folder: &Path, below: &Path, found: &mut BTreeSet<String>) {
     for entry in fs::read_dir(folder).expect("a folder") {
         let path = entry.expect("an entry").path();
-        // A link counts as a file, also when it leads to a folder.
+        // A symlink counts as a file, even if it points to a directory.
         if path.is_dir() && !path.is_symlink() {
             files(&path, below, found);
         } else {
@@ -24,7 +24,7 @@ fn files(folder: &Path, below: &Path, found: &mut BTreeSet<String>) {
     }
 }
 
-/// Whether a file may be in the image of this program. An image with only these has no shell and no package manager.
+/// Whether a file is allowed in the image of this binary. An image with only such files has no shell and no package manager.
 fn is_allowed(file: &str, program: &str) -> bool {
     let name = file.rsplit('/').next().unwrap_or(file);
     let is_library = file.contains("lib") && (name.ends_with(".so") || name.contains(".so."));
@@ -37,7 +37,7 @@ fn is_allowed(file: &str, program: &str) -> bool {
 
 /// Creates the build context of an image, and returns its files.
 fn context(program: &str, folder: &Path, more: &[&str]) -> BTreeSet<String> {
-    // Like conda, this directory has its own libgcc. The image's loader would not search there.
+    // Like a conda environment, this directory has its own libgcc, which the image's loader would not find.
     let conda = tempfile::tempdir().expect("room");
     let script = r#"cp "$(cc -print-file-name=libgcc_s.so.1)" "$0" && umask 077 &&
         export LD_LIBRARY_PATH="$0" && exec "$@""#;
@@ -69,7 +69,7 @@ fn an_image_holds_its_program_and_no_other() {
         let image = folder.path().join("image");
         let found = context(program, &image, &[]);
         assert!(found.contains(&format!("usr/bin/{program}")), "{found:?}");
-        // The program has both names that a pod or `kubectl exec` may call it by.
+        // The binary is available under both paths that a pod or `kubectl exec` may use.
         assert!(image.join("bin").join(program).is_file(), "{found:?}");
         let licences = image.join("usr/share/doc/consulcluster/THIRD-PARTY");
         let licences = fs::read_to_string(licences).expect("a file");
@@ -88,7 +88,7 @@ fn an_image_holds_its_program_and_no_other() {
     }
 }
 
-/// The image for debugging keeps the shell of its base: nothing in the context replaces a folder or link of that base.
+/// The debug image keeps the shell of its base image, so nothing in the context may replace a directory or link of that base.
 #[test]
 #[ignore = "make test-all"]
 fn an_image_on_a_base_adds_only_the_program() {
@@ -103,7 +103,7 @@ fn an_image_on_a_base_adds_only_the_program() {
     assert_eq!(found, BTreeSet::from(expected.map(str::to_owned)));
 }
 
-/// The base image is empty, the build runs and fetches nothing, and the program does not run as root.
+/// The base image is empty, the build neither runs nor fetches anything, and the binary does not run as root.
 #[test]
 fn images_have_no_base_and_do_not_run_as_root() {
     for program in ["agent", "operator"] {

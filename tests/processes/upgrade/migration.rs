@@ -1,5 +1,5 @@
-//! `agent migrate` between two clusters. Both are of this project: the API that it reads is the same as Consul's.
-//! `make compare-migration CONSUL=PATH` copies a Consul.
+//! Tests of `agent migrate` between two clusters. Both run this project's agent, because the command reads only APIs that Consul
+//! has too. `make compare-migration CONSUL=PATH` migrates from a real Consul.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -170,7 +170,7 @@ fn queries_and_intentions_keep_their_ids_or_the_migration_fails() {
         assert_eq!(copy[0]["Meta"], object["Meta"], "{path}");
     }
 
-    // Each side gives this query an ID of its own.
+    // Each cluster assigns its own ID to this query.
     for side in [old, new] {
         send(side.http(), "POST", "/v1/query", &query("twice"));
     }
@@ -193,7 +193,7 @@ fn wait_for_value(agent: &Agent, key: &str, wanted: Option<&str>) {
     });
 }
 
-/// Starts a migration that follows.
+/// Starts `agent migrate -follow`, and waits until it copies changes.
 fn follow(cluster: &Cluster, flags: &[&str]) -> Process {
     let mut command = Command::new(binary("agent"));
     command
@@ -215,6 +215,7 @@ fn changes_are_followed_until_the_cut_over() {
         old.put(&format!("/v1/kv/{key}"), "1");
     }
     new.put("/v1/kv/own", "1");
+
     let mut process = follow(&cluster, &[]);
     new.put("/v1/kv/taken-over", "2");
     old.put("/v1/kv/changed", "2");
@@ -225,6 +226,7 @@ fn changes_are_followed_until_the_cut_over() {
             .expect("an answer");
     }
     wait_for_value(new, "deleted", None);
+
     let entry = json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"});
     send(old.http(), "PUT", "/v1/config", &entry);
     eventually("the entry is copied", || {
@@ -235,6 +237,7 @@ fn changes_are_followed_until_the_cut_over() {
             Err(entries.to_string())
         }
     });
+
     process.signal(Signal::TERM);
     assert_eq!(process.wait().code(), Some(0), "{}", process.stderr());
     assert!(
@@ -255,7 +258,7 @@ fn services_of_old_agents_are_found_until_they_have_moved() {
     let cluster = two_clusters(&[]);
     let old = &cluster["D"];
     let new = &cluster["E"];
-    // The nodes where the new side finds the service.
+    // The nodes on which the new cluster finds the service.
     let nodes = || -> Vec<String> {
         let found = new.json("/v1/health/service/web?passing");
         let found = found.as_array().expect("a list").iter();
@@ -353,7 +356,7 @@ fn no_key_outlives_its_session_and_the_way_back_carries_deletions() {
     migrate(&cluster, &["-prune", "-only=keys", "-prefix=a//"]).success();
     assert_eq!(new.json("/v1/kv/a?keys"), json!(["a//b", "a/c"]));
 
-    // The writers have moved.
+    // The writers have moved to the new cluster, so its address must be kept.
     for (side, address) in [(old, "127.0.0.8"), (new, "127.0.0.9")] {
         send(
             side.http(),
@@ -397,6 +400,7 @@ fn tokens_keep_working() {
             }
         });
     }
+
     let old = cluster["D"].http();
     let policy = json!({"Name": "web", "Rules": "key_prefix \"\" { policy = \"write\" }"});
     send(old, "PUT", &path("/v1/acl/policy"), &policy);
@@ -444,7 +448,7 @@ fn tokens_keep_working() {
     });
 }
 
-/// Passes connections on to an agent, and keeps what clients send.
+/// Starts a proxy for an agent that records everything that clients send.
 fn recorder(cluster: &Cluster, agent: SocketAddr) -> (SocketAddr, Arc<Mutex<Vec<u8>>>) {
     let listener = TcpListener::bind(cluster.block.socket(9, 0)).expect("a port");
     let address = listener.local_addr().expect("bound");
@@ -487,7 +491,7 @@ fn old_cluster_receives_nothing_but_get() {
     fill(&cluster["D"]);
     let (address, sent) = recorder(&cluster, cluster["D"].http().address);
     let from = format!("-from={address}");
-    // The last of a repeated flag counts.
+    // For a repeated flag, the last value wins.
     let mut process = follow(&cluster, &[&from, "-catalog=all"]);
     cluster["D"]
         .http()

@@ -1,4 +1,4 @@
-//! Services and checks of a client with ACLs, whose server or data directory is of the other release.
+//! Tests the services and checks of a client with ACLs when its server or its data directory is from a different release.
 
 use std::path::Path;
 
@@ -40,7 +40,7 @@ fn register_api(cluster: &Cluster) {
     call_and_expect(cluster, APP, "check/pass/ttl", 1);
 }
 
-/// Calls the client's API, and waits until the server lists so many passing instances of `api`.
+/// Calls the client's API, and waits until the server lists `passing` passing instances of `api`.
 #[track_caller]
 fn call_and_expect(cluster: &Cluster, token: &str, path: &str, passing: usize) {
     put(&cluster["B"], token, &format!("agent/{path}"), Value::Null);
@@ -99,13 +99,13 @@ fn a_client_keeps_its_services_and_checks_through_upgrades_and_downgrades() {
             let before = registered(&cluster["B"]);
             wait_until_synced(&cluster["B"]);
             cluster["B"].kill();
-            // Only its stored token can bring the service back.
+            // Deregister the service from the catalog. Only the token stored with it can register it again.
             let one = json!({"Node": "B", "ServiceID": "one"});
             put(&cluster["A"], ROOT, "catalog/deregister", one);
             restart_client(&mut cluster, program);
             let client = &cluster["B"];
             assert_eq!(registered(client), before, "{program:?}, round {round}");
-            // Each release changes the directory that the other has left.
+            // Each release modifies the data directory that the other release wrote.
             let added = json!({"Name": format!("added-{round}"), "Check": {"TTL": "1h"}});
             put(client, APP, "agent/service/register", added);
             let report = format!("agent/check/pass/beat?note={round}");

@@ -1,4 +1,4 @@
-//! A rolling upgrade by hand from the release before this one, back to it, and forward again, while clients use the cluster.
+//! A manual rolling upgrade from the previous release, a downgrade, and another upgrade, while clients use the cluster.
 
 use std::fs;
 use std::panic::resume_unwind;
@@ -13,19 +13,19 @@ use tests::{
     eventually, released_agent,
 };
 
-/// So little of the log is kept that a server which was stopped gets a snapshot from a leader of the other version.
+/// Keeps so little of the log that a restarted server needs a snapshot from a leader of the other version.
 const SHORT_LOG: &str = r#"{"raft_snapshot_threshold": 200, "raft_trailing_logs": 10}"#;
 
-/// A service with fields that are stored apart from its row.
+/// A service with fields that are stored separately from its row.
 const WITH_PORTS: &str = r#"{"Node": "host", "Address": "10.0.0.1", "Service": {"Service": "api", "Ports": [
     {"Name": "http", "Port": 8080, "Default": true}, {"Name": "metrics", "Port": 9090}]}}"#;
 
-/// The servers, a client of the release (D) and a client of this version (E).
+/// The servers, a client of the previous release (D), and a client of this version (E).
 const AGENTS: [&str; 5] = ["A", "B", "C", "D", "E"];
 
 const WRITERS: usize = 6;
 
-/// Pause after each request, because other tests run beside this one.
+/// Pause after each request, because other tests run in parallel.
 const REQUEST_PAUSE: Duration = Duration::from_millis(20);
 
 /// Threads that write until they are dropped.
@@ -65,7 +65,7 @@ impl Drop for Writers {
     }
 }
 
-/// Waits for the result of a thread, and panics if it did.
+/// Waits for the result of a thread, and propagates its panic.
 fn result<T>(thread: JoinHandle<T>) -> T {
     match thread.join() {
         Ok(result) => result,
@@ -101,11 +101,11 @@ fn write(stop: &AtomicBool, servers: &[Http], number: usize) -> Vec<(String, Str
     written
 }
 
-/// Waits for the next change of a key, as clients do: a query that fails is repeated.
+/// Waits for the next change of a key, retrying failed queries as real clients do.
 fn wait_for_change(agent: &Agent, key: &str) -> JoinHandle<String> {
     let http = agent.http();
     let index = agent.get(&format!("/v1/kv/{key}")).index();
-    // Less than the time limit of the request.
+    // The wait time is shorter than the request timeout.
     let path = format!("/v1/kv/{key}?raw&wait=90s&index={index}");
     thread::spawn(move || {
         let mut failures = Vec::new();
@@ -121,7 +121,8 @@ fn wait_for_change(agent: &Agent, key: &str) -> JoinHandle<String> {
     })
 }
 
-/// Restarts each server with another program, the leader last. Continues when autopilot reports that all are healthy.
+/// Restarts each server with another binary, the leader last. After each restart, waits until autopilot reports all servers
+/// healthy.
 #[track_caller]
 fn replace_servers(cluster: &mut Cluster, program: &Path) {
     let leader = cluster.leader_among(&SERVERS);
@@ -131,7 +132,7 @@ fn replace_servers(cluster: &mut Cluster, program: &Path) {
         cluster[name].signal(Signal::TERM);
         cluster[name].wait_for_exit();
         cluster[name].set_program(program);
-        // It finds the others by itself, because it has been a member before.
+        // The server needs no join address, because it remembers the other members.
         cluster[name].start(&["-server"]);
         cluster[name].wait_until_up();
         cluster.wait_for_voters(&SERVERS);
@@ -148,7 +149,7 @@ fn replace_servers(cluster: &mut Cluster, program: &Path) {
     }
 }
 
-/// Agents of different releases must not take each other for copies, forks or another cluster.
+/// Agents of different releases must not mistake each other for copies, forks or another cluster.
 #[track_caller]
 fn assert_no_alarms(cluster: &Cluster) {
     for name in AGENTS {
@@ -186,6 +187,7 @@ fn servers_are_upgraded_by_hand_under_load_and_can_go_back() {
         cluster[name].wait_until_up();
         cluster[name].wait_for_leader();
     }
+
     let client = &cluster["D"];
     let registered = client.http().put(
         "/v1/agent/service/register",
@@ -193,7 +195,7 @@ fn servers_are_upgraded_by_hand_under_load_and_can_go_back() {
     );
     assert_eq!(registered.expect("an answer").status, 200);
     let session = eventually("the client has a session", || {
-        // Its node must be in the catalog.
+        // Session creation fails until the client's node is in the catalog.
         let reply = client.http().put("/v1/session/create", "{}");
         let reply = reply.map_err(|error| error.to_string())?;
         match reply.status {
@@ -227,6 +229,7 @@ fn servers_are_upgraded_by_hand_under_load_and_can_go_back() {
             assert_eq!(web[0]["Node"]["Node"], "D", "{name}, {round}");
         }
     }
+
     assert_eq!(version(&cluster["D"]), released);
     let written = writers.stop();
     for name in SERVERS {

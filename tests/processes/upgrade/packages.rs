@@ -1,4 +1,4 @@
-//! The files of a release, as far as they can be checked without static programs.
+//! Tests of the release artifacts, as far as they can be checked without static binaries.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -10,7 +10,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 use tests::{run, source_path};
 
-/// Name of the Debian package, its service, its user and its folders.
+/// Name of the Debian package, its service, its user and its directories.
 const NAME: &str = "consulcluster-agent";
 
 /// Runs a command that must succeed, and returns what it prints.
@@ -20,7 +20,7 @@ fn output_of(command: &mut Command) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Builds the Debian package. It contains another program than the agent, whose size would only take time.
+/// Builds the Debian package with `/bin/true` in place of the agent, whose size would only slow the test down.
 fn package(folder: &Path) -> PathBuf {
     let mut build = Command::new(source_path("deploy/debian/build"));
     build.args(["/bin/true", "amd64"]);
@@ -94,7 +94,7 @@ fn publishing_reports_the_digests_of_images_and_chart() {
     assert_eq!(output_of(publish.arg("index")), expected);
 }
 
-/// Runs dpkg on a system below `root`. Its scripts call what is in `root/commands` instead of the machine's commands.
+/// Runs dpkg on a system under `root`. Maintainer scripts call the stubs in `root/commands` instead of the machine's commands.
 fn dpkg(root: &Path, action: &str, package: &OsStr) {
     let is_root = rustix::process::geteuid().is_root();
     let mut command = Command::new(if is_root { "dpkg" } else { "unshare" });
@@ -129,7 +129,7 @@ fn the_debian_package_starts_nothing_and_deletes_no_data() {
     dpkg(&root, "--install", package.as_os_str());
     let config = root.join("etc").join(NAME).join("agent.hcl");
     let data = root.join("var/lib").join(NAME).join("raft");
-    // The condition of the service: an empty file is no configuration.
+    // The service's start condition treats an empty file as no configuration.
     assert_eq!(fs::read(&config).expect("a file"), b"");
     fs::write(&config, "server = true").expect("written");
     fs::write(&data, "log").expect("written");
@@ -162,7 +162,7 @@ fn the_service_file_has_no_mistakes() {
     let folder = tempfile::tempdir().expect("room");
     let file = folder.path().join(format!("{NAME}.service"));
     let unit = fs::read_to_string(source_path("deploy/debian").join(format!("{NAME}.service")));
-    // A program that every machine has.
+    // Use a binary that exists on every machine.
     let unit = unit.expect("a file").replace("/usr/bin/agent", "/bin/true");
     fs::write(&file, unit).expect("a new file");
     let verify = Command::new("systemd-analyze")
@@ -170,7 +170,7 @@ fn the_service_file_has_no_mistakes() {
         .arg(&file)
         .output();
     let output = verify.expect("systemd-analyze (Debian: systemd) runs");
-    // It also reads the units of the machine, and may complain about them.
+    // `systemd-analyze` also reads the machine's units, and may report problems with them.
     let messages = String::from_utf8_lossy(&output.stderr);
     let mut ours = messages.lines().filter(|line| line.contains(NAME));
     assert_eq!(ours.next(), None, "{messages}");
@@ -187,7 +187,7 @@ fn the_example_of_a_configuration_is_valid() {
     run("agent", &["validate", files[0], files[1]]).success();
 }
 
-/// The same sources make the same files, so that anybody can check a release.
+/// The same sources produce the same files, so that anyone can verify a release.
 #[test]
 #[ignore = "make test-all"]
 fn archives_and_packages_are_reproducible() {
@@ -227,7 +227,7 @@ fn archives_and_packages_are_reproducible() {
     }
 }
 
-/// `kubectl apply` stores each object in one of its annotations, and those may have 256 KiB together.
+/// Client-side `kubectl apply` stores each object in an annotation, and annotations are limited to 256 KiB in total.
 #[test]
 fn the_manifest_can_be_applied_by_the_client() {
     let text = fs::read_to_string(source_path("deploy/install.yaml")).expect("a manifest");

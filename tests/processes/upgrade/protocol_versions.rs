@@ -68,7 +68,7 @@ fn assert_closed(mut stream: TcpStream) {
     let mut rest = Vec::new();
     match stream.read_to_end(&mut rest) {
         Ok(_) => assert!(rest.is_empty(), "answered with {rest:?}"),
-        // It closed the connection before it had read everything.
+        // The other side closed the connection before it had read everything.
         Err(error) => assert_eq!(error.kind(), ErrorKind::ConnectionReset, "{error}"),
     }
 }
@@ -127,7 +127,7 @@ fn idle_state(agent: &Agent) -> BTreeMap<String, String> {
     })
 }
 
-/// The header of every Raft message: the ids of the cluster, the sender and the receiver, and a hello without epochs.
+/// The header of every Raft message: the IDs of the cluster, the sender and the receiver, and a hello without epochs.
 fn route(to: &Agent, from: u64) -> Vec<u8> {
     let cluster = to.info("consul", "cluster_id").expect("it is up");
     let cluster: Uuid = cluster.parse().expect("an id");
@@ -148,7 +148,7 @@ fn a_connection_of_another_version_is_closed() {
     let before = SERVERS.map(|name| idle_state(&cluster[name]));
     let address = cluster.block.socket(2, 8300);
     for (version, purpose) in [(2, CALL), (4, RAFT), (5, APPEND), (6, SNAPSHOT)] {
-        // A repetition is not logged again.
+        // Repeated attempts are logged only once.
         for _ in 0..3 {
             let mut stream = connect(address);
             let preamble = [b'c', b'c', b'r', version, purpose];

@@ -1,4 +1,5 @@
-//! Everything that a client with ACLs can store, for tests that pass its directory or its writes to another release.
+//! Registers everything that a client with ACLs can store, for tests that pass its data directory or its writes to another
+//! release.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ pub(super) const ROOT: &str = "root";
 pub(super) const APP: &str = "22222222-2222-4222-8222-222222222222";
 pub(super) const APP_ID: &str = "33333333-3333-4333-8333-333333333333";
 
-/// The agent token of the client B. It may write no service, so those need the token that is stored with them.
+/// The agent token of client B. It has no `service:write`, so each service needs the token that is stored with it.
 const AGENT: &str = "44444444-4444-4444-8444-444444444444";
 
 /// The client's configuration, which has no token.
@@ -85,7 +86,7 @@ pub(super) fn register_all(client: &Agent) {
     }
 }
 
-/// The services and checks of an agent, without the results of checks that it runs again after a start.
+/// The services and checks of an agent, without the results of checks that run again after a restart.
 pub(super) fn registered(client: &Agent) -> Value {
     let [mut services, mut checks] =
         ["services", "checks"].map(|what| client.json(&format!("/v1/agent/{what}?token={ROOT}")));

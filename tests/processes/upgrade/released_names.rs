@@ -1,4 +1,5 @@
-//! Names that a release has published stay: programs are written against them. The list is `tests/releases/names.txt`.
+//! Names that a release has published must not be removed, because programs depend on them. The list is
+//! `tests/releases/names.txt`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,7 +12,7 @@ use tests::{binary, released_agent, source_path};
 
 const LIST: &str = "tests/releases/names.txt";
 
-/// Kinds of names that only the code lists, each with its sources. The name must be a string literal there.
+/// Kinds of names that appear only in the code, each with its source directory. The name must be a string literal there.
 const LITERALS: [(&str, &str); 3] = [
     ("agent-metric", "agent"),
     ("operator-metric", "operator"),
@@ -28,7 +29,7 @@ const CLIENT: [&str; 3] = [
 /// Lines of the list: a kind, and a name.
 type Names = BTreeSet<String>;
 
-/// The names of all other kinds, from the binaries in `programs` and from files that `make lint` keeps current.
+/// The names of all kinds not in [`LITERALS`], from the binaries in `programs` and from files that `make lint` keeps current.
 fn published(programs: &Path, read: impl Fn(&str) -> String) -> Names {
     let mut names = Names::new();
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -37,6 +38,7 @@ fn published(programs: &Path, read: impl Fn(&str) -> String) -> Names {
     for program in [programs.join("agent"), programs.join("operator"), plugin] {
         add_command(&mut names, &program, &[]);
     }
+
     for (key, effect) in rows(&read("docs/reference/configuration-keys.md")) {
         if effect.starts_with("used") || effect.starts_with("deprecated") {
             names.insert(format!("key {key}"));
@@ -47,6 +49,7 @@ fn published(programs: &Path, read: impl Fn(&str) -> String) -> Names {
             names.insert(format!("route {route}"));
         }
     }
+
     let yaml = |path: &str| serde_yaml::from_str::<Value>(&read(path)).expect("YAML");
     let crds = yaml("crds/kustomization.yaml");
     for file in crds["resources"].as_array().expect("a list") {
@@ -158,10 +161,11 @@ fn no_released_name_is_gone() {
             None => today.contains(line),
         }
     };
+
     let list = read_source(LIST);
     let released = list.lines().filter(|line| !line.starts_with('#'));
     let mut gone = Vec::new();
-    // The help of a sub-command leaves out the flags that only others of its group use. It must still know them.
+    // The help of a sub-command omits flags that only other commands of its group use. The sub-command must still accept them.
     let mut unlisted: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for line in released.filter(|line| !exists(line)) {
         // The help omits commands that are not supported.
@@ -185,6 +189,7 @@ fn no_released_name_is_gone() {
             _ => gone.push(line),
         }
     }
+
     for (command, flags) in unlisted {
         let words = command
             .split(' ')
@@ -204,7 +209,7 @@ fn make_the_names_of_a_release_permanent() {
     let mut commits = commits.lines().filter_map(|line| line.split_once(' '));
     let (_, commit) = commits.find(|(of, _)| *of == version).expect("a release");
     let read = |path: &str| {
-        // All lines of a file or a directory.
+        // Read all lines of a file or directory at that commit.
         let mut git = Command::new("git");
         let grep = git.args(["grep", "-h", "", commit, "--", &format!(":/{path}")]);
         let output = grep.output();

@@ -1,4 +1,4 @@
-//! The commands around proxies, and exposed checks. Shell scripts and small servers stand in for Envoy.
+//! Tests of the `connect` commands for proxies, and of exposed checks. Shell scripts and small servers stand in for Envoy.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
@@ -40,7 +40,7 @@ fn connect(agent: &Agent, command: &str, flags: &str) -> Output {
     run("agent", &line.split_whitespace().collect::<Vec<_>>())
 }
 
-/// Answers each request on an address with the port that it listens on.
+/// Starts a server that answers each request with its own port number.
 fn serve(address: SocketAddr) {
     let listener = TcpListener::bind(address).expect("a free port");
     std::thread::spawn(move || {
@@ -60,7 +60,8 @@ fn envoy_replaces_the_command_and_gets_a_bootstrap_that_is_on_no_disk() {
             "#!/bin/sh\n[ $1 != --version ] || exec echo 'envoy  version: abc/{version}/Clean'\n\
              cat $2; readlink $2 >&2; shift 2; echo $PPID $@ >&2; exit 7\n"
         );
-        // Written by another process: a child of a parallel test could inherit the descriptor, and keep the file busy.
+        // Write the script from another process. Otherwise a child of a parallel test could inherit the descriptor and keep the
+        // file busy.
         let mut write = Command::new("sh");
         write
             .args(["-c", r#"printf %s "$0" > "$1""#, &script])
@@ -139,7 +140,7 @@ fn in_pod<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| scope.spawn(enter_and_work).join()).expect("no panic")
 }
 
-/// The port of the server at which a connection to this address arrives.
+/// Connects to `address`, and returns the port of the server that accepted the connection.
 fn arrives_at(address: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap_or_else(|e| panic!("{address}: {e}"));
     stream.write_all(b"?").expect("sent");
@@ -211,7 +212,7 @@ fn traffic_of_a_network_namespace_is_redirected() {
     redirect("-proxy-uid no-such-user").failure();
     assert_eq!(in_pod(nat_rules), rules);
 
-    // In a user namespace of one user, a rule cannot name another.
+    // In a user namespace that maps a single user, a rule cannot name another user.
     let users = fs::read_to_string("/proc/self/uid_map").expect("Linux");
     if !users.ends_with(" 1\n") {
         redirect("-proxy-uid 5995 -exclude-outbound-port 81").success();

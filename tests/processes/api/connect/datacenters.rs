@@ -1,4 +1,4 @@
-//! The certificate authority of a secondary datacenter: it has the root and the trust domain of the primary one.
+//! The CA of a secondary datacenter uses the root and the trust domain of the primary datacenter.
 
 use serde_json::{Value, json};
 use tests::{Agent, Cluster, SERVERS, eventually};
@@ -9,7 +9,7 @@ use super::{certs, leaf, roots, set_config, verify};
 const SETTINGS: &str = r#"primary_datacenter = "dc1"
     gossip_wan { probe_interval = "400ms" probe_timeout = "200ms" gossip_interval = "100ms" suspicion_mult = 2 }"#;
 
-/// Log line of a leader that requests an intermediate certificate, up to the reason.
+/// Start of the log line of a leader that requests an intermediate certificate. The reason follows.
 const REQUESTS_INTERMEDIATE: &str =
     "requesting an intermediate certificate from the primary datacenter: ";
 
@@ -49,7 +49,7 @@ fn join(primary: &Cluster, secondary: &Cluster) {
     primary["A"].cli(&["join", "-wan", &b]).success();
 }
 
-/// Waits until an agent reports the same roots as another one, and returns them.
+/// Waits until `agent` reports the same roots as `other`, and returns them.
 fn wait_for_root_of(agent: &Agent, other: &Agent) -> Value {
     eventually("the roots are the primary's", || {
         let found = roots(agent);
@@ -77,7 +77,8 @@ fn intermediates(agent: &Agent) -> Vec<Value> {
 fn services_of_both_datacenters_have_one_root_and_one_trust_domain() {
     let mut dc2 = secondary();
     let leader = dc2.leader_among(&SERVERS);
-    // Without the primary datacenter it waits, and logs the reason. A root of its own would be another trust domain.
+    // Without the primary datacenter, the leader waits and logs the reason. Creating its own root would create a second trust
+    // domain.
     let why = "connect: the CA cannot follow datacenter dc1, will retry, and stays as it is until then: No path to datacenter";
     dc2[leader.as_str()].wait_for_line(why);
     let reply = dc2["A"].get("/v1/agent/connect/ca/leaf/web");
@@ -109,7 +110,7 @@ fn services_of_both_datacenters_have_one_root_and_one_trust_domain() {
     let remote = dc2[leader.as_str()].json("/v1/discovery-chain/web?dc=dc1");
     assert_eq!(remote["Chain"]["Datacenter"], "dc1");
 
-    // A new root of the primary is followed at once.
+    // The secondary adopts a new root of the primary at once.
     set_config(&dc1["A"], &json!({"PrivateKeyBits": 384}));
     let rotated = wait_for_root_of(&dc2["A"], &dc1["A"]);
     // Each agent requests certificates with the roots that it knows.
@@ -125,7 +126,7 @@ fn services_of_both_datacenters_have_one_root_and_one_trust_domain() {
         "by the old root's signature"
     );
 
-    // Without the primary datacenter it keeps working, also under another leader.
+    // The secondary keeps working without the primary datacenter, even after a leader change.
     drop(dc1);
     dc2[leader.as_str()].kill();
     let remaining: Vec<&str> = SERVERS.into_iter().filter(|name| *name != leader).collect();

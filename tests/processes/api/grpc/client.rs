@@ -1,4 +1,4 @@
-//! A blocking gRPC client whose messages are fields by number, so that it shares no definitions with the agent.
+//! A blocking gRPC client that addresses protobuf fields by number, so that it shares no definitions with the agent.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -34,7 +34,7 @@ pub(crate) mod code {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Message(pub(crate) Vec<u8>);
 
-/// One connection.
+/// A gRPC client on one HTTP/2 connection.
 pub(crate) struct Client {
     runtime: Runtime,
     sender: SendRequest<Bytes>,
@@ -135,7 +135,7 @@ impl Client {
         Ok(Self { runtime, sender })
     }
 
-    /// Calls a method with one response. The error is the status code.
+    /// Calls a unary method. The error is the gRPC status code.
     pub(crate) fn call(&self, method: &str, token: &str, request: &Message) -> Result<Message, u8> {
         let mut responses = self.open(method, token, request);
         let response = responses.next()?;

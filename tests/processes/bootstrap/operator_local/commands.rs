@@ -1,4 +1,4 @@
-//! How the commands of `operator local` find a cluster, and what they show of it.
+//! Tests of how the `operator local` commands find a cluster, and of their output.
 
 use std::net::TcpListener;
 use std::process::Command;
@@ -44,7 +44,7 @@ fn a_busy_port_leaves_no_directory() {
 #[test]
 fn the_only_cluster_is_shown_with_pids_and_resumed_after_a_stop() {
     let cluster = LocalCluster::new("{servers: 1}");
-    // Earlier releases left such a directory after a refused start.
+    // Earlier releases left such a directory behind after a failed start.
     let leftover = cluster.folder.path().join(".consulcluster/other");
     std::fs::create_dir_all(&leftover).expect("a new directory");
     std::fs::write(leftover.join("lock"), "").expect("a new file");

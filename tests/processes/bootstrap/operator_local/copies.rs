@@ -1,4 +1,4 @@
-//! A copy of a cluster's directory beside the running original, its clone, and clients of a former cluster.
+//! Tests of a copied cluster directory next to the running original, of its clone, and of clients of a replaced cluster.
 
 use std::fs;
 

@@ -37,6 +37,7 @@ fn bootstrap_continues_after_killing_the_operator_at_every_step() {
             let _ = fs::remove_file(cluster.dir().join("state.json"));
         }
     }
+
     let output = cluster.operator("up", &["--detach"]).success();
     assert!(output.contains("steady: 3 of 3"), "{output}");
     let status = cluster.wait_until_steady(3);
@@ -203,6 +204,7 @@ fn a_second_bootstrap_server_joins_the_cluster_again() {
     let cluster = LocalCluster::new("{servers: 3}");
     cluster.operator("up", &["--detach"]).success();
     let id = cluster.status()["status"]["clusterID"].clone();
+
     // The third server is replaced by one that forms its own cluster.
     cluster.kill("demo-server-2");
     let data = cluster.dir().join("demo-server-2");
@@ -233,6 +235,7 @@ fn a_second_bootstrap_server_joins_the_cluster_again() {
             Err(format!("{reply} {identity}"))
         }
     });
+
     let status = cluster.status()["status"].clone();
     assert_eq!(
         (
@@ -242,6 +245,7 @@ fn a_second_bootstrap_server_joins_the_cluster_again() {
         ("False", "False"),
         "{status}"
     );
+
     let mut up = cluster.up();
     let status = cluster.wait_until_steady(3);
     let output = cluster.log();
@@ -250,6 +254,7 @@ fn a_second_bootstrap_server_joins_the_cluster_again() {
         "{output}"
     );
     assert_eq!(status["clusterID"], id);
+
     let names = fs::read_dir(&data)
         .expect("a folder")
         .flatten()

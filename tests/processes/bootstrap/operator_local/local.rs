@@ -1,4 +1,4 @@
-//! Test fixture: a cluster of `operator local` with its file, folder and agents.
+//! Test fixture: a cluster of `operator local` with its file, directory and agents.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,8 +7,7 @@ use std::process::{Child, Command, Stdio};
 use serde_json::Value;
 use tests::{AddressBlock, Http, Output, binary, eventually, run};
 
-/// A cluster of `operator local`: its file, folder and addresses. Agents that are still running are killed when it is
-/// dropped.
+/// A cluster of `operator local`: its file, directory and addresses. Dropping it kills the agents that are still running.
 pub(crate) struct LocalCluster {
     pub(crate) block: AddressBlock,
     pub(crate) folder: tempfile::TempDir,
@@ -154,12 +153,12 @@ impl Drop for LocalCluster {
 pub(crate) fn kill(pid: u32) {
     use rustix::process::{Pid, Signal, kill_process};
     if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
-        // It may have exited already.
+        // The process may have exited already.
         let _ = kill_process(pid, Signal::KILL);
     }
 }
 
-/// A running `operator cluster up`.
+/// A running `operator local up`.
 pub(crate) struct OperatorProcess {
     child: Child,
 }

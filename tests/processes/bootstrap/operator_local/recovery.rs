@@ -93,16 +93,19 @@ fn a_lost_quorum_is_recovered_with_the_token_of_the_condition() {
         text.contains("demo-server-0, which has the longest"),
         "{text}"
     );
+
     cluster.write("{servers: 3, recovery: {token: not-the-token}}");
     cluster.wait_for("a wrong token does nothing", |status| {
         message(status).starts_with("QuorumLost")
     });
+
     cluster.write(&format!("{{servers: 3, recovery: {{token: \"{token}\"}}}}"));
     let status = cluster.wait_until_steady(3);
     assert_eq!(status["clusterID"], id, "{status}");
     for number in 0..3 {
         check(&cluster.server(number), "before", "1");
     }
+
     let output = cluster.log();
     assert!(
         output.contains("demo-server-0 continues as the only voter"),

@@ -15,6 +15,7 @@ fn invalid_input_is_reported_in_one_line_and_starts_no_agent() {
         assert_eq!(stderr.lines().count(), 1, "{stderr}");
         stderr
     };
+
     cluster.write("{servers: 3, client: 1}");
     let output = single_line(cluster.operator("up", &[]));
     assert!(
@@ -22,11 +23,13 @@ fn invalid_input_is_reported_in_one_line_and_starts_no_agent() {
             && output.contains("line 5 column"),
         "{output}"
     );
+
     cluster.write("{servers: 4}");
     assert!(
         single_line(cluster.operator("up", &[]))
             .contains("spec.servers: servers must be 1, 3, 5 or 7, got 4")
     );
+
     cluster.write("{servers: 3, bootstrap: {from: {address: 'http://consul.invalid:8500'}}}");
     let output = single_line(cluster.operator("up", &[]));
     assert!(
@@ -34,6 +37,7 @@ fn invalid_input_is_reported_in_one_line_and_starts_no_agent() {
             && output.contains("agent migrate -from http://consul.invalid:8500 -to URL"),
         "{output}"
     );
+
     cluster.write("{servers: 3}\n---\na: 1");
     assert!(single_line(cluster.operator("up", &[])).contains("holds 2 YAML documents"));
     cluster.write("{servers: 3}");
@@ -42,6 +46,7 @@ fn invalid_input_is_reported_in_one_line_and_starts_no_agent() {
         output.contains("/no/such/agent is not an executable file"),
         "{output}"
     );
+
     let busy = std::net::TcpListener::bind(cluster.block.socket(2, 8300)).expect("a free port");
     let output = single_line(cluster.operator("up", &[]));
     assert!(
@@ -49,6 +54,7 @@ fn invalid_input_is_reported_in_one_line_and_starts_no_agent() {
         "{output}"
     );
     drop(busy);
+
     let output = single_line(run("operator", &["local", "up", "/no/such/file.yaml"]));
     assert!(output.contains("/no/such/file.yaml"), "{output}");
     let output = single_line(run("operator", &["local", "status", "--dir", "/proc"]));
@@ -134,7 +140,7 @@ fn a_downgrade_across_a_data_format_is_rejected_with_an_error() {
     );
     assert_eq!(fs::read_to_string(&file).expect("it is there"), newer);
 
-    // With its own version it is a voter again.
+    // With the original format version, the server becomes a voter again.
     fs::write(&file, original).expect("the server is stopped");
     cluster.operator("up", &["--detach"]).success();
     let status = cluster.wait_until_steady(3);

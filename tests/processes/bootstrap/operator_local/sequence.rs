@@ -1,4 +1,4 @@
-//! The bootstrap of a cluster from a file, and the effects of changes of the file.
+//! Tests of bootstrapping a cluster from a file, and of applying changes to that file.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -22,6 +22,7 @@ fn a_file_leads_through_the_manual_bootstrap() {
         agents.iter().all(|(_, line)| !line.contains("-bootstrap")),
         "{agents:?}"
     );
+
     let status = cluster.wait_until_steady(3);
     for name in ["Ready", "Bootstrapped", "SingleCluster", "Available"] {
         assert_eq!(condition(&status, name), "True", "{name}: {status}");
@@ -39,7 +40,8 @@ fn a_file_leads_through_the_manual_bootstrap() {
         .collect();
     assert_eq!(names, ["demo-server-0", "demo-server-1", "demo-server-2"]);
     assert_client_write_is_on_all_servers(&cluster);
-    // Down and up again: the same cluster with the same data.
+
+    // After `down` and `up`, it is the same cluster with the same data.
     cluster.operator("down", &[]).success();
     assert!(cluster.agents().is_empty());
     let again = cluster.operator("up", &["--detach"]).success();
@@ -53,6 +55,7 @@ fn a_file_leads_through_the_manual_bootstrap() {
             .text(),
         "a client"
     );
+
     let refused = cluster.operator("destroy", &[]).failure();
     assert!(refused.contains("--yes"), "{refused}");
     cluster.operator("destroy", &["--yes"]).success();
@@ -152,6 +155,7 @@ fn killed_agents_are_restarted_and_file_changes_are_applied() {
         status["readyServers"] == 3 && status["clients"] == 1 && status["phase"] == "Running"
     });
     assert_ne!(cluster.pid("demo-server-2"), before);
+
     cluster.write("{servers: 5, clients: 1, updatePolicy: {minReadySeconds: 0}}");
     cluster.wait_until_steady(5);
     cluster.write("{servers: 3, clients: 0, updatePolicy: {minReadySeconds: 0}}");
@@ -160,7 +164,8 @@ fn killed_agents_are_restarted_and_file_changes_are_applied() {
         3 => Ok(()),
         other => Err(format!("{other} run")),
     });
-    // Agents take over some settings at once, and restart for the others, one at a time.
+
+    // Agents reload some settings at once. For other settings they restart, one at a time.
     let pids = || -> BTreeSet<u32> { cluster.agents().into_iter().map(|(pid, _)| pid).collect() };
     let before = pids();
     cluster.write("{servers: 3, config: {log_level: debug}, updatePolicy: {minReadySeconds: 0}}");
@@ -175,12 +180,14 @@ fn killed_agents_are_restarted_and_file_changes_are_applied() {
         all.then_some(()).ok_or(levels.join(", "))
     });
     assert_eq!(pids(), before);
+
     let spec = "servers: 3, config: {log_level: debug, raft_trailing_logs: 5000}, updatePolicy: {minReadySeconds: 0}";
     cluster.write(&format!("{{{spec}}}"));
     cluster.wait_for("every server has restarted", |status| {
         status["phase"] == "Running" && status["readyServers"] == 3 && pids().is_disjoint(&before)
     });
-    // All agents stop, and the same cluster comes back.
+
+    // Hibernation stops all agents, and resuming brings back the same cluster.
     let id = cluster.status()["status"]["clusterID"].clone();
     let put = cluster.server(0).put("/v1/kv/who", "before");
     assert_eq!(put.expect("an answer").status, 200);
@@ -193,6 +200,7 @@ fn killed_agents_are_restarted_and_file_changes_are_applied() {
     assert_eq!(cluster.wait_until_steady(3)["clusterID"], id);
     let kept = cluster.server(0).get("/v1/kv/who?raw");
     assert_eq!(kept.expect("an answer").text(), "before");
+
     // An invalid file changes nothing.
     cluster.write("{servers: 4}");
     eventually("the error is reported", || {

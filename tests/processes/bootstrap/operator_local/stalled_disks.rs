@@ -1,4 +1,4 @@
-//! The cluster of `make demo` on storage that pauses.
+//! Runs the cluster of `make demo` on disks that stall.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use tests::{SlowDisk, eventually, holds, source_path};
 
 use super::local::LocalCluster;
 
-/// Longer than the operator waits for an agent that is silent, and than the watchdog waits for Raft.
+/// Duration of the stall. It exceeds both the operator's timeout for an unresponsive agent and the watchdog's timeout for Raft.
 const PAUSE: Duration = Duration::from_secs(40);
 
 #[test]

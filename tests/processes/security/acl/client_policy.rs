@@ -1,4 +1,4 @@
-//! The servers' policy counts on a client whose `acl` block is missing or partial.
+//! The servers' ACL policy applies on a client whose `acl` block is missing or incomplete.
 
 use serde_json::{Value, json};
 use tests::{Cluster, LAST_RELEASE, Reply, eventually, released_agent};
@@ -8,7 +8,7 @@ use super::{AclServer, MANAGEMENT_TOKEN as ROOT, request};
 const ALLOW: &str = "enabled = true";
 const DENY: &str = r#"enabled = true default_policy = "deny""#;
 
-/// Starts or restarts the server A or the client D with these ACL settings, and the management token as its own.
+/// Starts or restarts server A or client D with these ACL settings, and with the management token as its agent token.
 fn restart(cluster: &mut Cluster, name: &str, settings: &str) {
     restart_with_flags(cluster, name, settings, &[]);
 }
@@ -68,7 +68,7 @@ fn is_listed(cluster: &Cluster, name: &str) -> bool {
     cluster["A"].json(&format!("/v1/catalog/service/{name}?token={ROOT}")) != json!([])
 }
 
-/// Waits until the status of the server has this kind of problem or lacks it. Returns the problem as JSON text.
+/// Waits until the server's status includes (`is_wanted`) or excludes this kind of problem. Returns the problem as JSON text.
 #[track_caller]
 fn wait_for_problem(cluster: &Cluster, token: &str, kind: &str, is_wanted: bool) -> String {
     eventually(&format!("{kind} is reported: {is_wanted}"), || {
@@ -130,6 +130,7 @@ fn client_without_the_default_policy_protects_the_data_of_the_cluster() {
                 "{line}"
             );
         }
+
         for (line, secret) in [
             ("GET event/list", "deploy"),
             ("GET agent/checks", "service:db"),
@@ -142,6 +143,7 @@ fn client_without_the_default_policy_protects_the_data_of_the_cluster() {
             eventually(line, || shows(ROOT).then_some(()).ok_or("not yet"));
             assert!(!shows(""), "{line}");
         }
+
         let check = send(
             cluster,
             ROOT,
@@ -162,6 +164,7 @@ fn client_without_the_default_policy_protects_the_data_of_the_cluster() {
             };
             assert_eq!(["", ROOT].map(set), [403, 200]);
         }
+
         for line in ["GET agent/self", "GET agent/metrics", "PUT agent/reload"] {
             assert_eq!(status(cluster, "", line), 200, "{line}");
         }
@@ -315,7 +318,7 @@ fn status_names_differing_and_failed_clients_only_with_node_read() {
     assert_named(cluster, "failed-members");
 }
 
-/// Follows the steps of the manual. After each restart, the application's first request must succeed.
+/// Enables ACLs as the manual describes. After each restart, the application's first request must succeed.
 fn enable_acls(mut cluster: Cluster, order: [&str; 2]) {
     restart(&mut cluster, "A", "");
     restart(&mut cluster, "D", "");

@@ -39,7 +39,7 @@ fn a_snapshot_of_consul_is_restored_and_read_with_its_tokens() {
         );
         server.http().get(&path).expect("an answer")
     };
-    // The configured management token is valid all the time.
+    // The configured management token stays valid after the restore.
     let own = get("/v1/kv/greeting", MANAGEMENT_TOKEN);
     assert_eq!(own.status, 200, "{}", own.text());
     let read = |path: &str| -> Value { get(path, OTHER_MANAGEMENT_TOKEN).json() };
@@ -52,7 +52,7 @@ fn a_snapshot_of_consul_is_restored_and_read_with_its_tokens() {
     assert_eq!(resolver["ConnectTimeout"], "15s");
     assert_eq!(read("/v1/catalog/service/db")[0]["ServicePort"], 5432);
 
-    // The authority signs with the key from the snapshot.
+    // The CA signs with the key from the snapshot.
     let leaf = read("/v1/agent/connect/ca/leaf/web");
     let uri = leaf["ServiceURI"].as_str().expect("a URI");
     let roots = read("/v1/connect/ca/roots");
@@ -70,7 +70,7 @@ fn a_snapshot_of_consul_is_restored_and_read_with_its_tokens() {
             Err(format!("{names:?}"))
         }
     });
-    // Its session has ended, and that of the external node goes on.
+    // The session of the removed server has ended, while the session of the external node remains.
     let session = |key: &str| read(&format!("/v1/kv/locks/{key}"))[0]["Session"].clone();
     assert_eq!(session("leader"), Value::Null);
     assert_ne!(session("external"), Value::Null);

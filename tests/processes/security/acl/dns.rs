@@ -26,6 +26,7 @@ fn dns_answers_follow_the_permissions_of_the_dns_token() {
         let reply = server.http().put(&path, body.to_string());
         assert_eq!(reply.expect("an answer").status, 200);
     }
+
     let set_rules = |verb: &str, nodes: &str| {
         let rules = format!("-rules=service_prefix \"\" {{ policy = \"read\" }} {nodes}");
         server
@@ -39,6 +40,7 @@ fn dns_answers_follow_the_permissions_of_the_dns_token() {
     server
         .cli(&["acl", "token", "create", &secret, "-policy-name=dns"])
         .success();
+
     for (nodes, wanted) in [
         (one, &["10.0.0.1"][..]),
         (all, &["10.0.0.1", "10.0.0.2"]),
@@ -74,6 +76,7 @@ fn every_agent_executes_a_prepared_query_with_its_token() {
         "query",
         json!({"Name": "q", "Token": MANAGEMENT_TOKEN, "Service": service}),
     );
+
     // Only the query's token may find the node with the client's address.
     let own = json!({"Node": "node-own", "Address": "127.0.0.1", "Service": {"Service": "web"}});
     write("PUT", "catalog/register", own);
@@ -83,6 +86,7 @@ fn every_agent_executes_a_prepared_query_with_its_token() {
         "query",
         json!({"Name": "near", "Token": MANAGEMENT_TOKEN, "Service": service}),
     );
+
     for name in ["A", "B", "C", "D"] {
         for _ in 0..8 {
             let text = request(&cluster, name, "GET", "/v1/query/near/execute?limit=1", "").text();

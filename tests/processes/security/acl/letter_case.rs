@@ -1,4 +1,4 @@
-//! The rule for letter case of each kind of name, in the store, ACLs, DNS, history and intentions.
+//! Tests which kinds of names are case-sensitive in the store, ACLs, DNS, history and intentions.
 
 use hickory_proto::rr::RecordType;
 use serde_json::Value::Null;
@@ -22,6 +22,7 @@ fn each_kind_of_name_has_one_rule_for_letter_case() {
             status => Err(status),
         }
     });
+
     let method =
         |name| json!({"Name": name, "Type": "jwt", "Config": {"JWKSURL": "https://127.0.0.1:1"}});
     let entry = |name| json!({"Kind": "service-defaults", "Name": name});
@@ -91,7 +92,8 @@ fn each_kind_of_name_has_one_rule_for_letter_case() {
     server.manage("DELETE", "acl/auth-method/web", &Null);
     assert_eq!(server.manage("GET", "acl/auth-methods", &Null), json!([]));
 
-    // A grant covers its own spelling, and a restriction all that name the same object.
+    // A rule that grants access matches only its exact spelling. A rule that restricts access matches every spelling of the same
+    // object.
     for (resource, ignores_case) in [
         ("service", true),
         ("node", true),
@@ -125,7 +127,8 @@ fn each_kind_of_name_has_one_rule_for_letter_case() {
             );
         }
     }
-    // A config entry and its history belong to the stored spelling.
+
+    // Permissions for a config entry and its history are checked against the stored spelling.
     for (policy, name, status) in [("other", "web", 403), ("owner", "Web", 200)] {
         let token = server.token(
             policy,
@@ -146,6 +149,7 @@ fn each_kind_of_name_has_one_rule_for_letter_case() {
             status
         );
     }
+
     let exact = server.token(
         "exact",
         r#"service "Web" { policy = "write" } service "web" { policy = "deny" }"#,

@@ -121,7 +121,7 @@ fn a_reload_keeps_a_token_from_the_api_and_names_the_key_that_it_does_not_use() 
         let text = fs::read_to_string(&file).expect("the configuration");
         fs::write(&file, text.replace("anonymous", &of_file)).expect("room");
         assert_eq!(reloaded(), **if persists { &of_api } else { &of_file });
-        // The remedy of the warning.
+        // Clear the API token, as the warning recommends.
         set("");
         assert_eq!(reloaded(), of_file);
     }

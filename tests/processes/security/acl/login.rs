@@ -115,7 +115,7 @@ fn logins_work_through_leader_follower_and_client() {
             r#"token created via login: {"pod":"a/b"}"#
         );
         assert_eq!(shown.get("ExpirationTime"), None);
-        // A follower may apply it a moment later.
+        // A follower may apply the new token a moment later.
         tests::eventually(
             "the token is valid on the agent of the login",
             || match register(&http, &service, &token) {
@@ -162,6 +162,7 @@ fn invalid_bearer_tokens_are_refused_with_a_reason() {
     let http = server.http();
     let issuer = Issuer::new("a");
     create_jwt_method(&http, &issuer, &json!({}));
+
     let before = count_tokens(&http);
     let bearer = |more: Value| issuer.bearer("web", &more);
     let good = bearer(json!({}));
@@ -170,6 +171,7 @@ fn invalid_bearer_tokens_are_refused_with_a_reason() {
     let (tampered, _) = other.rsplit_once('.').expect("three parts");
     let head = message.split('.').next().expect("a head");
     let unsigned = format!("eyJhbGciOiJub25lIn0{}.", &message[head.len()..]);
+
     for (sent, why) in [
         (bearer(json!({ "exp": now() - 3600 })), "it expired 36"),
         (bearer(json!({ "nbf": now() + 3600 })), "is not valid until"),
@@ -206,7 +208,8 @@ fn invalid_bearer_tokens_are_refused_with_a_reason() {
         assert!(text.starts_with(begin) && text.contains(why), "{text}");
         assert!(sent.is_empty() || !text.contains(&sent), "{text}");
     }
-    // Without a matching rule, the answer is that of Consul.
+
+    // Without a matching binding rule, the response is the same as Consul's.
     for more in [json!({ "team": "nobody" }), json!({ "groups": ["ops"] })] {
         let reply = log_in(&http, "ci", &bearer(more));
         assert_eq!(
@@ -221,6 +224,7 @@ fn invalid_bearer_tokens_are_refused_with_a_reason() {
     let long = log_in(&http, "ci", &"x".repeat(70_000));
     assert_eq!(long.status, 400, "{}", long.text());
     assert_eq!(count_tokens(&http), before);
+
     // A login ignores an invalid token.
     let path = "/v1/acl/login?token=wrong";
     let reply = http.request("POST", path, body("ci", &good).as_bytes());
@@ -261,6 +265,7 @@ fn deleting_a_method_deletes_its_tokens_and_ends_their_blocking_queries() {
     assert_ok(&put_rule(&http, "other", "", "service", "other"));
     let token = secret(&log_in(&http, "ci", &issuer.bearer("web", &json!({}))));
     let kept = secret(&log_in(&http, "other", &other.bearer("x", &json!({}))));
+
     let path = format!("/v1/health/service/web?token={token}");
     let index = http.get(&path).expect("an answer").index();
     let waiting = format!("{path}&index={index}&wait=5m");
@@ -274,6 +279,7 @@ fn deleting_a_method_deletes_its_tokens_and_ends_their_blocking_queries() {
             (403, "ACL not found")
         );
     });
+
     assert_eq!(register(&http, "web", &token), 403);
     assert_eq!(register(&http, "other", &kept), 200);
     let rules = http.get(&format!("/v1/acl/binding-rules?token={MANAGEMENT_TOKEN}"));
@@ -289,11 +295,12 @@ fn a_login_token_has_the_permissions_of_all_matching_rules_and_expires() {
     let server = AclServer::new();
     let http = server.http();
     let issuer = Issuer::new("a");
-    // Nanoseconds, as Go writes a duration.
+    // The TTL is in nanoseconds, as Go serializes a duration.
     let more = json!({ "MaxTokenTTL": 90_000_000_000_u64, "TokenLocality": "global" });
     create_jwt_method(&http, &issuer, &more);
     let method = http.get(&format!("/v1/acl/auth-method/ci?token={MANAGEMENT_TOKEN}"));
     assert_eq!(method.expect("an answer").json()["MaxTokenTTL"], "1m30s");
+
     server.token("team", "key_prefix \"team/\" { policy = \"write\" }");
     let role = ["acl", "role", "create", "-name=dev", "-policy-name=team"];
     server.cli(&role).success();
@@ -307,6 +314,7 @@ fn a_login_token_has_the_permissions_of_all_matching_rules_and_expires() {
     });
     let path = format!("/v1/acl/binding-rule?token={MANAGEMENT_TOKEN}");
     assert_ok(&http.put(&path, body.to_string()).expect("an answer"));
+
     let reply = log_in(&http, "ci", &issuer.bearer("web", &json!({})));
     let token = secret(&reply);
     let shown = reply.json();
@@ -324,6 +332,7 @@ fn a_login_token_has_the_permissions_of_all_matching_rules_and_expires() {
     for service in ["web", "t-web"] {
         assert_eq!(register(&http, service, &token), 200, "{service}");
     }
+
     let put = |key: &str| {
         let path = format!("/v1/kv/{key}?token={token}");
         http.put(&path, "1").expect("an answer").status
@@ -334,7 +343,8 @@ fn a_login_token_has_the_permissions_of_all_matching_rules_and_expires() {
     ));
     let listed = listed.expect("an answer").json();
     assert_eq!(listed[0]["AccessorID"], shown["AccessorID"]);
-    // A token of a login cannot be cloned, because the clone would not expire.
+
+    // A login token cannot be cloned, because the clone would not expire.
     let accessor = shown["AccessorID"].as_str().expect("an accessor");
     let path = format!("/v1/acl/token/{accessor}/clone?token={MANAGEMENT_TOKEN}");
     let twin = http.put(&path, "{}").expect("an answer");
@@ -427,12 +437,14 @@ fn login_writes_a_token_to_a_file_and_logout_deletes_it() {
         let words = ["login", &address, method, &from, &to];
         tests::run("agent", &[words.as_slice(), more].concat())
     };
+
     let output = login("-method=none", &[]).failure();
     assert!(
         output.contains("Error logging in: Unexpected response code: 403 (ACL not found: auth method \"none\" not found)"),
         "{output}"
     );
     assert!(!sink.exists());
+
     let output = login("-method=ci", &["-meta", "host=a", "-meta", "pod=b"]).success();
     assert_eq!(output, "");
     let mode = fs::metadata(&sink).expect("a file").permissions().mode();
@@ -444,6 +456,7 @@ fn login_writes_a_token_to_a_file_and_logout_deletes_it() {
         own.expect("an answer").json()["Description"],
         r#"token created via login: {"host":"a","pod":"b"}"#
     );
+
     let file = format!("-token-file={}", sink.display());
     let logout = |token: &str| tests::run("agent", &["logout", &address, token]);
     assert_eq!(logout(&file).success(), "");

@@ -20,7 +20,7 @@ struct Datacenters {
     dc2: Cluster,
 }
 
-/// Starts a server (A) or a client (D) with these settings in the block `acl`.
+/// Starts a server (A) or a client (D) with these settings in the `acl` block.
 fn start(cluster: &mut Cluster, name: &str, datacenter: &str, acl: &str) {
     let file = cluster.path(&format!("{name}.hcl"));
     let text = format!(
@@ -86,7 +86,7 @@ impl Datacenters {
         Self::joined(dc1, dc2)
     }
 
-    /// Starts one server in each datacenter, that of `dc2` with these further `acl` settings.
+    /// Starts one server in each datacenter. The server of `dc2` gets these additional `acl` settings.
     fn of_servers(acl: &str) -> Self {
         let mut dc1 = Cluster::new();
         let mut dc2 = Cluster::new();
@@ -235,6 +235,7 @@ fn policies_roles_and_tokens_are_replicated_and_local_tokens_stay() {
         });
         assert_eq!(put(http, "/v1/kv/a", &secret, &json!(1)).status, 403);
     }
+
     let status = json_of(&get(&client, "/v1/acl/replication", ""));
     assert_eq!(
         (&status["Enabled"], &status["Running"]),
@@ -257,7 +258,7 @@ fn policies_roles_and_tokens_are_replicated_and_local_tokens_stay() {
     let here = text(&local, "SecretID");
     let accessor = text(&local, "AccessorID");
     assert_eq!(read_self(&primary, &here).text(), "ACL not found");
-    // In a request that is forwarded, the anonymous token takes its place.
+    // A request that is forwarded to another datacenter uses the anonymous token instead of the local token.
     let forwarded = put(&client, "/v1/kv/team/a?dc=dc1", &here, &json!(1)).text();
     assert!(forwarded.contains("anonymous token lacks"), "{forwarded}");
     assert_eq!(
@@ -286,6 +287,7 @@ fn policies_roles_and_tokens_are_replicated_and_local_tokens_stay() {
             other => Err(format!("{other:?}")),
         }
     });
+
     let path = format!("/v1/acl/token/{}", text(&token, "AccessorID"));
     let removed = client
         .delete(&with(&path, MANAGEMENT_TOKEN))
@@ -302,6 +304,7 @@ fn policies_roles_and_tokens_are_replicated_and_local_tokens_stay() {
         text(&json_of(&read_self(&secondary, &here)), "Description"),
         "changed"
     );
+
     let removed = secondary.delete(&with(
         &format!("/v1/acl/token/{accessor}"),
         MANAGEMENT_TOKEN,
@@ -324,6 +327,7 @@ fn a_request_to_another_datacenter_is_authorized_only_there() {
             &format!("/v1/acl/token/{}", text(&token, "AccessorID")),
             200,
         );
+
         let http = both.primary();
         let secret = text(&token, "SecretID");
         let forwarded = put(&both.secondary(), "/v1/acl/token", &secret, &json!({}));
@@ -336,6 +340,7 @@ fn a_request_to_another_datacenter_is_authorized_only_there() {
                 );
             }
         }
+
         for path in [
             "acl/tokens",
             "snapshot",
@@ -359,6 +364,7 @@ fn a_request_to_another_datacenter_is_authorized_only_there() {
             assert_eq!(reply.status, status, "{scope} {path}");
         }
     }
+
     let local = json!({"Local": true, "Policies": [{"Name": "global-management"}]});
     let local = put(&both.secondary(), "/v1/acl/token", MANAGEMENT_TOKEN, &local);
     let secret = text(&json_of(&local), "SecretID");
@@ -366,7 +372,7 @@ fn a_request_to_another_datacenter_is_authorized_only_there() {
     assert!(!may_read_acls(&both.secondary(), "dc1", &secret));
 }
 
-/// What the web interface is told about a token in a datacenter.
+/// Whether the UI's authorize endpoint grants `acl:read` to a token in a datacenter.
 fn may_read_acls(http: &Http, datacenter: &str, secret: &str) -> bool {
     let path = with(
         &format!("/v1/internal/acl/authorize?dc={datacenter}"),
@@ -394,12 +400,14 @@ fn the_status_reports_hidden_entries_and_refused_rows_until_they_are_corrected()
                 .ok_or(shown)
         });
     };
+
     both.create(
         "policy",
         &json!({"Name": "narrow", "Rules": r#"acl = "write" operator = "write""#}),
     );
     let narrow = both.create("token", &json!({"Policies": [{"Name": "narrow"}]}));
     both.wait_for_status("/v1/acl/policy/name/narrow", 200);
+
     let entry = |name| {
         let entry = json!({"Kind": "service-defaults", "Name": name});
         json_of(&put(
@@ -486,7 +494,9 @@ fn a_global_login_token_is_valid_in_both_datacenters_until_its_logout() {
         });
         token
     });
-    // The name of the auth method is not replicated, so that a method of the same name here cannot delete the token.
+
+    // The auth method's name is not replicated, so that deleting a method of the same name in the secondary cannot delete the
+    // token.
     assert_eq!(
         read_self(&secondary, &tokens[0]).json().get("AuthMethod"),
         None
@@ -494,6 +504,7 @@ fn a_global_login_token_is_valid_in_both_datacenters_until_its_logout() {
     let reply = log_out(&both.client(), &tokens[0]);
     assert_eq!((reply.status, reply.text().as_str()), (200, "true"));
     assert_eq!(read_self(&primary, &tokens[0]).status, 403);
+
     let path = with("/v1/acl/auth-method/ci", MANAGEMENT_TOKEN);
     assert_eq!(primary.delete(&path).expect("an answer").status, 200);
     for token in &tokens {
@@ -504,6 +515,7 @@ fn a_global_login_token_is_valid_in_both_datacenters_until_its_logout() {
             }
         });
     }
+
     let reply = log_out(&secondary, MANAGEMENT_TOKEN);
     assert_eq!(reply.status, 403, "{}", reply.text());
     assert!(reply.text().contains("wasn't created via login"));
@@ -525,6 +537,7 @@ fn replication_with_a_read_only_token_copies_nothing_and_reports_the_error() {
         });
     };
     error("ACL not found");
+
     let reader = json!({
         "SecretID": "11111111-2222-3333-4444-555555555555", "Policies": [{ "Name": "builtin/global-read-only" }],
     });
@@ -535,6 +548,7 @@ fn replication_with_a_read_only_token_copies_nothing_and_reports_the_error() {
         &reader,
     ));
     error("hides secrets");
+
     // The failed replication has deleted nothing.
     assert_eq!(read_self(&both.secondary(), OLD_TOKEN).status, 200);
     let path = format!("/v1/agent/token/replication?token={OLD_TOKEN}");
@@ -550,7 +564,7 @@ fn without_token_replication_tokens_are_resolved_in_the_primary_and_bootstrap_is
     let mut dc1 = Cluster::new();
     let mut dc2 = Cluster::new();
     start(&mut dc1, "A", "dc1", &management_settings(MANAGEMENT_TOKEN));
-    // The initial management token is not created: the datacenter would then have ACLs of its own.
+    // The secondary does not create its initial management token, because it would then have its own ACLs.
     let acl = settings_without_token_replication(OLD_TOKEN);
     start(&mut dc2, "A", "dc2", &acl);
     start(&mut dc2, "D", "dc2", &acl);
@@ -558,6 +572,7 @@ fn without_token_replication_tokens_are_resolved_in_the_primary_and_bootstrap_is
         is_200(&read_self(&dc1["A"].http(), MANAGEMENT_TOKEN))
     });
     let both = Datacenters::joined(dc1, dc2);
+
     eventually("the primary datacenter refuses the bootstrap", || {
         let reply = put(&both.secondary(), "/v1/acl/bootstrap", "", &json!({}));
         assert_ne!(reply.status, 200, "anybody can become a manager");
@@ -594,8 +609,9 @@ fn without_token_replication_a_secondary_that_has_its_own_acls_keeps_them() {
         let path = "/v1/acl/token/self?dc=dc1";
         is_200(&get(&both.secondary(), path, MANAGEMENT_TOKEN))
     });
+
     for http in [both.secondary(), both.client()] {
-        // A configured management token is still created, for those who have lost theirs.
+        // A configured management token is still created, so that users who have lost their token can recover.
         for token in [OLD_TOKEN, NEW_TOKEN] {
             eventually("its own token is valid", || {
                 is_200(&put(&http, "/v1/kv/a", token, &json!(1)))
@@ -604,6 +620,7 @@ fn without_token_replication_a_secondary_that_has_its_own_acls_keeps_them() {
         let foreign = put(&http, "/v1/kv/a", MANAGEMENT_TOKEN, &json!(1));
         assert_eq!(foreign.status, 403, "{}", foreign.text());
     }
+
     let client = both.client();
     let policy = json!({ "Name": "own" });
     json_of(&put(&client, "/v1/acl/policy", OLD_TOKEN, &policy));
@@ -626,7 +643,7 @@ fn a_secondary_cannot_bootstrap_a_primary_without_acls_and_denies_what_it_cannot
     dc2["A"].start(&["-server", "-bootstrap", "-hcl", settings]);
     dc2["A"].wait_until_up();
     let write = |http: &Http| put(http, "/v1/kv/a", "", &json!(1));
-    // The anonymous token of the primary may have rules that deny.
+    // Denied while the primary is unreachable, because its anonymous token may have deny rules.
     assert_eq!(write(&dc2["A"].http()).status, 403);
     let join = format!("/v1/agent/join/{}:8302?wan=1", dc2["A"].ip);
     assert_eq!(put(&dc1["A"].http(), &join, "", &json!({})).status, 200);
@@ -700,7 +717,7 @@ fn a_secondary_revives_no_token_at_a_restore_and_refuses_a_bootstrap_after_its_p
     assert_eq!(is_200(&restored.expect("an answer")), Ok(()));
     let since = Instant::now();
     both.wait_for_status(&token, 403);
-    // After a minute, the leader compares all rows anyway.
+    // The deletion must arrive within a minute, after which the leader would compare all rows anyway.
     assert!(since.elapsed() < Duration::from_secs(50));
     promote_and_bootstrap(both);
 }
@@ -746,7 +763,7 @@ fn a_token_of_the_primary_sets_the_replication_token_of_a_new_secondary() {
     both.wait_for_replication();
 }
 
-/// Makes `dc2` the primary datacenter, whose bootstrap must need the reset index.
+/// Makes `dc2` the primary datacenter, and checks that an ACL bootstrap there requires the reset index.
 fn promote_and_bootstrap(mut both: Datacenters) {
     let secondary = both.secondary();
     both.dc1["A"].kill();

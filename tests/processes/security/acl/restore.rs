@@ -1,4 +1,4 @@
-//! A new cluster restores the snapshot of a lost one, which had another management token.
+//! A new cluster restores the snapshot of a lost cluster that had a different management token.
 
 use tests::{Cluster, run};
 
@@ -30,13 +30,13 @@ fn the_configured_management_token_outlives_a_restore_of_another_cluster() {
     };
     let read = || cluster["A"].cli(&["kv", "get", &token, "key"]).success();
 
-    // A client does not know the token, so the leader has to notice each restore.
+    // A client does not know the configured token, so the leader must detect each restore and recreate the token.
     for _ in 0..2 {
         restore_through("D");
         cluster["A"].wait_for_token(MANAGEMENT_TOKEN);
         assert_eq!(read().trim(), "kept");
     }
-    // A server restores it together with the state.
+    // A server restores the configured token together with the state.
     restore_through("A");
     assert_eq!(read().trim(), "kept");
 }

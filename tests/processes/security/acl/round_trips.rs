@@ -1,4 +1,4 @@
-//! Every kind of object is accepted back as it was read, also after what it links to has changed.
+//! Every kind of object can be written back as it was read, even after the objects that it links to have changed.
 
 use serde_json::Value::Null;
 use serde_json::{Value, json};
@@ -39,6 +39,7 @@ fn every_kind_of_object_is_accepted_back_as_it_was_read() {
         let body = json!({"Name": name, "Type": "jwt", "MaxTokenTTL": "90s", "Config": config});
         create("PUT", "acl/auth-method", body)
     };
+
     let [policy, role] =
         ["acl/policy", "acl/role"].map(|path| create("PUT", path, json!({"Name": "gone"})));
     method("changed", json!({"team": "team"}));
@@ -55,6 +56,7 @@ fn every_kind_of_object_is_accepted_back_as_it_was_read() {
         json!({"SourceName": "a", "DestinationName": "b", "Action": "allow", "Meta": {"k": "v"}});
     let rule = json!({"AuthMethod": "changed", "BindType": "service", "BindName": "${value.team}"});
     let builtin = "acl/policy/00000000-0000-0000-0000-000000000001";
+
     let in_place = [
         token.clone(),
         format!("{token}?expanded"),
@@ -73,6 +75,7 @@ fn every_kind_of_object_is_accepted_back_as_it_was_read() {
         "connect/ca/configuration".to_owned(),
         "operator/autopilot/configuration".to_owned(),
     ];
+
     let query = create(
         "POST",
         "query",
@@ -98,6 +101,7 @@ fn every_kind_of_object_is_accepted_back_as_it_was_read() {
             ])
         }),
     ];
+
     tests::eventually("the CA exists", || {
         match server
             .send(MANAGEMENT_TOKEN, "GET", "connect/ca/configuration", &Null)
@@ -107,6 +111,7 @@ fn every_kind_of_object_is_accepted_back_as_it_was_read() {
             status => Err(status),
         }
     });
+
     let cases = in_place
         .iter()
         .map(|path| (path.as_str(), path.as_str(), Value::clone as Body));
@@ -133,7 +138,8 @@ fn every_kind_of_object_is_accepted_back_as_it_was_read() {
     }
     method("changed", json!({}));
     server.manage("PUT", &format!("{token}/clone"), &cases[0].2);
-    // The token is written once: that removes its dead links, and they cannot be added again.
+    // Skip the first case, so that the token is written only once: that write removes its dangling links, which cannot be added
+    // again.
     write_back(&cases[1..]);
 
     for (path, field, value, wanted) in [

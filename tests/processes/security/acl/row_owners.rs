@@ -1,4 +1,4 @@
-//! A write needs the permissions of the rows that it changes, whatever it calls them and whenever it arrives.
+//! A write needs permission for the rows that it changes, regardless of how it spells their names and of concurrent writes.
 
 use std::sync::Barrier;
 use std::thread;

@@ -1,4 +1,4 @@
-//! The catalog follows a client whose tokens are narrow or gone, or `agent status` says why not.
+//! When a client's tokens are restricted or deleted, either the catalog stays in sync or `agent status` reports why it does not.
 
 use serde_json::{Value, json};
 use tests::{Cluster, Signal, eventually};
@@ -21,7 +21,7 @@ fn get(cluster: &Cluster, agent: &str, path: &str) -> Value {
     cluster[agent].json(&format!("/v1/{path}?token={ROOT}"))
 }
 
-/// A token, as its secret and its accessor.
+/// Creates a token, and returns its secret and its accessor ID.
 fn token(cluster: &Cluster, body: &Value) -> [String; 2] {
     let token = put(cluster, "A", "acl/token", ROOT, body);
     ["SecretID", "AccessorID"].map(|field| token[field].as_str().expect("a string").to_owned())
@@ -93,7 +93,7 @@ fn lost_tokens_show_in_the_status_until_its_remedies_are_followed() {
     delete_token(&cluster, &accessor);
     delete_token(&cluster, &agent_accessor);
 
-    // A report lends its token to the check.
+    // A check update is synced with the token of the update request.
     let [reporter, accessor] = token(
         &cluster,
         &json!({"ServiceIdentities": [{"ServiceName": "web"}]}),
@@ -103,7 +103,7 @@ fn lost_tokens_show_in_the_status_until_its_remedies_are_followed() {
         put(&cluster, "D", &path, &reporter, &Value::Null);
         wait_for_status(&cluster, "web", status);
     }
-    // So does a request for maintenance.
+    // A maintenance change is also synced with the token of its request.
     for (enable, checks) in [(true, 2), (false, 1)] {
         let path = format!("/v1/agent/service/maintenance/web?enable={enable}&token={reporter}");
         assert_eq!(request(&cluster, "D", "PUT", &path, "").status, 200);
@@ -115,7 +115,7 @@ fn lost_tokens_show_in_the_status_until_its_remedies_are_followed() {
     }
     delete_token(&cluster, &accessor);
 
-    // The client has cached that token.
+    // The client still accepts the deleted token from its cache.
     put(
         &cluster,
         "D",
@@ -203,7 +203,7 @@ fn report_with_a_cached_token_does_not_wait_for_the_servers() {
     let (cluster, _) = server_and_client(r#"token_ttl = "1ms""#);
     put(&cluster, "D", "agent/service/register", ROOT, &web());
     cluster["A"].signal(Signal::STOP);
-    // Twenty reports take less time than five requests that wait for a server.
+    // Twenty check updates must take less time than five requests that wait for a server.
     let start = std::time::Instant::now();
     for _ in 0..20 {
         put(&cluster, "D", "agent/check/pass/up", ROOT, &Value::Null);

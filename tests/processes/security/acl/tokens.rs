@@ -64,6 +64,7 @@ fn policies_roles_and_tokens_are_created_read_updated_and_deleted() {
         shown.ends_with("Rules:\nkey_prefix \"team/\" { policy = \"write\" }\n"),
         "{shown}"
     );
+
     let wrong = server
         .cli(&[
             "acl",
@@ -127,6 +128,7 @@ fn policies_roles_and_tokens_are_created_read_updated_and_deleted() {
         ])
         .success();
     assert_eq!(put("team/a"), 403);
+
     server
         .cli(&["acl", "policy", "delete", "-name=team"])
         .success();
@@ -183,6 +185,7 @@ fn services_are_registered_in_the_catalog_with_their_own_token() {
             "-node-identity=A:dc1",
         ])
         .success();
+
     let token = server.token("web", "service \"web\" { policy = \"write\" }");
     let http = server.http();
     let path = format!("/v1/agent/service/register?token={}", token.secret);
@@ -212,6 +215,7 @@ fn a_token_from_set_agent_token_survives_a_restart() {
     http.put(&format!("/v1/kv/a?token={MANAGEMENT_TOKEN}"), "1")
         .expect("an answer");
     assert_eq!(http.get("/v1/kv/a").expect("an answer").status, 403);
+
     server.cli(&["acl", "set-agent-token"]).failure();
     let address = format!("-http-addr={}", http.address);
     let manager = format!("-token={MANAGEMENT_TOKEN}");
@@ -228,6 +232,7 @@ fn a_token_from_set_agent_token_survives_a_restart() {
     )
     .success();
     assert_eq!(http.get("/v1/kv/a").expect("an answer").status, 200);
+
     let file = server.cluster.path("acl.hcl").display().to_string();
     server.cluster["A"].interrupt();
     server.cluster["A"].start(&["-server", "-bootstrap", "-config-file", &file]);
@@ -257,6 +262,7 @@ fn a_prepared_query_runs_with_the_token_that_it_names() {
             _ => Ok(()),
         }
     });
+
     for (name, token) in [("plain", ""), ("own", web.secret.as_str())] {
         let body =
             format!(r#"{{"Name":"{name}","Token":"{token}","Service":{{"Service":"web"}}}}"#);
@@ -273,7 +279,7 @@ fn a_prepared_query_runs_with_the_token_that_it_names() {
     };
     assert_eq!((found("plain"), found("own")), (0, 1));
 
-    // Who may not know the token can write the query back as it was read.
+    // A caller who may not see the query's token can still write the query back as it was read.
     let writer = server.token("writer", "query \"own\" { policy = \"write\" }");
     let list = http.get(&format!("/v1/query?token={}", writer.secret));
     let query = list.expect("an answer").json()[0].clone();
@@ -284,7 +290,7 @@ fn a_prepared_query_runs_with_the_token_that_it_names() {
     assert_eq!(reply.status, 200, "{}", reply.text());
     assert_eq!(found("own"), 1);
 
-    // A client agent is not told the token: a server searches with it.
+    // A client agent never receives the query's token. A server executes the query with it.
     let file = server.cluster.path("client.hcl");
     fs::write(&file, "acl { enabled = true default_policy = \"deny\" }").expect("room");
     let file = file.display().to_string();
@@ -325,6 +331,7 @@ fn a_query_without_a_name_is_visible_to_anyone_who_knows_its_id() {
             _ => Err(reply.text()),
         }
     });
+
     let nameless = |service: &str| {
         format!(
             r#"{{"Session":"{session}","Token":"a-secret","Service":{{"Service":"{service}"}}}}"#
@@ -336,6 +343,7 @@ fn a_query_without_a_name_is_visible_to_anyone_who_knows_its_id() {
     let all = create(
         r#"{"Name":"","Template":{"Type":"name_prefix_match"},"Service":{"Service":"web"}}"#,
     );
+
     let other = server.token("other", "query \"other\" { policy = \"write\" }");
     for token in ["", other.secret.as_str()] {
         let get = |id: &str| {
@@ -358,11 +366,12 @@ fn a_query_without_a_name_is_visible_to_anyone_who_knows_its_id() {
         assert_eq!(unknown.status, 404, "{}", unknown.text());
         let list = http.get(&format!("/v1/query?token={token}"));
         assert_eq!(list.expect("an answer").text(), "[]");
-        // Whoever knows the id may also replace the query.
+        // Anyone who knows the ID may also replace the query.
         let path = format!("/v1/query/{nameless}?token={token}");
         assert_eq!(http.put(&path, &body).expect("an answer").status, 200);
         assert_eq!(get(&nameless).json()[0]["Service"]["Service"], "db");
     }
+
     let manager = http.get(&format!("/v1/query?token={MANAGEMENT_TOKEN}"));
     let manager = manager.expect("an answer").json();
     assert_eq!(manager.as_array().map(Vec::len), Some(3), "{manager}");

@@ -15,6 +15,7 @@ fn connect_web_to_db(server: &AclServer) {
         let reply = reply.expect("an answer");
         assert_eq!(reply.status, 200, "{path}: {}", reply.text());
     };
+
     let upstreams = json!([{"DestinationName": "db", "LocalBindPort": 1}]);
     let proxy = json!({"DestinationServiceName": "web", "Upstreams": upstreams});
     for service in [
@@ -24,6 +25,7 @@ fn connect_web_to_db(server: &AclServer) {
         let body = json!({"Node": "n", "Address": "10.0.0.1", "Service": service});
         put("/v1/catalog/register", &body);
     }
+
     let gateway =
         json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": "db"}]});
     put("/v1/config", &gateway);
@@ -48,6 +50,7 @@ fn the_topology_shows_only_services_that_the_token_may_read() {
     );
     // Read permission for a service includes its intentions.
     let both = format!("{starts} {}", read("service", "db"));
+
     for (name, rules, shown) in [("starts", starts, 0), ("both", both, 1)] {
         let token = server.token(name, &rules).secret;
         let get = |path: &str| {
@@ -71,6 +74,7 @@ fn the_topology_shows_only_services_that_the_token_may_read() {
         .map(|list| list.as_array().map(Vec::len));
         assert_eq!(counts, [Some(shown); 3], "{name}");
     }
+
     // The answer contains the default policy, which is `deny` here.
     let path = format!("/v1/internal/ui/service-topology/web?kind=&token={MANAGEMENT_TOKEN}");
     let topology = http.get(&path).expect("an answer").json();
@@ -107,6 +111,7 @@ fn ui_endpoints_show_only_what_the_token_may_read() {
             let found = server.http().get(&path).expect("an answer");
             (found.text() != "[]").then_some(()).ok_or(found.text())
         });
+
         let all = get("/v1/internal/ui/nodes").json();
         let alone = get("/v1/internal/ui/node/A");
         let summed = get("/v1/internal/ui/services").json();
@@ -115,6 +120,7 @@ fn ui_endpoints_show_only_what_the_token_may_read() {
             assert_eq!(alone.status, 404, "{name}: {}", alone.text());
             continue;
         };
+
         assert_eq!(all[0], alone.json(), "{name}");
         let names = |rows: &Value, key: &str| -> Vec<String> {
             let rows = rows.as_array().expect("a list").iter();

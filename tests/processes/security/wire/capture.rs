@@ -18,7 +18,7 @@ use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, eth, recv, 
 /// Receive buffer of the socket: far more than agents send during the longest pause of the reader.
 const BUFFER_BYTES: usize = 128 << 20;
 
-/// More than any packet on loopback.
+/// Size of the read buffer: larger than any packet on loopback.
 const PACKET_BYTES: usize = 256 << 10;
 
 /// Time without a packet after which the capture is complete. Loopback delivers at once, and all senders have ended.
@@ -118,7 +118,7 @@ fn listen() -> rustix::io::Result<OwnedFd> {
         SocketFlags::CLOEXEC,
         Some(eth::IP),
     )?;
-    // In a user namespace the size is limited. A lost packet is detected at the end.
+    // In a user namespace the buffer size is limited. A lost packet is detected at the end.
     set_socket_recv_buffer_size_force(&socket, BUFFER_BYTES)
         .or_else(|_| set_socket_recv_buffer_size(&socket, BUFFER_BYTES))?;
     set_socket_timeout(&socket, Timeout::Recv, Some(IDLE))?;
@@ -159,7 +159,7 @@ fn datagrams_sent() -> usize {
 /// One direction of a connection.
 struct Stream {
     ends: Ends,
-    /// The sequence read_u16 of its first byte.
+    /// The sequence number of the stream's first byte.
     first: u32,
     /// Segments in the order of their arrival, with their offset from the first byte.
     segments: Vec<(u32, Vec<u8>)>,
@@ -195,7 +195,7 @@ impl Stream {
 pub(crate) struct Traffic {
     datagrams: Vec<(Ends, Vec<u8>)>,
     streams: Vec<Stream>,
-    /// Index of the latest stream between two ends. Ports are used again.
+    /// Index of the latest stream between two endpoints. There may be several, because ports are reused.
     current: HashMap<Ends, usize>,
 }
 

@@ -1,4 +1,4 @@
-//! No failure makes rotation delete a good snapshot early, and none leaves the checks green.
+//! No failure makes rotation delete a good snapshot early, and every failure shows in the health checks.
 
 use serde_json::json;
 use tests::Agent;
@@ -46,6 +46,7 @@ fn a_failing_or_shared_storage_loses_no_snapshot() {
             10_u64.pow(18) + hours * 3_600_000_000_000
         ))
     };
+
     for (hours, of) in [(0, &other), (1, &cluster), (2, &cluster), (3, &other)] {
         eventually("the cluster can have sessions", || {
             let output = of["A"].cli(&["lock", "x", "true"]);
@@ -56,6 +57,7 @@ fn a_failing_or_shared_storage_loses_no_snapshot() {
             .success();
     }
     fs::write(old(4), "damaged").expect("room");
+
     let endpoint = s3::serve(&root, &format!("{}:0", cluster.address("H")));
     let endpoint = format!("-aws-s3-endpoint=http://{endpoint}");
     for (denied, status, part, is_retried) in [
@@ -80,6 +82,7 @@ fn a_failing_or_shared_storage_loses_no_snapshot() {
                 "-max-failures=1",
             ],
         );
+
         wait_for_check(agent, status, part);
         if is_retried {
             process.wait_for_line("gave up the lock");

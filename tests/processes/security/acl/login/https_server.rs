@@ -1,4 +1,4 @@
-//! An HTTPS server whose answers a test decides.
+//! An HTTPS server whose responses are set by the test.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -10,7 +10,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
 
-/// The host name in the server's certificate, beside its address. It does not resolve.
+/// The host name in the server's certificate, in addition to its IP address. The name does not resolve.
 pub(crate) const HOST: &str = "issuer.invalid";
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -35,7 +35,7 @@ struct Shared {
 /// The server, which listens until the test ends.
 pub(crate) struct HttpsServer {
     pub(crate) address: SocketAddr,
-    /// The certificate of its CA, in PEM form.
+    /// The certificate of the server's CA, in PEM.
     pub(crate) ca: String,
     shared: Arc<Shared>,
 }
@@ -69,6 +69,7 @@ impl HttpsServer {
                 .with_single_cert(vec![chain], key)
                 .expect("a pair");
         let config = Arc::new(config);
+
         let listener = TcpListener::bind("127.0.0.1:0");
         let listener = listener.expect("a port");
         let address = listener.local_addr().expect("an address");
@@ -123,6 +124,7 @@ fn serve(stream: TcpStream, config: Arc<ServerConfig>, shared: &Shared) -> std::
                 line => head.push(line.to_owned()),
             }
         }
+
         let header = |name: &str| {
             let found = head.iter().find_map(|line| {
                 let (key, value) = line.split_once(':')?;
@@ -133,6 +135,7 @@ fn serve(stream: TcpStream, config: Arc<ServerConfig>, shared: &Shared) -> std::
         };
         let mut body = vec![0; header("content-length").parse().unwrap_or(0)];
         reader.read_exact(&mut body)?;
+
         let request = Request {
             line: head[0].trim_end_matches(" HTTP/1.1").to_owned(),
             authorization: header("authorization"),

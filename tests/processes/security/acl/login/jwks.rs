@@ -21,7 +21,7 @@ fn create_method(http: &Http, name: &str, config: &Value) {
     assert_ok(&put_rule(http, name, "", "service", "${value.team}"));
 }
 
-/// Why a login is refused.
+/// Attempts a login that must be denied, and returns the error text.
 fn refused(http: &Http, name: &str, bearer: &str) -> String {
     let reply = log_in(http, name, bearer);
     assert_eq!(reply.status, 403, "{}", reply.text());

@@ -1,4 +1,4 @@
-//! Logins in a browser, with a simulated provider of OpenID Connect. The tests are the browser.
+//! Browser logins with a mock OpenID Connect provider. The tests act as the browser.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -13,7 +13,7 @@ use url::{Url, form_urlencoded};
 use super::https_server::{HttpsServer, Request};
 use super::*;
 
-/// The address to which people come back in these tests, unless a command waits for them.
+/// The redirect URI in these tests, except when the `login` command provides its own callback listener.
 const PAGE: &str = "https://consul.example/ui/oidc/callback";
 
 type Pairs = BTreeMap<String, String>;
@@ -27,7 +27,7 @@ fn pairs(text: &str) -> Pairs {
 /// A provider with the client `me`, whose secret is `s:1`.
 struct Provider {
     server: HttpsServer,
-    /// By code: what the login page was asked, and the claims of who logged in there.
+    /// By authorization code: the query parameters of the login page, and the user's claims.
     logins: Arc<Mutex<BTreeMap<String, (Pairs, Value)>>>,
 }
 
@@ -80,8 +80,8 @@ impl Provider {
         ));
     }
 
-    /// Logs in at the login page with this address, and returns the address to which the provider sends the browser.
-    /// `more` replaces claims of the ID token.
+    /// Logs in at the login page with this URL, and returns the URL to which the provider redirects the browser. `more` replaces
+    /// claims of the ID token.
     fn log_in(&self, page: &str, more: &Value) -> Url {
         let page = Url::parse(page).expect("a URL");
         assert_eq!(page.path(), "/login");
@@ -101,7 +101,7 @@ impl Provider {
     }
 }
 
-/// Exchanges a code for an ID token, if the client has proved itself and that it began the login.
+/// Exchanges an authorization code for an ID token, after checking the client's credentials and PKCE verifier.
 fn token(
     request: &Request,
     logins: &Mutex<BTreeMap<String, (Pairs, Value)>>,
@@ -137,7 +137,7 @@ fn post(http: &Http, path: &str, body: &Value) -> Reply {
     reply.expect("an answer")
 }
 
-/// Asks for the address of the login page.
+/// Requests the URL of the login page.
 fn start(http: &Http, redirect_uri: &str) -> Reply {
     let body = json!({
         "AuthMethod": "corp", "RedirectURI": redirect_uri, "ClientNonce": "mine", "Meta": { "from": "page" },
@@ -152,7 +152,7 @@ fn login_page(http: &Http) -> String {
     url.as_str().expect("an address").to_owned()
 }
 
-/// What a page sends when the browser is back. `more` replaces fields.
+/// Sends the callback request that the UI makes after the redirect. `more` replaces fields.
 fn call_back(http: &Http, back: &Url, more: &Value) -> Reply {
     let query = pairs(back.query().expect("a query"));
     let mut body = json!({
@@ -170,7 +170,7 @@ fn a_login_begins_at_one_agent_and_ends_at_another() {
     let begin = cluster[follower(&cluster)].http();
     let end = cluster["D"].http();
     provider.create_method(&begin);
-    // Without a token, people see what they can log in with, and no more.
+    // Without a token, only the names of the available auth methods are shown.
     let methods = end.get("/v1/internal/ui/oidc-auth-methods");
     assert_eq!(
         methods.expect("an answer").json(),
@@ -234,7 +234,7 @@ fn logins_are_refused_with_a_reason() {
         let back = provider.log_in(&login_page(&http), &json!({}));
         refused(call_back(&http, &back, &sent), why);
     }
-    // A group that no rule is for: the answer is that of Consul.
+    // If no binding rule matches, the response is the same as Consul's.
     let back = provider.log_in(&login_page(&http), &json!({ "sub": "bob" }));
     let denied = call_back(&http, &back, &json!({}));
     assert_eq!(
@@ -247,7 +247,7 @@ fn logins_are_refused_with_a_reason() {
     secret(&call_back(&http, &back, &json!({})));
     refused(call_back(&http, &back, &json!({})), "was already completed");
     assert_eq!(count_tokens(&http), before + 1);
-    // Bearer tokens belong to other types.
+    // An OIDC auth method does not accept bearer tokens.
     let reply = log_in(&http, "corp", "x");
     refused(reply, "requires a browser login");
 }
