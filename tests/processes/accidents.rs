@@ -83,7 +83,7 @@ fn wait_for_history(cluster: &Cluster) {
 }
 
 #[test]
-fn the_noisy_client_is_named_once_and_limited_and_no_limit_locks_out_its_removal() {
+fn top_names_a_noisy_client_and_its_rate_limit_can_always_be_removed() {
     let cluster = start("");
     for agent in ["A", "B", "C", "D"] {
         for number in 0..25 {
@@ -162,7 +162,7 @@ fn the_noisy_client_is_named_once_and_limited_and_no_limit_locks_out_its_removal
 }
 
 #[test]
-fn a_leak_is_refused_with_its_prefix_and_a_delete_ends_that() {
+fn state_quota_error_names_the_leaking_prefix_and_a_delete_clears_it() {
     let cluster = start(r#"limits { state_quota = "2MiB" }"#);
     let kinds = || {
         let status = json_of(cli(&cluster, ROOT, "status", &["-format=json"]));
@@ -202,7 +202,7 @@ fn a_leak_is_refused_with_its_prefix_and_a_delete_ends_that() {
 }
 
 #[test]
-fn a_deleted_prefix_and_deleted_intentions_come_back_under_another_leader() {
+fn deleted_keys_and_intentions_can_be_undone_after_a_leader_change() {
     let mut cluster = start("history { enabled = true }");
     wait_for_history(&cluster);
     for key in ["app/db", "apple", "shared/a"] {
@@ -294,7 +294,7 @@ fn a_deleted_prefix_and_deleted_intentions_come_back_under_another_leader() {
 }
 
 #[test]
-fn an_undo_that_lacks_a_part_of_the_delete_says_so() {
+fn undo_reports_an_incomplete_history_of_a_delete() {
     let cluster = start(r#"history { enabled = true max_size = "1MiB" }"#);
     wait_for_history(&cluster);
     let value = "x".repeat(100_000);
@@ -353,7 +353,7 @@ fn a_server_of_the_last_release_keeps_the_history_and_reports_its_requests() {
 }
 
 #[test]
-fn an_unlimited_request_that_a_server_forwards_counts_once() {
+fn a_forwarded_request_that_is_exempt_from_limits_is_counted_once() {
     let cluster = Cluster::formed();
     for name in SERVERS {
         cluster[name].json("/v1/internal/ui/cluster");

@@ -168,7 +168,7 @@ fn a_client_that_restarts_without_a_leave_keeps_its_services_in_the_catalog() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn process_1_reaps_orphans_and_follows_signals() {
+fn as_pid_1_the_agent_reaps_orphans_and_handles_signals() {
     let mut cluster = Cluster::new();
     let a = &mut cluster["A"];
     let mut launcher = vec!["unshare", "--pid", "--kill-child"];

@@ -11,7 +11,7 @@ fn expect(cluster: &Cluster, token: &str, line: &str, code: i32, part: &str) {
 }
 
 #[test]
-fn each_command_names_what_it_leaves_out() {
+fn each_command_reports_what_it_skips() {
     let cluster = start(r#"history { enabled = true exclude_prefixes = ["excluded/b"] }"#);
     wait_for_history(&cluster);
     let write = |path: &str, body: &str| {
@@ -90,7 +90,7 @@ fn each_command_names_what_it_leaves_out() {
 }
 
 #[test]
-fn a_secondary_datacenter_has_its_own_history_of_entries() {
+fn a_secondary_datacenter_has_its_own_config_entry_history() {
     let mut cluster = Cluster::new();
     let both = [
         "-server",

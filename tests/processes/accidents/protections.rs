@@ -131,7 +131,7 @@ fn bad_news_and_repairs_pass(limit: impl FnOnce(&Cluster)) {
 }
 
 #[test]
-fn bad_news_and_repairs_pass_the_limit_of_a_token() {
+fn failure_reports_and_repairs_are_exempt_from_a_token_limit() {
     bad_news_and_repairs_pass(|cluster| {
         let id = &get(cluster, "A", "acl/token/self").json()["AccessorID"];
         set_limits(
@@ -149,7 +149,7 @@ fn bad_news_and_repairs_pass_the_limit_of_a_token() {
 }
 
 #[test]
-fn bad_news_repairs_and_renewals_pass_the_rates_of_servers() {
+fn failure_reports_repairs_and_renewals_are_exempt_from_server_rate_limits() {
     bad_news_and_repairs_pass(|cluster| {
         let session = accepted(cluster, "D", "session/create", &json!({"TTL": "1h"})).json();
         let rates = json!({"Priority": true, "ReadRate": 0, "WriteRate": 0, "ExcludeEndpoints": ["Health.ServiceNodes"]});
@@ -160,7 +160,7 @@ fn bad_news_repairs_and_renewals_pass_the_rates_of_servers() {
 }
 
 #[test]
-fn bad_news_passes_the_rpc_rate_of_its_agent() {
+fn failure_reports_are_exempt_from_the_agent_rpc_rate() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
     cluster["A"].wait_for_leader();
@@ -183,7 +183,7 @@ fn bad_news_passes_the_rpc_rate_of_its_agent() {
 }
 
 #[test]
-fn top_counts_only_the_refused_reports_of_a_limited_client() {
+fn top_counts_only_rejected_check_updates_as_refused() {
     let cluster = &start("");
     register(cluster, "A", "a");
     let id = &get(cluster, "A", "acl/token/self").json()["AccessorID"];
@@ -210,7 +210,7 @@ fn top_counts_only_the_refused_reports_of_a_limited_client() {
 }
 
 #[test]
-fn a_leak_stops_no_failover_no_instance_and_no_small_restore() {
+fn a_full_state_quota_allows_failover_registration_and_small_restores() {
     let cluster = &start_readable(r#"limits { state_quota = "2MiB" } history { enabled = true }"#);
     wait_for_history(cluster);
     let run = |verb, arguments: &[&str]| cli(cluster, ROOT, verb, arguments);

@@ -99,7 +99,7 @@ fn a_forwarded_request_is_answered_after_its_client_has_closed_the_sending_side(
 }
 
 #[test]
-fn identical_blocking_queries_of_a_client_are_one_at_the_server() {
+fn a_client_merges_identical_blocking_queries_into_one_server_query() {
     const WATCHERS: usize = 1000;
     // The usual soft limit is 1,024 open files.
     let mut files = getrlimit(Resource::Nofile);
@@ -143,7 +143,7 @@ fn identical_blocking_queries_of_a_client_are_one_at_the_server() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_watcher_that_shares_a_shorter_request_waits_for_its_own_time() {
+fn a_watcher_that_shares_a_shorter_query_keeps_its_own_wait_time() {
     let cluster = server_and_client("", "");
     let server = &cluster["A"];
     let client = cluster["B"].http();
@@ -161,7 +161,7 @@ fn a_watcher_that_shares_a_shorter_request_waits_for_its_own_time() {
     };
     std::thread::scope(|scope| {
         let short = scope.spawn(|| watch("2s"));
-        eventually("the short one waits, or has", || {
+        eventually("the short query is waiting or has finished", || {
             (blocking_queries(server) == 1 || short.is_finished())
                 .then_some(())
                 .ok_or("not yet")
@@ -176,7 +176,7 @@ fn a_watcher_that_shares_a_shorter_request_waits_for_its_own_time() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn cached_results_follow_changes_and_outlast_the_servers() {
+fn cached_results_follow_changes_and_survive_a_server_outage() {
     let settings = r#"dns_config { use_cache = true } performance { rpc_hold_timeout = "500ms" }"#;
     let mut cluster = server_and_client("", settings);
     register(&cluster["A"], 1);
@@ -275,7 +275,7 @@ fn cached_results_follow_changes_and_outlast_the_servers() {
 }
 
 #[test]
-fn stale_if_error_does_not_wait_for_servers_that_are_known_to_be_away() {
+fn stale_if_error_does_not_wait_for_servers_that_are_known_to_be_down() {
     let mut cluster = server_and_client("", "");
     register(&cluster["A"], 1);
     let query = br#"{"Name": "q", "Service": {"Service": "web"}}"#;
@@ -308,7 +308,7 @@ fn stale_if_error_does_not_wait_for_servers_that_are_known_to_be_away() {
 }
 
 #[test]
-fn the_cache_answers_each_token_by_its_own_permissions_until_it_is_deleted() {
+fn the_cache_applies_the_permissions_of_each_token_and_rejects_a_deleted_token() {
     let cluster = server_and_client(WITH_ACLS, "");
     let server = &cluster["A"];
     let client = &cluster["B"];
@@ -342,7 +342,7 @@ fn the_cache_answers_each_token_by_its_own_permissions_until_it_is_deleted() {
 }
 
 #[test]
-fn a_cached_blocking_query_returns_when_its_token_may_see_more() {
+fn a_cached_blocking_query_returns_when_its_token_gains_permissions() {
     let cluster = server_and_client(WITH_ACLS, "");
     let server = &cluster["A"];
     let client = cluster["B"].http();

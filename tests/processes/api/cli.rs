@@ -83,7 +83,7 @@ fn a_restored_snapshot_is_on_every_server() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn a_snapshot_has_the_format_that_its_client_reads_and_each_is_restored() {
+fn snapshot_format_depends_on_the_client_and_every_format_is_restorable() {
     const GZIP: &[u8] = &[0x1f, 0x8b];
     let cluster = Cluster::bootstrapped();
     let a = &cluster["A"];
@@ -195,7 +195,7 @@ fn a_watch_prints_the_value_and_a_lock_is_exclusive() {
 }
 
 #[test]
-fn everything_that_a_command_started_ends_before_its_lock_is_released() {
+fn lock_is_released_only_after_all_child_processes_have_exited() {
     let cluster = Cluster::bootstrapped();
     let a = &cluster["A"];
     let done = cluster.folder().join("done");
@@ -298,7 +298,7 @@ fn events_coordinates_config_entries_and_intentions_have_commands() {
 }
 
 #[test]
-fn commands_are_run_where_the_configuration_allows_it() {
+fn exec_runs_commands_only_on_agents_that_enable_it() {
     let mut cluster = Cluster::formed();
     let b = cluster.address("B");
     cluster["A"].interrupt();

@@ -53,7 +53,7 @@ fn start_clouds(cluster: &Cluster, is_open: Arc<AtomicBool>) -> SocketAddr {
 }
 
 #[test]
-fn agents_join_the_instances_that_clouds_list_and_show_no_secrets() {
+fn agents_join_cloud_instances_without_exposing_secrets() {
     let mut cluster = Cluster::new();
     let is_open = Arc::new(AtomicBool::new(false));
     let mock = start_clouds(&cluster, Arc::clone(&is_open));
@@ -135,7 +135,7 @@ fn sample_configurations_are_valid() {
 }
 
 #[test]
-fn server_forms_no_cluster_before_its_search_succeeds() {
+fn server_does_not_bootstrap_before_cloud_discovery_succeeds() {
     let mut cluster = Cluster::new();
     let is_open = Arc::new(AtomicBool::new(false));
     let mock = start_clouds(&cluster, Arc::clone(&is_open));
@@ -184,7 +184,7 @@ fn join_refuses_a_provider_and_shows_no_secret() {
 }
 
 #[test]
-fn service_has_the_directory_of_the_sample_audit_log() {
+fn systemd_unit_creates_the_directory_of_the_sample_audit_log() {
     let read = |path: &str| std::fs::read_to_string(source_path(path)).expect("a file");
     let unit = read("deploy/debian/consulcluster-agent.service");
     let directory = unit

@@ -48,9 +48,9 @@ fn cut(one: &Agent, other: &Agent) {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn cache_and_watchers_of_a_client_leave_a_leader_that_is_cut_off() {
+fn client_cache_and_watchers_fail_over_from_a_partitioned_leader() {
     if !in_own_network(
-        "api::cut_off_server::cache_and_watchers_of_a_client_leave_a_leader_that_is_cut_off",
+        "api::cut_off_server::client_cache_and_watchers_fail_over_from_a_partitioned_leader",
     ) {
         return;
     }
@@ -135,7 +135,7 @@ fn a_client_that_cannot_reach_the_leader_is_served_through_a_follower() {
 
 #[test]
 #[ignore = "make test-all"]
-fn without_a_quorum_results_show_their_age_and_max_stale_holds() {
+fn without_a_quorum_results_show_their_age_and_max_stale_is_enforced() {
     let settings = r#"dns_config { use_cache = true max_stale = "2s" } performance { rpc_hold_timeout = "200ms" }"#;
     let mut cluster = with_client(settings);
     let index = register(&cluster["A"], 1);
@@ -182,8 +182,10 @@ fn without_a_quorum_results_show_their_age_and_max_stale_holds() {
 
 #[test]
 #[ignore = "make test-all"]
-fn another_datacenter_leaves_a_server_that_is_cut_off() {
-    if !in_own_network("api::cut_off_server::another_datacenter_leaves_a_server_that_is_cut_off") {
+fn another_datacenter_fails_over_from_a_partitioned_server() {
+    if !in_own_network(
+        "api::cut_off_server::another_datacenter_fails_over_from_a_partitioned_server",
+    ) {
         return;
     }
     let mut cluster = Cluster::formed();

@@ -65,7 +65,7 @@ fn a_command_that_has_closed_its_output_sends_heartbeats() {
 }
 
 #[test]
-fn a_command_outlasts_failed_writes_of_its_output() {
+fn a_command_survives_failed_writes_of_its_output() {
     let cluster = start();
     let a = &cluster["A"];
     let d = &cluster["D"];

@@ -430,7 +430,7 @@ fn the_web_interface_of_a_client_learns_the_primary_from_its_servers() {
 }
 
 #[test]
-fn an_unreachable_datacenter_has_its_own_error_and_can_return() {
+fn an_unreachable_datacenter_has_a_distinct_error_and_recovers() {
     let mut both = Federation::joined();
     both.dc2["A"].put("/v1/kv/kept", "before");
     for name in SERVERS {

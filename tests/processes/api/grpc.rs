@@ -145,7 +145,7 @@ fn bootstrap_parameters_have_central_defaults_and_need_only_service_read() {
 }
 
 #[test]
-fn features_and_watches_need_any_token_for_as_long_as_they_last() {
+fn features_and_watches_need_a_valid_token_for_their_whole_duration() {
     let cluster = server_with_acls();
     let agent = &cluster["A"];
     let client = Client::of(&cluster["A"]);
@@ -182,7 +182,7 @@ fn features_and_watches_need_any_token_for_as_long_as_they_last() {
 }
 
 #[test]
-fn certificates_are_signed_for_writers_and_rotations_are_streamed() {
+fn signing_needs_service_write_and_root_rotations_are_streamed() {
     let cluster = server_with_acls();
     let agent = &cluster["A"];
     let client = Client::of(&cluster["A"]);
@@ -262,7 +262,7 @@ fn dns_over_grpc_has_the_permissions_of_its_token() {
 }
 
 #[test]
-fn watchers_follow_the_servers_and_are_sent_away_by_one_that_leaves() {
+fn watch_servers_follows_membership_and_ends_when_its_server_leaves() {
     let mut cluster = server(r#"advertise_addr_wan = "127.0.0.99" ports { serf_wan = -1 }"#);
     let a = cluster.address("A");
     let a_ip = cluster["A"].ip.to_string();
@@ -331,7 +331,7 @@ fn bad_grpc_calls_are_refused_and_the_connection_stays_usable() {
 }
 
 #[test]
-fn a_server_over_its_rate_limit_sends_dataplanes_elsewhere() {
+fn a_rate_limited_server_returns_resource_exhausted_to_dataplanes() {
     let cluster = server(r#"limits { request_limits { mode = "enforcing" read_rate = 0 } }"#);
     let client = Client::of(&cluster["A"]);
     for method in [FEATURES, WATCH_SERVERS, WATCH_ROOTS] {
@@ -344,7 +344,7 @@ fn a_server_over_its_rate_limit_sends_dataplanes_elsewhere() {
 }
 
 #[test]
-fn grpc_over_tls_verifies_clients_and_drops_them_with_their_ca() {
+fn grpc_over_tls_verifies_clients_and_disconnects_them_when_their_ca_is_removed() {
     let mut cluster = Cluster::new();
     let lifetime = Duration::from_secs(86_400);
     let write = |name: &str, text: &str| fs::write(cluster.path(name), text).expect("room");
@@ -471,7 +471,7 @@ fn default_intention_policy_decides_where_no_intention_matches() {
 
 #[test]
 #[ignore = "make test-all"]
-fn silent_grpc_connections_are_closed() {
+fn unresponsive_grpc_connections_are_closed() {
     let cluster =
         server(r#"performance { grpc_keepalive_interval = "1s" grpc_keepalive_timeout = "1s" }"#);
     let preface_and_settings = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";

@@ -148,8 +148,8 @@ fn http(ip: IpAddr) -> Http {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn servers_with_ipv6_alone_form_a_cluster() {
-    if !in_own_network("api::ipv6::servers_with_ipv6_alone_form_a_cluster") {
+fn servers_on_an_ipv6_only_network_form_a_cluster() {
+    if !in_own_network("api::ipv6::servers_on_an_ipv6_only_network_form_a_cluster") {
         return;
     }
     let ips = [1, 2, 3].map(|last| IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, last]));

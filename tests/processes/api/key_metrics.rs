@@ -85,7 +85,7 @@ fn election_alert_fires_on_a_leader_that_has_lost_its_followers() {
 }
 
 #[test]
-fn server_measures_the_writes_of_a_client_and_the_client_its_failures() {
+fn server_records_write_metrics_and_client_records_rpc_failures() {
     let mut cluster = Cluster::new();
     let settings = format!(
         r#"{TELEMETRY} connect {{ enabled = true }} acl {{ enabled = true, default_policy = "allow" }}"#

@@ -162,7 +162,7 @@ fn blocking_queries_wake_only_for_their_own_key() {
 
 /// The leader's lease is still valid and its log is applied, so only the missing quorum of responses can fail the read.
 #[test]
-fn leader_answers_no_consistent_read_once_its_followers_are_gone() {
+fn leader_rejects_consistent_reads_once_its_followers_are_down() {
     let mut cluster = Cluster::formed();
     let leader = cluster.leader_among(&SERVERS);
     cluster[&leader].put("/v1/kv/known", "yes");

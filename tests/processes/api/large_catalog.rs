@@ -45,7 +45,7 @@ fn curl(agent: &Agent, flags: &[&str], path: &str) -> String {
 
 #[test]
 #[ignore = "make test-all"]
-fn no_read_load_makes_a_server_suspect_or_ends_a_session() {
+fn read_load_causes_no_gossip_suspicion_and_no_session_expiry() {
     // Use one core, so that the load is the same on every machine and other tests keep their cores.
     let (cluster, _) = with_catalog(6000, &["-hcl", "performance { request_threads = 1 }"]);
     let server = cluster["A"].http();
@@ -88,7 +88,7 @@ fn no_read_load_makes_a_server_suspect_or_ends_a_session() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_long_list_is_the_same_however_it_is_sent_and_whoever_is_asked() {
+fn a_long_list_is_identical_for_every_encoding_and_agent() {
     let (cluster, catalog) = with_catalog(1500, &[]);
     let server = &cluster["A"];
     let client = &cluster["B"];
@@ -146,7 +146,7 @@ fn a_long_list_is_the_same_however_it_is_sent_and_whoever_is_asked() {
 }
 
 #[test]
-fn a_reader_that_stalls_gets_one_version_of_the_state() {
+fn a_stalled_reader_gets_a_consistent_version_of_the_state() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
     let server = &cluster["A"];
@@ -176,7 +176,7 @@ fn a_reader_that_stalls_gets_one_version_of_the_state() {
 }
 
 #[test]
-fn watchers_of_the_same_list_get_what_their_own_token_may_read() {
+fn watchers_of_the_same_list_get_results_filtered_by_their_own_token() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap", "-hcl", WITH_ACLS]);
     let server = &cluster["A"];

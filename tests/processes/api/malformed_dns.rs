@@ -375,7 +375,7 @@ fn tcp_connections_over_the_limit_are_closed_at_once() {
 
 /// Sends all kinds of messages with bytes changed, removed and added.
 #[test]
-fn thousands_of_broken_messages_do_no_harm() {
+fn agent_survives_thousands_of_mutated_messages() {
     const ROUNDS: usize = 100;
     // A batch of this size fits into a socket buffer.
     const BATCH: usize = 30;

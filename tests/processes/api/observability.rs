@@ -145,7 +145,7 @@ fn claim_matchers<'a>(query: &'a Expr, found: &mut Vec<&'a Matcher>) {
 }
 
 #[test]
-fn alerts_on_volumes_concern_the_servers_of_clusters_only() {
+fn volume_alerts_match_only_the_claims_of_consul_servers() {
     let mut alerts = Vec::new();
     for (name, rule) in rules() {
         let query = rule["expr"].as_str().expect("an expression");

@@ -88,7 +88,7 @@ fn writes_over_the_limit_are_refused_at_once_and_not_applied() {
 /// Two of four servers are frozen, so there is no quorum, but one follower still knows its leader.
 #[test]
 #[ignore = "make test-all"]
-fn a_follower_passes_on_the_leaders_refusal_and_queues_nothing() {
+fn a_follower_relays_the_leaders_overload_error_without_queueing() {
     let mut cluster = Cluster::new();
     // The load delays heartbeats. A follower that misses them would have no leader to forward to.
     let slow_raft = cluster.path("slow_raft.json");

@@ -95,7 +95,7 @@ fn three_servers() -> Cluster {
 }
 
 #[test]
-fn servers_over_their_limit_refuse_requests_and_stay_a_cluster() {
+fn rate_limited_servers_reject_requests_but_keep_the_cluster_working() {
     let mut cluster = three_servers();
 
     // With a limit on the leader only, the leader rejects both direct and forwarded requests.

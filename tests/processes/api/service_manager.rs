@@ -8,7 +8,7 @@ use std::time::Duration;
 use tests::{Cluster, DEADLINE, Signal};
 
 #[test]
-fn agent_reports_its_state_and_runs_its_watches_until_it_ends() {
+fn agent_notifies_systemd_and_runs_its_watches_until_it_exits() {
     let mut cluster = Cluster::new();
     let folder = cluster.folder().to_owned();
     let socket = UnixDatagram::bind(folder.join("notify")).expect("a free name");
@@ -52,7 +52,7 @@ fn agent_reports_its_state_and_runs_its_watches_until_it_ends() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn a_stuck_agent_says_so_gives_up_to_the_watchdog_and_still_ends_on_sigterm() {
+fn a_stuck_agent_logs_it_triggers_the_watchdog_and_exits_on_sigterm() {
     let mut cluster = Cluster::new();
     let notify = cluster.path("notify");
     let pipe = cluster.path("pipe");
@@ -112,7 +112,7 @@ fn a_stuck_agent_says_so_gives_up_to_the_watchdog_and_still_ends_on_sigterm() {
 }
 
 #[test]
-fn sighup_during_the_start_reloads_and_user_signals_do_not_end_the_agent() {
+fn sighup_during_startup_reloads_and_sigusr_does_not_stop_the_agent() {
     let mut cluster = Cluster::new();
     let pipe = cluster.path("pipe");
     assert!(
@@ -140,7 +140,7 @@ fn sighup_during_the_start_reloads_and_user_signals_do_not_end_the_agent() {
 }
 
 #[test]
-fn a_watch_for_a_state_that_no_check_can_have_gets_a_warning() {
+fn a_watch_for_an_invalid_check_state_gets_a_warning() {
     let warning = r#"no check has the state "failing": use passing, warning, critical or any"#;
     let watches = r#"-hcl=watches = [{ type = "checks", state = "failing", args = ["true"] }]"#;
     let mut cluster = Cluster::new();

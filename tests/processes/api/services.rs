@@ -321,7 +321,7 @@ fn a_sidecar_is_in_the_catalog_as_long_as_its_service() {
 }
 
 #[test]
-fn a_check_follows_the_session_of_a_monitor_without_an_agent() {
+fn a_session_check_follows_the_session_of_an_agentless_monitor() {
     let cluster = Cluster::formed();
     let a = &cluster["A"];
     a.put(

@@ -168,7 +168,7 @@ fn two_datacenters() -> Cluster {
 /// `ROUNDS=N` makes the run longer.
 #[test]
 #[ignore = "make test-all"]
-fn watchers_get_the_answers_of_a_server_under_any_change() {
+fn watchers_get_the_same_responses_as_from_a_server_under_random_changes() {
     let mut random = Random::new(seed());
     let mut cluster = two_datacenters();
     let created = send(&cluster["A"], "PUT", "/v1/acl/policy", &policy(&mut random));

@@ -138,7 +138,7 @@ fn force_leave_with_prune_removes_a_voter() {
 }
 
 #[test]
-fn remove_peer_takes_the_dead_one_of_two_servers_with_an_address() {
+fn remove_peer_by_address_removes_the_dead_one_of_two_servers_sharing_it() {
     let mut cluster = Cluster::formed();
     let keep = "-cleanup-dead-servers=false";
     cluster["A"]

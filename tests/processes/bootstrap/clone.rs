@@ -103,7 +103,7 @@ fn cloned_directories_are_a_new_cluster_with_the_most_complete_data() {
 }
 
 #[test]
-fn directories_in_use_or_of_two_clusters_are_refused_and_stay_as_they_are() {
+fn directories_in_use_or_from_two_clusters_are_rejected_unchanged() {
     let mut cluster = Cluster::new();
     for name in ["A", "B"] {
         cluster[name].start(&["-server", "-bootstrap"]);

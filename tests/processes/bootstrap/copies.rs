@@ -93,7 +93,7 @@ fn copies_of_a_frozen_cluster_wait_and_are_refused() {
 }
 
 #[test]
-fn a_cluster_moves_while_it_is_stopped_and_never_mixes_with_its_former_self() {
+fn a_stopped_cluster_can_move_and_never_merges_with_the_original() {
     let mut cluster = cluster_and_copies();
     for name in SERVERS {
         cluster[name].kill();

@@ -51,7 +51,7 @@ fn a_join_of_two_clusters_is_refused_and_names_the_stray_one() {
 }
 
 #[test]
-fn a_client_follows_only_a_cluster_that_has_restored_its_own() {
+fn a_client_joins_another_cluster_only_if_it_was_restored_from_the_clients_cluster() {
     let mut cluster = Cluster::new();
     start_alone(&mut cluster, "A", &[]);
     cluster["A"].put("/v1/kv/whose", "first");
@@ -78,7 +78,7 @@ fn a_client_follows_only_a_cluster_that_has_restored_its_own() {
 }
 
 #[test]
-fn the_wan_pool_takes_no_second_cluster_for_a_datacenter() {
+fn the_wan_pool_rejects_a_second_cluster_with_the_same_datacenter_name() {
     let mut cluster = Cluster::new();
     start_alone(&mut cluster, "A", &[]);
     start_alone(&mut cluster, "B", &[]);

@@ -53,7 +53,7 @@ fn one_server() -> Cluster {
 }
 
 #[test]
-fn a_snapshot_of_a_cluster_with_the_same_node_names_is_restored_and_the_log_stands_still() {
+fn restoring_a_snapshot_with_the_same_node_names_causes_no_log_churn() {
     let former = one_server();
     former["A"].put("/v1/kv/kept", "yes");
     let file = former.path("state.snap").display().to_string();
@@ -76,7 +76,7 @@ fn a_snapshot_of_a_cluster_with_the_same_node_names_is_restored_and_the_log_stan
 
 #[test]
 #[ignore = "make test-all"]
-fn a_server_without_its_data_folder_is_registered_under_its_new_id() {
+fn a_server_without_its_data_directory_is_registered_under_its_new_id() {
     let mut cluster = Cluster::formed();
     let former = cluster["C"].node_id();
     wait_for_node(&cluster["A"], "C", &former);

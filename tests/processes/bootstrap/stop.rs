@@ -3,7 +3,7 @@
 use tests::{Cluster, SERVERS, Signal};
 
 #[test]
-fn a_server_that_lingers_after_its_leave_ends_with_a_signal() {
+fn a_server_that_lingers_after_leaving_exits_on_a_signal() {
     let mut cluster = Cluster::formed();
     cluster.make_leader("A", &SERVERS);
     let leave = |cluster: &Cluster| {

@@ -43,7 +43,7 @@ fn a_first_server_without_its_data_dir_joins_the_existing_cluster() {
 }
 
 #[test]
-fn a_first_server_without_its_raft_folder_joins_the_existing_cluster() {
+fn a_first_server_without_its_raft_directory_joins_the_existing_cluster() {
     first_server_joins_after(|data| {
         fs::rename(data.join("raft"), data.join("raft.aside")).expect("A has stopped");
     });
@@ -51,7 +51,7 @@ fn a_first_server_without_its_raft_folder_joins_the_existing_cluster() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_first_server_without_data_and_join_addresses_is_taken_back_by_the_others() {
+fn a_first_server_without_data_or_join_addresses_is_rejoined_by_the_others() {
     let mut cluster = Cluster::new();
     let a = cluster.address("A");
     let flags = ["-server", "-bootstrap-expect=3"];

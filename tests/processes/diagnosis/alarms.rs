@@ -77,7 +77,7 @@ fn a_client_without_servers_moves_to_another_cluster() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_first_server_that_bootstraps_again_without_its_data_is_found_and_taken_back() {
+fn a_first_server_that_bootstraps_again_without_its_data_is_detected_and_rejoined() {
     let mut cluster = servers(&SERVERS);
     for number in 0..30 {
         cluster["A"].put("/v1/kv/kept", &number.to_string());
@@ -105,7 +105,7 @@ fn a_first_server_that_bootstraps_again_without_its_data_is_found_and_taken_back
 }
 
 #[test]
-fn a_client_with_acls_moves_without_a_server_that_could_resolve_a_token() {
+fn a_client_with_acls_moves_to_a_new_cluster_without_resolving_a_token() {
     const TOKEN: &str = "11111111-1111-1111-1111-111111111111";
     let acl = |name: &str| {
         format!(
@@ -147,7 +147,7 @@ fn a_client_with_acls_moves_without_a_server_that_could_resolve_a_token() {
 }
 
 #[test]
-fn a_server_with_another_state_gets_that_of_the_leader() {
+fn a_server_with_a_state_mismatch_is_repaired_from_the_leader() {
     let mut cluster = Cluster::formed();
     cluster["A"].kill();
     tamper(&cluster["A"].data);
@@ -164,7 +164,7 @@ fn a_server_with_another_state_gets_that_of_the_leader() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_server_with_another_history_gets_that_of_the_leader() {
+fn a_server_with_a_diverged_history_is_repaired_from_the_leader() {
     let mut cluster = servers(&SERVERS);
     cluster.wait_until_equal(&SERVERS);
     cluster["A"].kill();
@@ -206,7 +206,7 @@ fn a_server_with_another_history_gets_that_of_the_leader() {
 
 #[test]
 #[ignore = "make test-all"]
-fn the_copy_of_a_client_is_stopped() {
+fn stopping_the_copy_of_a_client_clears_the_duplicate_identity_alarm() {
     let mut cluster = servers(&["A"]);
     let a = cluster.address("A");
     cluster["D"].start(&["-retry-join", &a]);

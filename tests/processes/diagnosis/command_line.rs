@@ -5,7 +5,7 @@ use std::fs;
 use tests::run;
 
 #[test]
-fn help_is_that_of_the_named_command() {
+fn help_shows_the_usage_of_the_named_command() {
     for words in [
         &["kv"][..],
         &["kv", "put"],

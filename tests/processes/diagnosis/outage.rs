@@ -85,7 +85,7 @@ fn a_lost_quorum_is_recovered_with_the_most_complete_log() {
 
 /// Covers the last step of the manual bootstrap, when the server restarts without `-retry-join`.
 #[test]
-fn a_server_that_has_left_is_told_to_join_and_is_recovered_only_while_the_others_are_gone() {
+fn a_server_that_has_left_is_told_to_rejoin_and_is_recoverable_only_while_the_others_are_down() {
     let mut cluster = Cluster::bootstrapped();
     cluster["A"].interrupt();
     cluster.wait_for_voters(&["B", "C"]);
@@ -135,7 +135,7 @@ fn a_server_that_has_left_is_told_to_join_and_is_recovered_only_while_the_others
 
 /// Gossip marks such servers as failed, as it does when their gossip key and TLS settings have changed.
 #[test]
-fn servers_that_reject_connections_are_not_given_up() {
+fn recovery_is_refused_while_a_server_port_accepts_and_closes_connections() {
     let mut cluster = servers(&SERVERS);
     for name in ["B", "C"] {
         cluster[name].kill();
@@ -231,7 +231,7 @@ fn a_lost_quorum_is_recovered_when_the_leader_and_a_follower_remain() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_quorum_that_returns_makes_the_recovery_void() {
+fn a_prepared_recovery_is_cancelled_when_the_quorum_returns() {
     // A is the leader, and keeps that role without a quorum.
     let mut cluster = Cluster::bootstrapped();
     cluster.wait_until_equal(&SERVERS);
@@ -310,7 +310,7 @@ fn a_server_without_data_cannot_resolve_tokens_and_does_not_prevent_a_recovery()
 
 #[test]
 #[ignore = "make test-all"]
-fn agents_without_a_cluster_say_what_they_wait_for() {
+fn agents_without_a_cluster_report_what_they_are_waiting_for() {
     let mut cluster = Cluster::new();
     cluster["D"].start(&[]);
     wait_for_problem(&cluster, "D", "no-servers", "knows no server").says(1, "`agent join`");

@@ -40,7 +40,7 @@ fn failed_agents_are_removed_and_the_number_of_voters_is_corrected() {
 }
 
 #[test]
-fn a_graceful_stop_is_a_restart_and_a_crash_is_one_warning() {
+fn status_reports_a_graceful_stop_as_a_restart_and_a_crash_as_one_warning() {
     let mut cluster = servers(&SERVERS);
     wait_for_kinds(&cluster, "A", &[]);
     let consequences = [
@@ -104,7 +104,7 @@ fn wait_for_runs(cluster: &Cluster, wanted: &[&str]) {
 }
 
 #[test]
-fn server_with_the_raft_id_of_another_gets_its_own() {
+fn a_server_with_a_duplicate_raft_id_gets_a_new_one() {
     let mut cluster = servers(&["A"]);
     // Setting `promised_to` makes the server keep the copied ID across a restart.
     let identity = fs::read_to_string(cluster["A"].data.join("raft/identity.json"));
@@ -160,7 +160,7 @@ fn the_first_server_is_restarted_without_its_flag() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn an_upgrade_can_be_followed() {
+fn status_reports_mixed_releases_during_an_upgrade() {
     let mut cluster = Cluster::new();
     cluster["C"].set_program(&released_agent(LAST_RELEASE));
     cluster.form();
@@ -190,7 +190,7 @@ fn an_upgrade_can_be_followed() {
 }
 
 #[test]
-fn services_and_nodes_are_counted_by_health_as_far_as_the_token_allows() {
+fn health_counts_include_only_the_services_and_nodes_that_the_token_may_read() {
     let mut cluster = Cluster::new();
     let acl = r#"-hcl=acl { enabled = true default_policy = "deny" tokens { initial_management = "root" } }"#;
     cluster["A"].start(&["-server", "-bootstrap", acl]);
@@ -285,7 +285,7 @@ fn a_peer_that_gossip_has_forgotten_is_removed() {
 }
 
 #[test]
-fn another_datacenter_is_diagnosed_through_this_one() {
+fn status_of_another_datacenter_is_available_through_a_local_agent() {
     let mut cluster = servers(&["A"]);
     let a = cluster.address("A");
     cluster["B"].start(&[
@@ -319,7 +319,7 @@ fn maintenance_of_a_node_reaches_the_catalog_with_the_token_of_the_request() {
 }
 
 #[test]
-fn a_secondary_of_one_release_does_not_report_an_old_server() {
+fn a_secondary_on_a_single_release_does_not_report_an_old_server() {
     let mut cluster = Cluster::new();
     let acl = r#"-hcl=primary_datacenter = "dc1" acl { enabled = true enable_token_replication = true tokens { initial_management = "root" replication = "root" } }"#;
     cluster["A"].start(&["-server", "-bootstrap", acl]);

@@ -49,7 +49,7 @@ fn status(agent: &Agent, method: &str, path: &str, body: &str) -> u16 {
 }
 
 #[test]
-fn records_say_who_did_what_and_have_no_secrets() {
+fn records_name_the_caller_and_request_and_contain_no_secrets() {
     let mut cluster = Cluster::new();
     let acl = format!(
         r#"acl {{ enabled = true, default_policy = "deny", tokens {{ initial_management = "{MANAGEMENT_TOKEN}" }} }}"#
@@ -149,7 +149,7 @@ fn records_say_who_did_what_and_have_no_secrets() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn full_disk_loses_counted_records_and_no_request() {
+fn a_full_disk_drops_and_counts_records_but_fails_no_request() {
     if !tests::as_root() {
         return;
     }
@@ -199,7 +199,7 @@ fn records_can_go_to_the_standard_output() {
 }
 
 #[test]
-fn text_that_is_sent_as_a_token_stays_in_the_record() {
+fn a_path_that_equals_the_token_is_not_redacted() {
     let mut cluster = Cluster::new();
     let path = cluster.path("audit.json");
     cluster["A"].start(&["-server", "-bootstrap", "-hcl", &audit_to(&path)]);
@@ -214,7 +214,7 @@ fn text_that_is_sent_as_a_token_stays_in_the_record() {
 }
 
 #[test]
-fn tokens_are_identified_beyond_the_rate_limit() {
+fn rate_limited_requests_are_recorded_with_their_token() {
     let mut cluster = Cluster::new();
     let acl = format!(
         r#"acl {{ enabled = true, tokens {{ initial_management = "{MANAGEMENT_TOKEN}" }} }}"#

@@ -174,7 +174,7 @@ fn connections_need_a_certificate_and_a_client_cannot_become_a_server() {
 }
 
 #[test]
-fn authorities_and_certificates_are_rotated_under_load_without_a_failed_request() {
+fn cas_and_certificates_are_rotated_under_load_without_a_failed_request() {
     let (mut cluster, _first) = tls_cluster();
     let done = AtomicBool::new(false);
     let http = cluster["D"].http();

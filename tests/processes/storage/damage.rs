@@ -130,7 +130,7 @@ fn a_server_that_starts_on_a_damaged_log_rejoins_and_keeps_the_damaged_copy() {
 }
 
 #[test]
-fn a_running_server_replaces_damaged_files_until_its_disk_keeps_failing() {
+fn a_running_server_repairs_damaged_files_and_reports_a_disk_that_keeps_failing() {
     let mut cluster = Cluster::new();
     let flags = ["-server", "-bootstrap", METRICS];
     cluster["A"].start(&flags);
@@ -169,7 +169,7 @@ fn a_running_server_replaces_damaged_files_until_its_disk_keeps_failing() {
 
 #[test]
 #[ignore = "make test-all"]
-fn healing_stops_after_two_copies_until_they_are_deleted() {
+fn self_healing_stops_after_two_damaged_copies_until_they_are_deleted() {
     let mut cluster = three_servers();
     for name in ["first", "second", "third"] {
         write(&cluster, &SERVERS, name);
@@ -207,7 +207,7 @@ fn a_damaged_server_changes_nothing_until_the_others_have_a_leader() {
 
 #[test]
 #[ignore = "make test-all"]
-fn the_only_server_changes_nothing_and_can_continue_from_its_snapshot() {
+fn a_damaged_single_server_changes_nothing_and_can_be_recovered_from_its_snapshot() {
     let mut cluster = Cluster::new();
     let flags = ["-server", "-bootstrap"];
     cluster["A"].start(&flags);

@@ -129,7 +129,7 @@ fn quorum_recovery_is_applied_once_and_only_to_the_log_that_it_names() {
 }
 
 #[test]
-fn raft_set_aside_moves_a_corrupt_folder_and_the_server_joins_again() {
+fn raft_set_aside_moves_a_corrupt_directory_and_the_server_rejoins() {
     let mut cluster = Cluster::formed();
     cluster["A"].put("/v1/kv/kept", "yes");
     cluster["C"].kill();

@@ -49,7 +49,7 @@ fn watchers_of_a_lost_cluster_see_each_restore_and_the_writes_after_it() {
 }
 
 #[test]
-fn agents_correct_their_services_after_each_restore_without_the_periodic_sync() {
+fn agents_resync_their_services_after_each_restore_before_the_periodic_sync() {
     let mut cluster = Cluster::new();
     let file = cluster.path("state.snap").display().to_string();
     let server = cluster.address("A");

@@ -55,7 +55,7 @@ fn wait_for_late_write(cluster: &Cluster, name: &str) {
 }
 
 #[test]
-fn a_majority_whose_disks_went_back_elects_nobody_who_lacks_a_write() {
+fn a_majority_with_rolled_back_disks_elects_no_server_that_lacks_a_write() {
     let mut cluster = cluster_with_late_write(&["B", "C"]);
     for name in ["B", "C"] {
         roll_back(&mut cluster, name);
@@ -70,7 +70,7 @@ fn a_majority_whose_disks_went_back_elects_nobody_who_lacks_a_write() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_majority_whose_disks_went_back_waits_for_a_frozen_server() {
+fn a_majority_with_rolled_back_disks_waits_for_a_frozen_server() {
     let mut cluster = cluster_with_late_write(&["B", "C"]);
     cluster["A"].signal(Signal::STOP);
     for name in ["B", "C"] {
@@ -91,7 +91,7 @@ fn a_majority_whose_disks_went_back_waits_for_a_frozen_server() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_majority_whose_disks_went_back_learns_from_a_server_that_has_moved() {
+fn a_majority_with_rolled_back_disks_catches_up_from_a_server_with_a_new_address() {
     let mut cluster = cluster_with_late_write(&["B", "C"]);
     cluster["A"].kill();
     copy_data(&cluster["A"].data, &cluster["D"].data);
@@ -110,7 +110,7 @@ fn a_majority_whose_disks_went_back_learns_from_a_server_that_has_moved() {
 }
 
 #[test]
-fn a_first_server_that_went_back_to_its_bootstrap_does_not_elect_itself() {
+fn a_first_server_rolled_back_to_its_bootstrap_state_does_not_elect_itself() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
     cluster["A"].wait_for_leader();
@@ -132,7 +132,7 @@ fn a_first_server_that_went_back_to_its_bootstrap_does_not_elect_itself() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_majority_that_went_back_unseen_never_overwrites_the_intact_server() {
+fn an_undetected_rollback_of_a_majority_never_overwrites_the_intact_server() {
     let mut cluster = cluster_with_late_write(&["B", "C"]);
     cluster["A"].kill();
     for name in ["B", "C"] {
@@ -174,7 +174,7 @@ fn a_majority_that_went_back_unseen_never_overwrites_the_intact_server() {
 }
 
 #[test]
-fn old_voters_that_return_after_a_recovery_elect_nobody() {
+fn old_voters_that_return_after_a_recovery_elect_no_leader() {
     let mut cluster = cluster_with_late_write(&["A"]);
     for name in ["B", "C"] {
         cluster[name].kill();

@@ -119,7 +119,7 @@ fn idle_connections_leave_descriptors_for_the_log_raft_and_gossip() {
 }
 
 #[test]
-fn a_server_without_any_descriptor_says_so_and_recovers() {
+fn a_server_without_file_descriptors_reports_it_and_recovers() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
     let agent = &cluster["A"];
@@ -146,7 +146,7 @@ fn a_server_without_any_descriptor_says_so_and_recovers() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn a_server_without_inodes_says_so_and_recovers() {
+fn a_server_without_inodes_reports_it_and_recovers() {
     if !tests::as_root() {
         return;
     }

@@ -27,7 +27,7 @@ fn snapshots(directory: &Path) -> Vec<String> {
 }
 
 #[test]
-fn one_of_two_saves_changes_and_the_other_takes_over_and_a_failure_is_a_critical_check() {
+fn only_the_lock_holder_saves_and_a_standby_takes_over_and_reports_failures_as_critical() {
     let cluster = server();
     let start = |name: &str| {
         let mut command = Command::new(binary("agent"));
@@ -90,7 +90,7 @@ fn one_of_two_saves_changes_and_the_other_takes_over_and_a_failure_is_a_critical
 }
 
 #[test]
-fn a_file_of_consuls_settings_saves_to_s3_and_a_prefix_comes_back_from_there() {
+fn a_consul_config_file_saves_to_s3_and_a_prefix_is_restored_from_there() {
     let cluster = server();
     let root = cluster.path("s3");
     fs::create_dir_all(root.join("bucket")).expect("room");
@@ -158,7 +158,7 @@ fn a_file_of_consuls_settings_saves_to_s3_and_a_prefix_comes_back_from_there() {
 }
 
 #[test]
-fn the_new_snapshot_is_not_deleted_under_another_name() {
+fn save_does_not_delete_the_new_snapshot_through_another_path() {
     let cluster = server();
     let [new, old] = ["x.snap", "./x.snap"].map(|name| cluster.path(name).display().to_string());
     let output = cluster["A"].cli(&["snapshot", "save", "-delete", &old, &new]);

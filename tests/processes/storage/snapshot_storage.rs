@@ -140,7 +140,7 @@ fn a_snapshot_is_saved_to_s3_and_restored() {
 }
 
 #[test]
-fn a_role_takes_the_place_of_stored_keys() {
+fn a_web_identity_role_replaces_static_keys() {
     let fixture = Fixture::new();
     let folder = fixture.cluster.folder();
     let file = folder.join("token");
@@ -283,7 +283,7 @@ fn an_old_snapshot_is_only_replaced_by_a_verified_one() {
 }
 
 #[test]
-fn a_snapshot_is_saved_to_a_new_folder_before_the_old_one_is_deleted() {
+fn a_snapshot_is_saved_to_a_new_directory_before_the_old_one_is_deleted() {
     let fixture = Fixture::new();
     let folder = fixture.cluster.folder().join("volume/consul");
     let file = |name: &str| folder.join(name).display().to_string();
@@ -331,7 +331,7 @@ fn a_report_names_every_deleted_snapshot_and_is_never_too_long() {
 }
 
 #[test]
-fn a_bucket_that_demands_encryption_gets_it_with_every_write() {
+fn every_write_requests_the_encryption_that_the_bucket_requires() {
     let fixture = Fixture::new();
     let folder = fixture.cluster.folder();
     let object = "s3://keep/nightly/a.snap";

@@ -34,7 +34,7 @@ fn wait_for_status(agent: &Agent, code: i32, part: &str) {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_stall_during_a_vote_is_named_as_such_and_fails_no_liveness_probe() {
+fn a_disk_stall_during_a_vote_is_reported_and_fails_no_liveness_probe() {
     if !tests::as_root() {
         return;
     }
@@ -76,7 +76,7 @@ fn a_stall_during_a_vote_is_named_as_such_and_fails_no_liveness_probe() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn requests_that_wait_for_the_disk_hold_up_neither_gossip_nor_other_requests() {
+fn requests_that_wait_for_the_disk_block_neither_gossip_nor_other_requests() {
     const KEY: &str = "-encrypt=pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=";
     const NEW_KEY: &str = r#"{"Key": "HS5lJ+XuTlYKWaeGYyG+/A0MHPbMZJVpVw9mzKQmQ2Y="}"#;
     if !tests::as_root() {
@@ -106,7 +106,7 @@ fn requests_that_wait_for_the_disk_hold_up_neither_gossip_nor_other_requests() {
 
 #[test]
 #[ignore = "make test-all"]
-fn sigterm_and_a_leave_end_an_agent_whose_disk_is_stalled() {
+fn sigterm_and_leave_stop_an_agent_whose_disk_is_stalled() {
     if !tests::as_root() {
         return;
     }

@@ -45,7 +45,7 @@ pub(crate) fn tamper(data: &Path) {
 
 /// One server has replayed a log of release 0.1.0, the others have received a snapshot.
 #[test]
-fn servers_agree_however_they_got_their_state_also_under_load() {
+fn servers_agree_after_log_replay_snapshot_and_restore_also_under_load() {
     let mut cluster = Cluster::new();
     let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("data-dirs/0.1.0");
     let mut copy = std::process::Command::new("cp");
@@ -85,7 +85,7 @@ fn servers_agree_however_they_got_their_state_also_under_load() {
 
 #[test]
 #[ignore = "make test-all"]
-fn a_server_that_differs_is_named_until_its_data_is_moved_aside() {
+fn a_server_with_a_state_mismatch_is_reported_until_its_data_is_moved_aside() {
     const ALARM: &str = "The state of server C differs from that of the majority";
     let mut cluster = Cluster::bootstrapped();
     cluster["C"].kill();

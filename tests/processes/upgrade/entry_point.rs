@@ -62,7 +62,7 @@ impl Container {
 }
 
 #[test]
-fn only_the_command_agent_gets_default_flags() {
+fn only_the_agent_subcommand_gets_default_flags() {
     let container = Container::new();
     for (arguments, expected) in [
         (
@@ -81,7 +81,7 @@ fn only_the_command_agent_gets_default_flags() {
 }
 
 #[test]
-fn consul_agent_is_told_that_it_gets_no_default_flags() {
+fn consul_agent_prints_a_hint_that_it_gets_no_default_flags() {
     let output = Container::new().run(&[], "consul agent -dev");
     let message = String::from_utf8_lossy(&output.stderr);
     assert!(
@@ -91,7 +91,7 @@ fn consul_agent_is_told_that_it_gets_no_default_flags() {
 }
 
 #[test]
-fn the_local_configuration_becomes_a_file_and_leaves_the_environment() {
+fn consul_local_config_is_written_to_a_file_and_unset() {
     let container = Container::new();
     let json = r#"{"node_meta": {"note": "a\nb %s"}}"#;
     let command = container.commands(&[("CONSUL_LOCAL_CONFIG", json)], "agent -dev");
@@ -101,7 +101,7 @@ fn the_local_configuration_becomes_a_file_and_leaves_the_environment() {
 }
 
 #[test]
-fn interfaces_become_addresses_or_stop_the_start() {
+fn interface_variables_resolve_to_addresses_or_prevent_the_start() {
     let container = Container::new();
     for (variable, flag) in [
         ("CONSUL_BIND_INTERFACE", "-bind"),
@@ -119,7 +119,7 @@ fn interfaces_become_addresses_or_stop_the_start() {
 }
 
 #[test]
-fn root_hands_the_directories_over_and_drops_its_privileges() {
+fn root_chowns_the_directories_and_drops_its_privileges() {
     let container = Container::new();
     let root = [("CALLER", "0"), ("CONSUL_UID", "54321")];
     assert_eq!(

@@ -63,7 +63,7 @@ fn context(program: &str, folder: &Path, more: &[&str]) -> BTreeSet<String> {
 
 #[test]
 #[ignore = "make test-all"]
-fn an_image_holds_its_program_and_no_other() {
+fn an_image_contains_only_its_own_binary() {
     for program in ["agent", "operator"] {
         let folder = tempfile::tempdir().expect("room");
         let image = folder.path().join("image");
@@ -91,7 +91,7 @@ fn an_image_holds_its_program_and_no_other() {
 /// The debug image keeps the shell of its base image, so nothing in the context may replace a directory or link of that base.
 #[test]
 #[ignore = "make test-all"]
-fn an_image_on_a_base_adds_only_the_program() {
+fn an_image_with_a_base_adds_only_the_binary() {
     let folder = tempfile::tempdir().expect("room");
     let found = context("agent", &folder.path().join("image"), &["program-only"]);
     let expected = [

@@ -254,7 +254,7 @@ fn changes_are_followed_until_the_cut_over() {
 }
 
 #[test]
-fn services_of_old_agents_are_found_until_they_have_moved() {
+fn services_of_old_agents_stay_discoverable_until_they_have_moved() {
     let cluster = two_clusters(&[]);
     let old = &cluster["D"];
     let new = &cluster["E"];
@@ -305,7 +305,7 @@ fn lock(agent: &Agent, key: &str, behavior: &str) {
 }
 
 #[test]
-fn no_key_outlives_its_session_and_the_way_back_carries_deletions() {
+fn ephemeral_keys_are_not_copied_and_prune_propagates_deletions() {
     let cluster = two_clusters(&[]);
     let old = &cluster["D"];
     let new = &cluster["E"];
@@ -486,7 +486,7 @@ fn pass(mut from: TcpStream, mut to: TcpStream, see: impl Fn(&[u8])) {
 }
 
 #[test]
-fn old_cluster_receives_nothing_but_get() {
+fn old_cluster_receives_only_get_requests() {
     let cluster = two_clusters(&[]);
     fill(&cluster["D"]);
     let (address, sent) = recorder(&cluster, cluster["D"].http().address);

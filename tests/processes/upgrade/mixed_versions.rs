@@ -169,7 +169,7 @@ fn version(agent: &Agent) -> String {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn servers_are_upgraded_by_hand_under_load_and_can_go_back() {
+fn servers_are_upgraded_and_downgraded_manually_under_load() {
     let old = released_agent(LAST_RELEASE);
     let new = binary("agent");
     let mut cluster = Cluster::new();

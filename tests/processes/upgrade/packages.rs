@@ -33,7 +33,7 @@ fn package(folder: &Path) -> PathBuf {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn the_debian_package_hides_secrets_and_leaves_consuls_names_free() {
+fn the_debian_package_protects_secrets_and_does_not_conflict_with_consuls_paths() {
     let folder = tempfile::tempdir().expect("room");
     let package = package(folder.path());
     let listing = output_of(Command::new("dpkg-deb").arg("--contents").arg(package));
@@ -158,7 +158,7 @@ fn the_debian_package_starts_nothing_and_deletes_no_data() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn the_service_file_has_no_mistakes() {
+fn the_service_file_passes_systemd_analyze_verify() {
     let folder = tempfile::tempdir().expect("room");
     let file = folder.path().join(format!("{NAME}.service"));
     let unit = fs::read_to_string(source_path("deploy/debian").join(format!("{NAME}.service")));
@@ -178,7 +178,7 @@ fn the_service_file_has_no_mistakes() {
 }
 
 #[test]
-fn the_example_of_a_configuration_is_valid() {
+fn the_example_configuration_is_valid() {
     let folder = tempfile::tempdir().expect("room");
     let address = folder.path().join("address.hcl");
     fs::write(&address, "bind_addr = \"127.0.0.1\"").expect("a new file");
@@ -229,7 +229,7 @@ fn archives_and_packages_are_reproducible() {
 
 /// Client-side `kubectl apply` stores each object in an annotation, and annotations are limited to 256 KiB in total.
 #[test]
-fn the_manifest_can_be_applied_by_the_client() {
+fn the_manifest_fits_client_side_apply() {
     let text = fs::read_to_string(source_path("deploy/install.yaml")).expect("a manifest");
     let mut count = 0;
     for document in serde_yaml::Deserializer::from_str(&text) {

@@ -149,7 +149,7 @@ fn read_source(path: &str) -> String {
 }
 
 #[test]
-fn no_released_name_is_gone() {
+fn no_released_name_is_removed() {
     let agent = binary("agent");
     let read = |path: &str| code(&source_path(path));
     let today = published(agent.parent().expect("a directory"), read);

@@ -52,7 +52,7 @@ fn serve(address: SocketAddr) {
 }
 
 #[test]
-fn envoy_replaces_the_command_and_gets_a_bootstrap_that_is_on_no_disk() {
+fn connect_envoy_execs_envoy_and_passes_the_bootstrap_in_memory() {
     let cluster = cluster_with_sidecar();
     let envoy = cluster.path("envoy");
     let start = |version: &str, flags: &str| {

@@ -76,7 +76,7 @@ fn the_only_cluster_is_shown_with_pids_and_resumed_after_a_stop() {
 
 #[test]
 #[ignore = "make test-e2e"]
-fn only_a_terminal_without_no_color_gets_colour() {
+fn output_is_coloured_only_on_a_terminal_with_no_color_unset() {
     let cluster = LocalCluster::new("{servers: 1}");
     let operator = binary("operator").display().to_string();
     let agent = binary("agent").display().to_string();

@@ -62,7 +62,7 @@ fn a_moved_directory_is_the_same_cluster() {
 
 #[test]
 #[ignore = "make test-all"]
-fn running_clients_follow_when_the_servers_are_replaced_by_a_new_cluster() {
+fn running_clients_join_the_new_cluster_when_the_servers_are_replaced() {
     let cluster = LocalCluster::new("{servers: 1, clients: 1}");
     cluster.operator("up", &["--detach"]).success();
     cluster.kill("demo-server-0");

@@ -51,7 +51,7 @@ fn bootstrap_continues_after_killing_the_operator_at_every_step() {
 }
 
 #[test]
-fn a_change_with_which_a_server_exits_is_rolled_back() {
+fn a_change_that_makes_a_server_exit_is_rolled_back() {
     let cluster = LocalCluster::new("{servers: 3}");
     let _up = cluster.up();
     cluster.wait_until_steady(3);
@@ -300,7 +300,7 @@ fn a_refused_server_of_another_cluster_is_reported_and_the_cluster_stays_ready()
 
 #[test]
 #[ignore = "make test-all"]
-fn status_says_when_nothing_heals_and_its_remedy_works() {
+fn status_reports_a_stalled_cluster_and_its_suggested_command_repairs_it() {
     let cluster = LocalCluster::new("{servers: 3}");
     cluster.operator("up", &["--detach"]).success();
     let table = cluster.operator("status", &[]).success();

@@ -69,7 +69,7 @@ fn a_cluster_keeps_its_identity_when_all_addresses_change() {
 }
 
 #[test]
-fn a_lost_quorum_is_recovered_with_the_token_of_the_condition() {
+fn a_lost_quorum_is_recovered_with_the_token_from_the_stalled_condition() {
     let cluster = LocalCluster::new("{servers: 3}");
     let mut up = cluster.up();
     let id = cluster.wait_until_steady(3)["clusterID"].clone();

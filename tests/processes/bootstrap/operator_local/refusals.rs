@@ -148,7 +148,7 @@ fn a_downgrade_across_a_data_format_is_rejected_with_an_error() {
 }
 
 #[test]
-fn an_interrupted_start_says_what_remains() {
+fn an_interrupted_start_reports_what_is_left_behind() {
     let cluster = LocalCluster::new("{servers: 1}");
     let agent = cluster.dir().with_extension("sh");
     fs::write(&agent, "#!/bin/sh\nkill $PPID\n").unwrap();

@@ -9,7 +9,7 @@ use tests::{Http, eventually, run};
 use super::local::{LocalCluster, condition, path};
 
 #[test]
-fn a_file_leads_through_the_manual_bootstrap() {
+fn up_performs_the_manual_bootstrap_from_a_file() {
     let spec = "{servers: 3, clients: 2, config: {ui_config: {enabled: true}}}";
     let cluster = LocalCluster::new(spec);
     let output = cluster
@@ -225,7 +225,7 @@ fn killed_agents_are_restarted_and_file_changes_are_applied() {
 }
 
 #[test]
-fn a_single_server_runs_without_the_flag_and_gives_a_warning() {
+fn a_single_server_runs_without_the_bootstrap_flag_and_gives_a_warning() {
     let cluster = LocalCluster::new("{servers: 1}");
     let output = cluster.operator("up", &["--detach"]);
     assert!(

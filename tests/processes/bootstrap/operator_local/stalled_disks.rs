@@ -11,7 +11,7 @@ const PAUSE: Duration = Duration::from_secs(40);
 
 #[test]
 #[ignore = "make test-all"]
-fn a_pause_of_all_disks_is_survived_and_the_operator_changes_nothing() {
+fn cluster_survives_a_stall_of_all_disks_and_the_operator_changes_nothing() {
     if !tests::as_root() {
         return;
     }

@@ -201,7 +201,7 @@ fn client_denies_connections_like_its_servers_unless_an_intention_policy_allows_
 }
 
 #[test]
-fn client_keeps_the_policy_without_servers_and_drops_it_with_them() {
+fn client_keeps_the_server_policy_while_offline_and_drops_it_when_servers_disable_acls() {
     let mut server = AclServer::new();
     let cluster = &mut server.cluster;
     let line = "PUT agent/maintenance?enable=false";
@@ -222,7 +222,7 @@ fn client_keeps_the_policy_without_servers_and_drops_it_with_them() {
 }
 
 #[test]
-fn client_without_acls_resolves_no_token_while_the_servers_allow() {
+fn client_without_acls_resolves_no_token_while_the_servers_allow_by_default() {
     let mut cluster = Cluster::new();
     restart(&mut cluster, "A", ALLOW);
     restart(&mut cluster, "D", "");
@@ -257,7 +257,7 @@ fn client_without_acls_resolves_tokens_while_one_server_has_acls_disabled() {
 }
 
 #[test]
-fn client_without_acls_registers_its_files_with_the_agent_or_default_token() {
+fn client_without_acls_registers_configured_services_with_the_agent_or_default_token() {
     let mut server = AclServer::new();
     let rules = "node \"D\" { policy = \"write\" }\nservice \"db\" { policy = \"write\" }";
     let agent = server.token("agent", rules).secret;
@@ -342,7 +342,7 @@ fn enable_acls(mut cluster: Cluster, order: [&str; 2]) {
 }
 
 #[test]
-fn acls_are_enabled_without_a_refusal_in_either_order() {
+fn enabling_acls_denies_no_request_in_either_restart_order() {
     for order in [["A", "D"], ["D", "A"]] {
         enable_acls(Cluster::new(), order);
     }

@@ -8,7 +8,7 @@ use tests::{Cluster, eventually, resolve};
 use super::{AclServer, MANAGEMENT_TOKEN};
 
 #[test]
-fn each_kind_of_name_has_one_rule_for_letter_case() {
+fn each_kind_of_name_has_consistent_case_sensitivity() {
     let mut cluster = Cluster::new();
     cluster["A"].set_common_flags(&["-hcl=history { enabled = true }"]);
     let tokens = format!(

@@ -9,7 +9,7 @@ use tests::{Connection, DEADLINE, eventually};
 use super::{AclServer, MANAGEMENT_TOKEN, request};
 
 #[test]
-fn a_new_token_exposes_no_secret_and_a_clone_ignores_no_restriction() {
+fn token_creation_rejects_ids_in_use_and_cloning_rejects_new_restrictions() {
     let server = AclServer::new();
     let accessor = server.read_only_token().accessor;
     let clone = format!("acl/token/{accessor}/clone");
@@ -101,7 +101,7 @@ fn a_server_sends_no_log_line_to_a_deleted_token() {
 }
 
 #[test]
-fn a_reload_keeps_a_token_from_the_api_and_names_the_key_that_it_does_not_use() {
+fn a_reload_keeps_a_token_set_through_the_api_and_warns_about_the_unused_setting() {
     for persists in [false, true] {
         let server = AclServer::with(&format!(
             r#"enable_token_persistence = {persists} tokens {{ initial_management = "{MANAGEMENT_TOKEN}" default = "anonymous" }}"#
@@ -148,7 +148,7 @@ fn a_bootstrap_secret_keeps_its_case_and_its_token_can_give_up_its_permissions()
 }
 
 #[test]
-fn an_identity_rule_gives_no_access_to_an_intention_which_is_denied_and_not_missing() {
+fn an_identity_rule_does_not_grant_access_to_intentions() {
     let server = AclServer::new();
     let rules = r#"identity_prefix "" { policy = "write" intentions = "write" }"#;
     let token = server.token("identities", rules);
@@ -160,7 +160,7 @@ fn an_identity_rule_gives_no_access_to_an_intention_which_is_denied_and_not_miss
 }
 
 #[test]
-fn token_of_the_source_tells_a_missing_intention_from_an_existing_one() {
+fn source_token_gets_404_for_a_missing_intention() {
     let server = AclServer::new();
     let token = server.token("api", r#"service "api" { policy = "write" }"#);
     let path = |source| format!("connect/intentions/exact?source={source}&destination=web");

@@ -634,7 +634,7 @@ fn without_token_replication_a_secondary_that_has_its_own_acls_keeps_them() {
 }
 
 #[test]
-fn a_secondary_cannot_bootstrap_a_primary_without_acls_and_denies_what_it_cannot_resolve() {
+fn a_secondary_cannot_bootstrap_a_primary_without_acls_and_denies_unresolved_tokens() {
     let mut dc1 = Cluster::new();
     let mut dc2 = Cluster::new();
     dc1["A"].start(&["-server", "-bootstrap"]);
@@ -678,7 +678,7 @@ fn a_token_outlives_its_policy_and_the_down_policy_grants_no_access_to_acls() {
 }
 
 #[test]
-fn bad_news_overtakes_a_write_that_waits_for_a_silent_primary() {
+fn a_deregistration_overtakes_a_write_that_waits_for_an_unresponsive_primary() {
     let both = Datacenters::of_servers(r#"token_ttl = "1ms""#);
     let secondary = both.secondary();
     let token = both.create(
@@ -705,7 +705,7 @@ fn bad_news_overtakes_a_write_that_waits_for_a_silent_primary() {
 }
 
 #[test]
-fn a_secondary_revives_no_token_at_a_restore_and_refuses_a_bootstrap_after_its_promotion() {
+fn a_secondary_does_not_revive_a_deleted_token_on_restore_and_rejects_bootstrap_after_promotion() {
     let both = Datacenters::of_servers("enable_token_replication = true");
     let token = both.create("token", &json!({}));
     let token = format!("/v1/acl/token/{}", text(&token, "AccessorID"));

@@ -24,7 +24,7 @@ fn content(value: &Value) -> Value {
 }
 
 #[test]
-fn every_kind_of_object_is_accepted_back_as_it_was_read() {
+fn every_kind_of_object_can_be_written_back_as_it_was_read() {
     let server = AclServer::new();
     let read = |path: &str| server.manage("GET", path, &Null);
     let create = |method: &str, path: &str, body: Value| {

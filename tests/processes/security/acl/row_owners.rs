@@ -24,7 +24,7 @@ fn server_with_db1() -> AclServer {
 }
 
 #[test]
-fn only_its_owner_changes_the_spelling_of_a_node() {
+fn changing_the_case_of_a_node_name_needs_write_access_to_the_stored_name() {
     let server = server_with_db1();
     let upper = server
         .token("upper", r#"node "DB1" { policy = "write" }"#)
@@ -83,7 +83,7 @@ fn concurrent_writes_neither_replace_nor_fail_a_new_instance() {
 }
 
 #[test]
-fn reserved_check_ids_belong_to_their_owners() {
+fn reserved_check_ids_need_permission_for_their_node_or_service() {
     let server = server_with_db1();
     let web = server.token("web", WEB).secret;
     for (token, id, status) in [
@@ -111,7 +111,7 @@ fn reserved_check_ids_belong_to_their_owners() {
 }
 
 #[test]
-fn alias_shows_only_what_its_registration_may_read() {
+fn an_alias_check_shows_only_what_its_registration_token_may_read() {
     let server = server_with_db1();
     let blind = server.token("web", WEB).secret;
     let seeing = server

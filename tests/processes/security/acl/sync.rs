@@ -171,7 +171,7 @@ fn lost_tokens_show_in_the_status_until_its_remedies_are_followed() {
 }
 
 #[test]
-fn alias_reads_with_its_token_and_takes_nothing_hidden_for_healthy() {
+fn an_alias_check_reads_with_its_token_and_is_critical_if_the_target_is_hidden() {
     let (cluster, _) = server_and_client("");
     put(&cluster, "A", "agent/service/register", ROOT, &web());
     put(
@@ -199,7 +199,7 @@ fn alias_reads_with_its_token_and_takes_nothing_hidden_for_healthy() {
 }
 
 #[test]
-fn report_with_a_cached_token_does_not_wait_for_the_servers() {
+fn a_check_update_with_a_cached_token_does_not_wait_for_the_servers() {
     let (cluster, _) = server_and_client(r#"token_ttl = "1ms""#);
     put(&cluster, "D", "agent/service/register", ROOT, &web());
     cluster["A"].signal(Signal::STOP);
@@ -212,7 +212,7 @@ fn report_with_a_cached_token_does_not_wait_for_the_servers() {
 }
 
 #[test]
-fn other_requests_wait_for_a_slow_server_to_check_their_token() {
+fn other_requests_wait_for_a_slow_server_to_revalidate_their_token() {
     let (cluster, _) = server_and_client(r#"token_ttl = "1ms""#);
     let [secret, accessor] = token(
         &cluster,

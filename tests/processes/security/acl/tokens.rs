@@ -146,7 +146,7 @@ fn policies_roles_and_tokens_are_created_read_updated_and_deleted() {
 }
 
 #[test]
-fn a_revoked_token_ends_a_wait() {
+fn revoking_a_token_ends_its_blocking_query() {
     let server = AclServer::new();
     let token = server.token("reads", "key \"a\" { policy = \"read\" }");
     let http = server.http();

@@ -33,7 +33,7 @@ fn wait_for_check(agent: &Agent, status: &str, part: &str) {
 }
 
 #[test]
-fn a_failing_or_shared_storage_loses_no_snapshot() {
+fn failing_or_shared_storage_loses_no_snapshot() {
     let cluster = server();
     let other = server();
     let agent = &cluster["A"];
@@ -100,7 +100,7 @@ fn a_failing_or_shared_storage_loses_no_snapshot() {
 }
 
 #[test]
-fn a_token_that_cannot_lock_is_critical_until_its_file_has_a_better_one() {
+fn a_token_that_cannot_lock_makes_the_check_critical_until_the_token_file_is_replaced() {
     let mut cluster = Cluster::new();
     let acl = format!(
         r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" }} }}"#

@@ -77,7 +77,7 @@ fn an_issuer_and_its_keys_are_reached_through_the_https_proxy() {
 }
 
 #[test]
-fn keys_are_fetched_when_they_are_needed_and_not_for_every_login() {
+fn keys_are_fetched_on_demand_and_cached() {
     let server = AclServer::new();
     let http = server.http();
     let old = Issuer::new("old");
