@@ -168,7 +168,7 @@ fn state_quota_error_names_the_leaking_prefix_and_a_delete_clears_it() {
         let status = json_of(cli(&cluster, ROOT, "status", &["-format=json"]));
         let problems = status["Problems"].as_array().expect("a list").iter();
         problems
-            .map(|one| one["Kind"].to_string())
+            .map(|problem| problem["Kind"].to_string())
             .collect::<String>()
     };
 

@@ -31,7 +31,8 @@ fn wait_for_problem(cluster: &Cluster, asked: &str, kind: &str, part: &str) -> R
     eventually(&format!("{asked} reports {kind} with {part:?}"), || {
         let status = status(cluster, asked)?;
         let mut problems = status["Problems"].as_array().expect("a list").iter();
-        let problem = problems.find(|one| one["Kind"] == kind && one.to_string().contains(part));
+        let problem =
+            problems.find(|problem| problem["Kind"] == kind && problem.to_string().contains(part));
         let problem = problem.ok_or(format!("{status:#}"))?.clone();
         let screen = cluster[asked].cli(&["status"]);
         let mut steps = problem["Steps"].as_array().expect("a list").iter();

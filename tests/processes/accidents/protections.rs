@@ -69,7 +69,7 @@ fn set_limits(cluster: &Cluster, config: &Value) {
 }
 
 /// Checks that failure reports and repair operations are exempt from a limit. `limit` makes all agents reject the token `ROOT`.
-fn bad_news_and_repairs_pass(limit: impl FnOnce(&Cluster)) {
+fn assert_failure_reports_are_exempt(limit: impl FnOnce(&Cluster)) {
     let cluster = &start_readable("");
     let none = &Value::Null;
     let external = |agent: &str, status: &str| json!({"Node": format!("x{agent}"), "Address": "192.0.2.1", "Check": {"Name": "c", "Status": status}});
@@ -132,7 +132,7 @@ fn bad_news_and_repairs_pass(limit: impl FnOnce(&Cluster)) {
 
 #[test]
 fn failure_reports_and_repairs_are_exempt_from_a_token_limit() {
-    bad_news_and_repairs_pass(|cluster| {
+    assert_failure_reports_are_exempt(|cluster| {
         let id = &get(cluster, "A", "acl/token/self").json()["AccessorID"];
         set_limits(
             cluster,
@@ -150,7 +150,7 @@ fn failure_reports_and_repairs_are_exempt_from_a_token_limit() {
 
 #[test]
 fn failure_reports_repairs_and_renewals_are_exempt_from_server_rate_limits() {
-    bad_news_and_repairs_pass(|cluster| {
+    assert_failure_reports_are_exempt(|cluster| {
         let session = accepted(cluster, "D", "session/create", &json!({"TTL": "1h"})).json();
         let rates = json!({"Priority": true, "ReadRate": 0, "WriteRate": 0, "ExcludeEndpoints": ["Health.ServiceNodes"]});
         set_limits(cluster, &rates);

@@ -36,8 +36,8 @@ fn register(server: &Agent, port: u16) -> u64 {
 }
 
 /// Drops the server RPC traffic between two agents. Gossip is not affected.
-fn cut(one: &Agent, other: &Agent) {
-    for (from, to) in [(one.ip, other.ip), (other.ip, one.ip)] {
+fn cut(agent: &Agent, other: &Agent) {
+    for (from, to) in [(agent.ip, other.ip), (other.ip, agent.ip)] {
         let rule = format!(
             "PATH=$PATH:/usr/sbin iptables -A INPUT -s {from} -d {to} -p tcp --dport 8300 -j DROP"
         );

@@ -162,7 +162,7 @@ fn features_and_watches_need_a_valid_token_for_their_whole_duration() {
         .all(1);
     let features: Vec<_> = features
         .iter()
-        .map(|one| (one.number(1), one.number(2)))
+        .map(|feature| (feature.number(1), feature.number(2)))
         .collect();
     assert_eq!(features, [(1, 1), (2, 1), (3, 1), (4, 0)]);
     let top = agent.json("/v1/operator/top").to_string();
@@ -267,8 +267,9 @@ fn watch_servers_follows_membership_and_ends_when_its_server_leaves() {
     let a = cluster.address("A");
     let a_ip = cluster["A"].ip.to_string();
     let b_ip = cluster["B"].ip.to_string();
-    let addresses =
-        |list: Message| -> Vec<String> { list.all(1).iter().map(|one| one.text(2)).collect() };
+    let addresses = |list: Message| -> Vec<String> {
+        list.all(1).iter().map(|server| server.text(2)).collect()
+    };
     let at_a = Client::of(&cluster["A"]);
     let mut watch = at_a.open(WATCH_SERVERS, "", EMPTY);
     while addresses(watch.next().expect("servers")) != [a_ip.clone()] {}

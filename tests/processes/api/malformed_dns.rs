@@ -55,8 +55,8 @@ fn message(flags: u16, counts: [u16; 4], rest: &[u8]) -> Vec<u8> {
 
 /// Malformed messages, with a description and the expected answer.
 fn malformed_messages() -> Vec<(&'static str, Vec<u8>, Answer)> {
-    let one = [1, 0, 0, 0];
-    let question = |name: &[u8]| message(0x0100, one, &[name, &TYPE_A].concat());
+    let one_question = [1, 0, 0, 0];
+    let question = |name: &[u8]| message(0x0100, one_question, &[name, &TYPE_A].concat());
     let opcode = |opcode: u16| {
         let mut packet = valid_query();
         packet[2..4].copy_from_slice(&(opcode << 11).to_be_bytes());
@@ -75,7 +75,7 @@ fn malformed_messages() -> Vec<(&'static str, Vec<u8>, Answer)> {
         ("half a header", valid_query()[..11].to_vec(), Nothing),
         (
             "an answer",
-            message(0x8180, one, &[&plain[..], &TYPE_A].concat()),
+            message(0x8180, one_question, &[&plain[..], &TYPE_A].concat()),
             Nothing,
         ),
         (
@@ -168,12 +168,16 @@ fn malformed_messages() -> Vec<(&'static str, Vec<u8>, Answer)> {
         ("EDNS that is cut", opt(&[0xff, 0xff]), Code(FORMERR)),
         (
             "a transfer of the zone",
-            message(0x0100, one, &[&plain[..], &[0, 252, 0, 1]].concat()),
+            message(
+                0x0100,
+                one_question,
+                &[&plain[..], &[0, 252, 0, 1]].concat(),
+            ),
             Code(NOTIMP),
         ),
         (
             "another class",
-            message(0x0100, one, &[&plain[..], &[0, 1, 0, 3]].concat()),
+            message(0x0100, one_question, &[&plain[..], &[0, 1, 0, 3]].concat()),
             Code(REFUSED),
         ),
     ]

@@ -53,13 +53,16 @@ fn virtual_ip(cluster: &Cluster, names: &[&str], service: &str) -> String {
         eventually(
             &format!("{agent} knows an address for {service}"),
             || match resolve(&cluster[*agent], &name).as_slice() {
-                [one] => Ok(one.clone()),
+                [address] => Ok(address.clone()),
                 other => Err(format!("{other:?}")),
             },
         )
     });
     let found: Vec<String> = found.collect();
-    assert!(found.iter().all(|one| *one == found[0]), "{found:?}");
+    assert!(
+        found.iter().all(|address| *address == found[0]),
+        "{found:?}"
+    );
     found[0].clone()
 }
 
@@ -215,7 +218,7 @@ fn assert_topology(agent: &Agent) {
     let services = agent.json("/v1/internal/ui/services");
     let of = |name: &str| {
         let services = services.as_array().expect("a list").iter();
-        let mut found = services.filter(|one| one["Name"] == name);
+        let mut found = services.filter(|service| service["Name"] == name);
         found.next().expect("it is there").clone()
     };
     let web = of("web");

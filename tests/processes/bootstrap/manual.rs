@@ -49,7 +49,7 @@ fn the_manual_bootstrap_works_step_by_step() {
     first_server_is_replaced(&mut cluster);
     no_server_has_the_bootstrap_flag(&cluster);
     clients_join(&mut cluster);
-    history_tells_each_step(&cluster);
+    history_records_each_step(&cluster);
 }
 
 fn first_server_leads(cluster: &mut Cluster) {
@@ -246,7 +246,7 @@ fn events_of<'a>(history: &'a [Value], node: &str) -> Vec<&'a str> {
 }
 
 /// Every agent shows the cluster history that the leaders wrote during the bootstrap.
-fn history_tells_each_step(cluster: &Cluster) {
+fn history_records_each_step(cluster: &Cluster) {
     for agent in ["A", "B", "C", "D"] {
         eventually(&format!("{agent} shows the whole history"), || {
             let shown = cluster[agent].json("/v1/internal/ui/cluster");

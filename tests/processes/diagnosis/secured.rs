@@ -75,7 +75,7 @@ fn wait_for_problem(cluster: &Cluster, asker: (&str, &str), part: &str) -> Remed
     let problem = wait_for(cluster, asker, |problems| {
         problems
             .iter()
-            .find(|one| one.to_string().contains(part))
+            .find(|problem| problem.to_string().contains(part))
             .cloned()
     });
     let screen = status(cluster, asker.0, asker.1, "pretty");
@@ -154,15 +154,15 @@ fn lost_servers_return_after_a_recovery_with_their_data_set_aside() {
     }
     // The alarm stays active after the repair. It must still name the server, and must not advise discarding the new data.
     wait_for(&cluster, ("A", ROOT), |problems| {
-        let is_over = |one: &Value| {
-            one["What"]
+        let is_over = |problem: &Value| {
+            problem["What"]
                 .as_str()
                 .is_some_and(|what| what.starts_with("Server B, with data"))
-                && one["Steps"][0]["Command"] == ""
+                && problem["Steps"][0]["Command"] == ""
         };
         for alarm in problems
             .iter()
-            .filter(|one| one["Kind"] == "diverged-history")
+            .filter(|problem| problem["Kind"] == "diverged-history")
         {
             let what = alarm["What"].as_str().unwrap_or_default();
             assert!(what.starts_with("Server B"), "{alarm}");

@@ -64,10 +64,9 @@ fn tests_in(source: &str) -> Vec<&str> {
             is_test = true;
         } else if !line.starts_with("#[") && !line.starts_with("//") {
             let name = line.trim_start_matches("async ").strip_prefix("fn ");
-            names.extend(
-                name.filter(|_| is_test)
-                    .and_then(|name| name.split('(').next()),
-            );
+            if is_test {
+                names.extend(name.and_then(|name| name.split('(').next()));
+            }
             is_test = false;
         }
     }

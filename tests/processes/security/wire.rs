@@ -89,7 +89,10 @@ impl Fixture {
             let flags = ["-additional-ipaddress", &ip];
             let role_flag = format!("-{role}");
             self.tls(&[&["cert", "create", &role_flag], flags.as_slice()].concat());
-            let number = SERVERS.iter().position(|one| *one == name).unwrap_or(0);
+            let number = SERVERS
+                .iter()
+                .position(|server| *server == name)
+                .unwrap_or(0);
             let folder = self.cluster.path("tls").display().to_string();
             text += &format!(
                 r#"encrypt = "{key}"

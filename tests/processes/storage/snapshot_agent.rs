@@ -40,8 +40,8 @@ fn only_the_lock_holder_saves_and_a_standby_takes_over_and_reports_failures_as_c
     let own = cluster.path("one/consul-20260102.snap");
     fs::create_dir(cluster.path("one")).expect("room");
     fs::write(&own, "somebody's").expect("room");
-    let mut one = start("one");
-    one.wait_for_line("Acquired the lock");
+    let mut first = start("one");
+    first.wait_for_line("Acquired the lock");
 
     // Put a file in place of the second agent's directory, so that its saves fail.
     fs::write(cluster.path("other"), "").expect("room");
@@ -49,10 +49,10 @@ fn only_the_lock_holder_saves_and_a_standby_takes_over_and_reports_failures_as_c
     other.wait_for_line("Waiting for the lock");
 
     for value in ["1", "2", "3"] {
-        let mark = one.mark();
+        let mark = first.mark();
         cluster["A"].put("/v1/kv/a", value);
-        one.wait_for_line_after(mark, "Saved consul-");
-        one.wait_for_line_after(one.mark(), "The state has not changed");
+        first.wait_for_line_after(mark, "Saved consul-");
+        first.wait_for_line_after(first.mark(), "The state has not changed");
     }
     eventually("two are kept, and the other file", || {
         let found = snapshots(&cluster.path("one"));
@@ -61,7 +61,7 @@ fn only_the_lock_holder_saves_and_a_standby_takes_over_and_reports_failures_as_c
             .ok_or(format!("{found:?}"))
     });
 
-    let mark = one.mark();
+    let mark = first.mark();
     let mut names = snapshots(&cluster.path("one"));
     names.retain(|name| !own.ends_with(name));
     fs::write(
@@ -69,17 +69,18 @@ fn only_the_lock_holder_saves_and_a_standby_takes_over_and_reports_failures_as_c
         "damaged",
     )
     .expect("room");
-    one.wait_for_line_after(mark, "Saved consul-");
+    first.wait_for_line_after(mark, "Saved consul-");
     assert_eq!(other.count("Acquired"), 0);
 
-    one.signal(Signal::TERM);
-    assert!(one.wait().success());
+    first.signal(Signal::TERM);
+    assert!(first.wait().success());
     let wait_for_check = |wanted: &str| {
         eventually(&format!("the check is {wanted}"), || {
             let checks = cluster["A"].json("/v1/health/checks/consul-snapshot");
             let all = checks.as_array().expect("a list").iter();
-            let saving = all.filter(|one| one["Name"] == "Consul Snapshot Agent Saving Snapshots");
-            let is_found = saving.map(|one| &one["Status"]).eq([wanted]);
+            let saving =
+                all.filter(|check| check["Name"] == "Consul Snapshot Agent Saving Snapshots");
+            let is_found = saving.map(|check| &check["Status"]).eq([wanted]);
             is_found.then_some(()).ok_or(checks.to_string())
         });
     };

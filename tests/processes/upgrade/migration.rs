@@ -77,11 +77,11 @@ fn fill(old: &Agent) {
 fn entries(agent: &Agent) -> Vec<(Value, Value, Value)> {
     let entries = agent.json("/v1/kv/?recurse");
     let entries = entries.as_array().expect("a list").iter();
-    let content = |one: &Value| {
+    let content = |entry: &Value| {
         (
-            one["Key"].clone(),
-            one["Value"].clone(),
-            one["Flags"].clone(),
+            entry["Key"].clone(),
+            entry["Value"].clone(),
+            entry["Flags"].clone(),
         )
     };
     entries.map(content).collect()
@@ -262,7 +262,12 @@ fn services_of_old_agents_stay_discoverable_until_they_have_moved() {
     let nodes = || -> Vec<String> {
         let found = new.json("/v1/health/service/web?passing");
         let found = found.as_array().expect("a list").iter();
-        let name = |one: &Value| one["Node"]["Node"].as_str().unwrap_or_default().to_owned();
+        let name = |instance: &Value| {
+            instance["Node"]["Node"]
+                .as_str()
+                .unwrap_or_default()
+                .to_owned()
+        };
         found.map(name).collect()
     };
     let wait_for_nodes = |wanted: &[&str]| {

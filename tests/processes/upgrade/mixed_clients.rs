@@ -100,8 +100,8 @@ fn a_client_keeps_its_services_and_checks_through_upgrades_and_downgrades() {
             wait_until_synced(&cluster["B"]);
             cluster["B"].kill();
             // Deregister the service from the catalog. Only the token stored with it can register it again.
-            let one = json!({"Node": "B", "ServiceID": "one"});
-            put(&cluster["A"], ROOT, "catalog/deregister", one);
+            let deregistration = json!({"Node": "B", "ServiceID": "one"});
+            put(&cluster["A"], ROOT, "catalog/deregister", deregistration);
             restart_client(&mut cluster, program);
             let client = &cluster["B"];
             assert_eq!(registered(client), before, "{program:?}, round {round}");

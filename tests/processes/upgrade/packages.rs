@@ -222,8 +222,8 @@ fn archives_and_packages_are_reproducible() {
     let first = build("first");
     let second = build("second");
     assert_eq!(first.len(), 4);
-    for (one, other) in first.iter().zip(&second) {
-        assert!(one == other, "{:?} differs", one.0);
+    for (file, other) in first.iter().zip(&second) {
+        assert!(file == other, "{:?} differs", file.0);
     }
 }
 

@@ -33,18 +33,18 @@ fn dns_answers_follow_the_permissions_of_the_dns_token() {
             .cli(&["acl", "policy", verb, "-name=dns", &rules])
             .success();
     };
-    let one = "node \"n1\" { policy = \"read\" }";
+    let one_node = "node \"n1\" { policy = \"read\" }";
     let all = "node_prefix \"\" { policy = \"read\" }";
-    set_rules("create", one);
+    set_rules("create", one_node);
     let secret = format!("-secret={DNS_TOKEN}");
     server
         .cli(&["acl", "token", "create", &secret, "-policy-name=dns"])
         .success();
 
     for (nodes, wanted) in [
-        (one, &["10.0.0.1"][..]),
+        (one_node, &["10.0.0.1"][..]),
         (all, &["10.0.0.1", "10.0.0.2"]),
-        (one, &["10.0.0.1"]),
+        (one_node, &["10.0.0.1"]),
     ] {
         set_rules("update", nodes);
         // The second answer may come from the cache.

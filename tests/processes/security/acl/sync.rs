@@ -68,7 +68,7 @@ fn wait_for_problem(cluster: &Cluster, severity: Option<&str>) -> Value {
         let status = get(cluster, "D", "internal/ui/cluster");
         let mut problems = status["Problems"].as_array().expect("a list").iter();
         let problem = problems
-            .find(|one| one["Kind"] == "not-synced")
+            .find(|problem| problem["Kind"] == "not-synced")
             .cloned()
             .unwrap_or_default();
         (problem["Severity"].as_str() == severity)
@@ -158,8 +158,8 @@ fn lost_tokens_show_in_the_status_until_its_remedies_are_followed() {
     );
     let metrics = get(&cluster, "D", "agent/metrics");
     let mut gauges = metrics["Gauges"].as_array().unwrap().iter();
-    let gauge = gauges.find(|one| {
-        one["Name"]
+    let gauge = gauges.find(|gauge| {
+        gauge["Name"]
             .as_str()
             .unwrap()
             .ends_with("agent.unsynced.acl")

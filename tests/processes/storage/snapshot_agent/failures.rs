@@ -26,8 +26,8 @@ fn wait_for_check(agent: &Agent, status: &str, part: &str) {
     eventually(&format!("a check is {status} with {part:?}"), || {
         let checks = agent.json(&format!("/v1/agent/checks?token={ROOT}"));
         let mut all = checks.as_object().expect("a map").values();
-        let is_found =
-            all.any(|one| one["Status"] == status && one["Output"].to_string().contains(part));
+        let is_found = all
+            .any(|check| check["Status"] == status && check["Output"].to_string().contains(part));
         is_found.then_some(()).ok_or(checks.to_string())
     });
 }
