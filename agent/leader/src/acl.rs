@@ -6,7 +6,7 @@ use agent_config::{self as config, AclReplication};
 use agent_env::Random;
 use agent_state::{Acl, AclCommand, AclGrants, AclToken, GLOBAL_MANAGEMENT, Store};
 
-/// Most expired tokens that one command deletes.
+/// Maximum number of expired tokens that one command deletes.
 const EXPIRED_BATCH_MAX: usize = 256;
 
 /// The leader's ACL work.
@@ -14,9 +14,10 @@ const EXPIRED_BATCH_MAX: usize = 256;
 pub struct AclDuty {
     enabled: bool,
     initial_management: agent_types::Secret,
-    /// Whether the token is created only in a datacenter that has ACLs of its own already.
+    /// Whether this datacenter replicates policies from the primary. The token is then created only if ACLs are already in use
+    /// here.
     follows_primary: bool,
-    /// Whether the initial management token is no longer awaited.
+    /// Whether there is no need to wait for the initial management token any longer.
     settled: watch::Sender<bool>,
 }
 
@@ -24,7 +25,7 @@ impl AclDuty {
     /// Uses the ACL settings of this server.
     pub fn new(settings: &config::Acl, replication: AclReplication) -> std::sync::Arc<Self> {
         let initial_management = match replication {
-            // It is created in the primary datacenter.
+            // The token is created in the primary datacenter and replicated.
             AclReplication::Tokens => agent_types::Secret::default(),
             _ => settings.tokens.initial_management.clone(),
         };
@@ -45,17 +46,17 @@ impl AclDuty {
     /// Waits for [`Self::is_settled`].
     pub async fn settled(&self) {
         let mut settled = self.settled.subscribe();
-        // It cannot fail: the sender lives as long as this borrow.
+        // This cannot fail: the sender lives as long as this borrow.
         drop(settled.wait_for(|settled| *settled).await);
     }
 
-    /// The leader has done what it can about the initial management token.
+    /// Records that the leader has created the initial management token, or has finished trying.
     pub(super) fn settle(&self) {
         self.settled
             .send_if_modified(|settled| !std::mem::replace(settled, true));
     }
 
-    /// Deletes expired tokens, if there are any.
+    /// The command that deletes expired tokens, if there are any.
     pub fn expired_tokens(&self, acl: &Acl, unix_ms: u64) -> Option<AclCommand> {
         if !self.enabled {
             return None;
@@ -86,11 +87,11 @@ impl AclDuty {
         }
     }
 
-    /// Creates the configured initial management token if it is missing. Each leader checks this once, and again after
-    /// a snapshot was restored. So an administrator can delete the token, and somebody who has lost all tokens can
-    /// start a server with a new one.
+    /// Creates the configured initial management token if it is missing. Each leader checks this once, and again after a snapshot
+    /// was restored. So an administrator can delete the token, and an administrator who has lost all tokens can start a server
+    /// with a new one.
     ///
-    /// `checked_restore` is the caller's memory between calls, and `None` at the start of a leadership.
+    /// `checked_restore` is state that the caller keeps between calls. It is `None` at the start of a leadership.
     pub fn initial_token(
         &self,
         store: &Store,

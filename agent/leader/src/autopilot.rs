@@ -10,11 +10,11 @@ use agent_gossip::{Member, Status};
 use agent_raft::{self, RaftId, Stage};
 use agent_state::Autopilot;
 
-/// Time after the stabilization time by which a healthy learner is a voter. It also covers a difference between the
-/// clocks of the leader and another agent.
+/// Maximum time that a healthy learner's promotion takes after the stabilization time. It also covers clock skew between the
+/// leader and another agent.
 const PROMOTION_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Time of the last health change of each server. A new leader starts with an empty one.
+/// Time of the last health change of each server. A new leader starts without any records.
 #[derive(Debug, Default)]
 pub struct Stability {
     since: BTreeMap<RaftId, (bool, u64)>,
@@ -117,8 +117,8 @@ fn observe(
     }
 }
 
-/// A healthy server is alive, in contact with the leader, in the current term, not far behind, and not what writes
-/// are stuck on.
+/// A healthy server is alive, in contact with the leader, in the current term, not far behind, and not the cause of a write
+/// stall.
 fn is_healthy(server: &ServerHealth, status: &agent_raft::Status, config: &Autopilot) -> bool {
     let trailing = status.last_index.saturating_sub(server.last_index);
     server.member_status == Status::Alive.to_string()
@@ -127,7 +127,7 @@ fn is_healthy(server: &ServerHealth, status: &agent_raft::Status, config: &Autop
             .is_some_and(|age| age <= config.last_contact_threshold)
         && server.last_term == status.last_term
         && trailing <= config.max_trailing_logs
-        // The others need not trail by much to keep a quorum from forming.
+        // A follower can block commits while it trails by only a few entries.
         && status.stall.is_none_or(|stall| match stall.stage {
             Stage::Commit => server.last_index > status.commit_index,
             Stage::Sync | Stage::Apply => !server.leader,

@@ -1,5 +1,5 @@
-//! Pauses for changes that are refused or do not last, so that one of them neither fills the log nor holds up the others.
-//! Pure.
+//! Backoff for changes that are refused or keep being overwritten, so that one such change neither floods the log nor blocks the
+//! others. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,7 +12,7 @@ use agent_raft::RaftId;
 /// Pause after the first refusal. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 
-/// Longest pause.
+/// Maximum pause.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
 /// Successful changes of one subject that may follow each other without a pause. A new node that takes over a name needs
@@ -22,7 +22,7 @@ const FREE_CHANGES: u32 = 4;
 /// Time after the end of a pause after which a subject without a further change counts as settled.
 const SETTLED_AFTER: Duration = Duration::from_secs(1);
 
-/// What a change by the leader is about. Each subject has its own pauses.
+/// The target of a change by the leader. Each subject has its own backoff.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Subject {
     /// The cluster id in the state.
@@ -33,15 +33,15 @@ pub(super) enum Subject {
     InitialToken,
     /// Deletion of expired ACL tokens.
     ExpiredTokens,
-    /// The start of virtual IPs.
+    /// Enabling virtual IPs.
     VirtualIps,
-    /// The start of checks that follow sessions.
+    /// Enabling checks that follow sessions.
     SessionChecks,
     /// A config entry of `config_entries.bootstrap`.
     ConfigEntry {
-        /// Its kind.
+        /// Kind of the config entry.
         kind: String,
-        /// Its name.
+        /// Name of the config entry.
         name: String,
     },
     /// The first root certificate, or the removal of old ones.
@@ -50,22 +50,22 @@ pub(super) enum Subject {
     JointConfiguration,
     /// A server of the Raft configuration.
     Server {
-        /// Its Raft id.
+        /// The server's Raft id.
         id: RaftId,
-        /// Its node name.
+        /// The server's node name.
         name: String,
     },
     /// The catalog's node of a gossip member, by its name in lower case.
     Member(String),
     /// The history of the cluster's servers.
     History,
-    /// Expiry of sessions, lock delays and tombstones, and the write of coordinates. The state accepts these commands
-    /// always, even if their rows are gone.
+    /// Expiry of sessions, lock delays and tombstones, and the write of coordinates. The state machine always accepts these
+    /// commands, even if their rows are gone.
     Expiry,
 }
 
 impl Subject {
-    /// Whether each change concerns other rows, so that any number of them may follow each other.
+    /// Whether each change affects different rows, so that any number of changes may follow each other without a pause.
     fn is_stream(&self) -> bool {
         matches!(
             self,
@@ -99,7 +99,7 @@ impl Subject {
         }
     }
 
-    /// A line for the log about a refusal.
+    /// The log message for a refusal.
     pub(super) fn refusal_text(&self, reason: &str) -> String {
         let remedy = self
             .remedy()
@@ -134,18 +134,18 @@ impl fmt::Display for Subject {
     }
 }
 
-/// The pauses of one leadership.
+/// The backoff state of one leadership.
 #[derive(Debug, Default)]
 pub(super) struct Backoff(BTreeMap<Subject, Attempts>);
 
-/// The latest changes of one subject, without a longer time between them.
+/// The current run of changes to one subject. The run ends when the subject has settled.
 #[derive(Debug)]
 struct Attempts {
     count: u32,
     paused_until: Instant,
-    /// Whether the next one is in progress, which may take longer than the pause.
+    /// Whether a change is in progress, which may take longer than the pause.
     in_progress: bool,
-    /// Why the last one was refused.
+    /// Why the last change was refused.
     refusal: Option<String>,
 }
 
@@ -195,7 +195,7 @@ impl Backoff {
         }
     }
 
-    /// Records that a change was refused. Returns whether the reason is a new one, which belongs in the log.
+    /// Records that a change was refused. Returns whether the reason is new and should be logged.
     pub(super) fn refused(&mut self, subject: Subject, reason: &str, now: Instant) -> bool {
         let attempts = self.attempts(subject, now);
         attempts.count = attempts.count.max(FREE_CHANGES).saturating_add(1);
@@ -205,8 +205,8 @@ impl Backoff {
         is_new
     }
 
-    /// Records that a change was made. Returns whether it is the first of too many in a row: something else undoes
-    /// them, and that belongs in the log.
+    /// Records that a change was made. Returns `true` once when too many changes have been made in a row, which means that
+    /// something else undoes them and should be logged.
     pub(super) fn made(&mut self, subject: Subject, now: Instant) -> bool {
         if subject.is_stream() {
             self.0.remove(&subject);
@@ -219,7 +219,7 @@ impl Backoff {
         attempts.count == FREE_CHANGES + 1
     }
 
-    /// The end of the next pause.
+    /// The earliest time at which a pause ends.
     pub(super) fn next_end(&self, now: Instant) -> Option<Instant> {
         let ends = self.0.values().map(|attempts| attempts.paused_until);
         ends.filter(|end| *end > now).min()
@@ -240,7 +240,7 @@ impl Backoff {
     }
 }
 
-/// The pause after so many changes in a row.
+/// The pause after `count` changes in a row.
 fn pause(count: u32) -> Duration {
     match count.checked_sub(FREE_CHANGES + 1) {
         None => Duration::ZERO,
@@ -256,7 +256,7 @@ mod tests {
         Subject::Member("n".to_owned())
     }
 
-    /// Tries a change as soon as its subject may, for an hour, and returns the number of attempts.
+    /// Retries a change whenever its pause ends, for an hour, and returns the number of attempts.
     fn attempts_in_an_hour(mut attempt: impl FnMut(&mut Backoff, Instant)) -> usize {
         let mut backoff = Backoff::default();
         let start = Instant::now();

@@ -73,16 +73,16 @@ pub enum Reason {
 /// Why a server does not promise to take part in a new cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// It has Raft state.
+    /// The server has Raft state.
     #[error("this server has raft data")]
     HasState,
-    /// It runs with `-bootstrap`, or expects another number than this one.
+    /// The server runs with `-bootstrap`, or does not expect the given number of servers.
     #[error("this server does not expect {0} servers")]
     OtherFlag(u32),
-    /// It knows a member of this cluster.
+    /// The server knows a member of the given cluster.
     #[error("this server waits to be added to cluster {0}")]
     ClusterExists(Uuid),
-    /// One of its join addresses may still lead to a cluster.
+    /// The server has not tried all of its join addresses, and one of them may belong to an existing cluster.
     #[error("this server has not tried all of its join addresses yet")]
     Joining,
 }
@@ -99,7 +99,7 @@ pub fn decide(situation: &Situation<'_>) -> Decision {
         .filter(|m| m.tags.get("role").is_some_and(|role| role == "consul"))
         .filter(|m| m.tags.get("dc").is_none_or(|dc| dc == situation.datacenter))
         .collect();
-    // Also one that failed or left: its cluster may be alive behind a partition.
+    // Failed and left members count too: their cluster may be alive behind a partition.
     if let Some((cluster, seen_on)) = servers
         .iter()
         .filter(|m| m.id != situation.own)
@@ -127,7 +127,7 @@ pub fn decide(situation: &Situation<'_>) -> Decision {
 /// promises only after it has looked for that cluster itself.
 ///
 /// # Errors
-/// Why it may not.
+/// The reason why the server may not promise.
 pub fn check_promise(situation: &Situation<'_>, expected: u32) -> Result<(), Refusal> {
     match (situation.mode, decide(situation)) {
         (_, Decision::HasState) => Err(Refusal::HasState),
@@ -155,7 +155,7 @@ fn expect(own: Uuid, expected: u32, servers: &[&Member]) -> Decision {
 /// The `expected` distinct servers that form a cluster, the initiator first.
 ///
 /// # Errors
-/// What these `servers` have to wait for.
+/// The reason why these `servers` cannot form a cluster yet.
 pub fn first_voters<'a>(expected: u32, servers: &[&'a Member]) -> Result<Vec<&'a Member>, Reason> {
     let mut voters = servers.to_vec();
     voters.retain(|server| server.status == Status::Alive);
@@ -192,13 +192,13 @@ fn conflicting_flag(server: &Member, expected: u32) -> Option<String> {
     (number != expected.to_string()).then(|| format!("-bootstrap-expect={number}"))
 }
 
-/// Sorts servers by id, so that all choose the same initiator, and those with `-bootstrap-expect` first. Only those can
-/// be the initiator, and up to release 0.6.0 only those promise.
+/// The sort key that makes all servers choose the same initiator: servers with `-bootstrap-expect` first, then by id. Only
+/// servers with that flag can be the initiator, and up to release 0.6.0 only they promise.
 pub(crate) fn formation_order(server: &Member) -> (bool, Uuid) {
     (!server.tags.contains_key("expect"), server.id)
 }
 
-/// The live `members` that have the Raft id of `server`. Several have copies of one `raft/` directory.
+/// The live `members` that have the Raft id of `server`. More than one means that they run on copies of one `raft/` directory.
 pub fn holders_of_raft_id<'a>(
     server: &Member,
     members: impl Iterator<Item = &'a Member>,

@@ -25,7 +25,7 @@ pub struct NodeChange {
     pub node: String,
     /// The command that makes the change.
     pub command: Command,
-    /// What the log says once it is made; `None` if only details change.
+    /// The message to log once the change is made; `None` if only details change.
     pub event: Option<String>,
 }
 
@@ -39,7 +39,7 @@ impl NodeChange {
     }
 }
 
-/// Decides the next change that makes a node of the catalog match gossip; `None` if it does. `name` is in lower case.
+/// Decides the next change that makes a catalog node match gossip; `None` if it already matches. `name` is in lower case.
 ///
 /// Nodes without a [`SERF_HEALTH`] check were registered by API clients and are not changed, unless a member has their
 /// name.
@@ -51,14 +51,14 @@ fn change_of(
 ) -> Option<NodeChange> {
     if members.named(name).next().is_none() {
         let node = name.to_owned();
-        // The check of a service says nothing about its node, whatever its ID is.
+        // Only a node-level check shows that the node had an agent. A service check with the same ID does not.
         let had_agent = serf_health(store, name).is_some_and(|check| check.service_id.is_empty());
         return match store.query(&Query::Node { node }) {
             Answer::Node(Some(row)) if had_agent => Some(deregister(&row.node, "reaped")),
             _ => None,
         };
     }
-    // Each name needs a single holder, or two dead members would replace each other in the catalog for ever.
+    // Pick a single member for each name, or two dead members would replace each other in the catalog forever.
     let named = members.named(name);
     let named = named.filter(|member| member.tags.get("dc") == Some(datacenter));
     let is_alive = |member: &Member| matches!(member.status, Status::Alive | Status::Leaving);
@@ -112,6 +112,7 @@ fn register(
         return None;
     };
     let known_health = serf_health(store, &member.name).map(|check| check.status);
+
     if let Some(former) = known
         .as_deref()
         .filter(|known| is_other_node(known, member))
@@ -119,6 +120,7 @@ fn register(
     {
         return Some(release_name(former, member));
     }
+
     let node = node_row(member, datacenter, known.as_deref());
     let known_service = match store.query(&Query::NodeServices {
         node: member.name.clone(),
@@ -129,6 +131,7 @@ fn register(
         }
         _ => None,
     };
+
     let is_known = known.is_some();
     let same_node = known.is_some_and(|known| {
         Node {
@@ -145,12 +148,14 @@ fn register(
     if same_node && same_service && known_health == Some(health) {
         return None;
     }
+
     if service.is_none() && !same_service {
         let node = member.name.clone();
         let id = CONSUL.to_owned();
         let command = Command::Deregister(Deregister::Service { node, id });
         return Some(NodeChange::new(&member.name, command, None));
     }
+
     let event = match health {
         _ if known_health == Some(health) => None,
         CheckStatus::Passing => Some("member joined, marking health alive"),
@@ -174,8 +179,8 @@ fn is_other_node(known: &Node, member: &Member) -> bool {
 
 /// Marks the former node of a name as failed, which lets a node with another id take over the name.
 ///
-/// Names are unique in gossip, so the former node is gone: it lost its data folder, or its row comes from the snapshot of
-/// another cluster. Its sessions end, as those of any failed node.
+/// Names are unique in gossip, so the former node is gone: it lost its data directory, or its row comes from the snapshot of
+/// another cluster. Its sessions end, like those of any failed node.
 fn release_name(former: &Node, member: &Member) -> NodeChange {
     let event = format!(
         "node name has a new owner, marking the former node as failed: member={} id={} former_id={}",

@@ -9,9 +9,10 @@ use agent_types::coordinate::Coordinate;
 
 /// Time between two writes. Consul's value.
 pub(super) const WRITE_INTERVAL: Duration = Duration::from_secs(5);
-/// Most coordinates in one command.
+/// Maximum number of coordinates in one command.
 const BATCH_MAX: usize = 128;
-/// Most coordinates that wait for the next write, more than Consul writes at once. Agents send the others again later.
+/// Maximum number of pending coordinates, more than Consul writes at once. Further updates are dropped, and agents resend them
+/// later.
 const PENDING_MAX: usize = 5 * BATCH_MAX;
 
 /// Coordinates to be written, by node name.
@@ -29,7 +30,7 @@ impl PendingCoordinates {
         true
     }
 
-    /// Removes all of them, when a leadership starts.
+    /// Removes all pending coordinates. Called when a leadership starts.
     pub(super) fn clear(&self) {
         self.lock().clear();
     }

@@ -1,6 +1,7 @@
 //! The leader's main loop: applies the changes that the other modules of `leader` decide on.
 //!
-//! No task depends on the success of another. The tasks take turns, and what is refused pauses alone.
+//! No task depends on the success of another. The tasks run round-robin, and a refused change backs off without blocking the
+//! others.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -36,22 +37,22 @@ mod server_change;
 mod servers;
 mod setup;
 
-/// Longest time between two reconciliations.
+/// Maximum time between two reconciliations.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time for which a change may wait for the quorum before that counts as an outage.
 const OUTAGE_MIN: Duration = Duration::from_secs(3);
 
-/// Time between two looks for a lost quorum.
+/// Polling interval while the quorum is lost.
 const OUTAGE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Pause after a change that could not be proposed.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Interval of the deletion of expired tokens, which are not accepted any more anyway.
+/// Interval at which expired tokens are deleted. They are rejected from their expiry on in any case.
 const TOKEN_EXPIRY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// What the leader needs for its work.
+/// The dependencies and configuration of the leader's tasks.
 pub struct Duties {
     /// Clock and randomness.
     pub env: Env,
@@ -103,7 +104,7 @@ enum Task {
     InitialToken,
     /// Virtual IPs, configured entries, certificate authority.
     Mesh,
-    /// The start of checks that follow sessions.
+    /// Enabling checks that follow sessions.
     SessionChecks,
     /// The Raft configuration.
     Servers,
@@ -116,7 +117,7 @@ enum Task {
 }
 
 impl Task {
-    /// In the order in which a new leader begins.
+    /// All tasks, in the order in which a new leader runs them.
     const ALL: [Self; 9] = [
         Self::InitialState,
         Self::History,
@@ -129,25 +130,25 @@ impl Task {
         Self::ExpiredTokens,
     ];
 
-    /// All tasks with their positions, beginning at `first`. The leader continues behind the task that made the last
-    /// change, so that a task with much to do does not keep the others waiting.
+    /// All tasks with their positions, beginning at `first`. The leader continues after the task that made the last change, so
+    /// that a busy task does not starve the others.
     fn in_turn(first: usize) -> impl Iterator<Item = (usize, Self)> {
         let positions = (0..Self::ALL.len()).map(move |offset| (first + offset) % Self::ALL.len());
         positions.map(|position| (position, Self::ALL[position]))
     }
 }
 
-/// Memory of one leadership; a new leader starts with an empty one.
+/// State that is kept during one leadership. A new leader starts from scratch.
 struct LeadershipState {
-    /// Position of the [`Task`] that is looked at first.
+    /// Position of the [`Task`] that runs first in the next reconciliation.
     next_task: usize,
-    /// Pauses of what was refused.
+    /// Backoff for refused changes.
     backoff: Backoff,
     /// How long each learner has been fit to vote.
     learners: StableLearners,
     /// The change of the Raft configuration that is in progress.
     server_change: ServerChange,
-    /// What the history of the servers does not tell yet.
+    /// History entries that are not written yet.
     history: HistoryRecorder,
     /// Positions of the config entries of `entries` that are done.
     entries_done: BTreeSet<usize>,
@@ -157,7 +158,7 @@ struct LeadershipState {
     expiry: Expiry,
     /// Time of the next check for expired tokens.
     token_expiry_at: Instant,
-    /// Memory of [`AclDuty::initial_token`].
+    /// State that [`AclDuty::initial_token`] keeps between calls.
     first_token: Option<u64>,
     /// Nodes that are to be compared with gossip.
     nodes: catalog::Queue,
@@ -169,7 +170,7 @@ impl LeadershipState {
     fn new(duties: &Duties) -> Self {
         let timers = duties.timers.clone();
         let coordinates = duties.coordinates.clone();
-        // Before the list is read, or a change in between would be lost.
+        // Subscribe before the member list is read, or a change in between would be lost.
         let events = duties.gossip.events();
         Self {
             next_task: 0,
@@ -242,7 +243,7 @@ impl LeadershipState {
     fn next_time(&mut self) -> Instant {
         let now = Instant::now();
         self.backoff.forget_settled(now);
-        // What is due already became due just now, or pauses: without a minimum, that would be a busy loop.
+        // Wait for a minimum time. An overdue expiry either just became due or is backing off, and would cause a busy loop.
         let expiry = self.expiry.next_time().max(now + RETRY_PAUSE);
         let pause = self.backoff.next_end(now).unwrap_or(expiry);
         expiry.min(pause).min(now + RECONCILE_INTERVAL)
@@ -284,6 +285,7 @@ impl Duties {
             if !now.is_leader() {
                 return;
             }
+
             if !self.consensus.has_active_leader() {
                 had_quorum = false;
                 tokio::time::sleep(OUTAGE_PAUSE).await;
@@ -292,15 +294,16 @@ impl Duties {
             if !had_quorum {
                 self.timers.restart();
             }
+
             let begun = Instant::now();
             let reconciled = self.reconcile(&now, &mut state).await;
-            // A change waits for the quorum.
+            // A change blocks while there is no quorum, so a slow reconciliation indicates an outage.
             had_quorum = begun.elapsed() < OUTAGE_MIN;
             match reconciled {
                 Ok(true) => continue,
                 Ok(false) => self.timings.record(Work::Reconcile, started),
                 Err(agent_raft::Error::Stopped(_)) => return,
-                // Either another server becomes the leader, or the disk gets room again.
+                // Wait until another server becomes the leader, or the disk has space again.
                 Err(agent_raft::Error::NoRoom(_)) => {
                     tokio::time::sleep(RECONCILE_INTERVAL).await;
                     continue;
@@ -312,6 +315,7 @@ impl Duties {
                     continue;
                 }
             }
+
             let next_time = state.next_time();
             let is_leaving = |member: &Arc<Member>| member.status == agent_gossip::Status::Leaving;
             let awaits_response = !now.is_settled()
@@ -353,6 +357,7 @@ impl Duties {
         let Some(cluster) = self.consensus.identity().cluster() else {
             return Ok(false);
         };
+
         let peers = status.peers.values().map(|peer| peer.node_id);
         let members = self.gossip.member_list().servers_and(peers);
         let configured = self.shared.load().autopilot().cloned();
@@ -364,6 +369,7 @@ impl Duties {
             .expect("no code panics while it holds this lock")
             .update(status, &members, autopilot, self.env.clock.unix_ms());
         self.features.follow(&members, status);
+
         let none = BTreeSet::new();
         let paused = state.backoff.paused_servers(Instant::now());
         let pruned = (status.peers.iter()).filter(|(_, peer)| self.gossip.is_pruned(peer.node_id));
@@ -382,6 +388,7 @@ impl Duties {
             unstable: &none,
             paused: &paused,
         };
+
         let time_min = autopilot.server_stabilization_time;
         let unstable = (state.learners).unstable(&view, &policy, time_min, Instant::now());
         view.unstable = &unstable;
@@ -393,12 +400,13 @@ impl Duties {
             bootstrap: self.bootstrap,
             unix_ms: self.env.clock.unix_ms(),
         });
+
         for (position, task) in Task::in_turn(state.next_task) {
             let result = match task {
                 Task::InitialState => self.write_initial_state(cluster, state).await,
-                // It must not hold up the end of a change of the servers.
+                // A history write must not delay the completion of a configuration change.
                 Task::History if !status.membership_committed || status.joint => Ok(false),
-                // The entry would be refused, and lost.
+                // Some server lacks the feature, so the entry would be refused and lost.
                 Task::History if !self.features.supports(Feature::History) => Ok(false),
                 Task::History => self.write_history(state).await,
                 Task::InitialToken => self.create_initial_token(state).await,
@@ -441,6 +449,7 @@ impl Duties {
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
             }
         }
+
         let changes = {
             let members = self.gossip.member_list();
             let store = self.shared.load();
@@ -453,9 +462,10 @@ impl Duties {
             (state.nodes).next_changes(&members, &self.datacenter, &store, started, is_paused)
         };
         if changes.is_empty() && state.nodes.has_more() {
-            // Gossip runs on this thread.
+            // Yield, because gossip runs on this thread.
             tokio::task::yield_now().await;
         }
+
         let proposals = changes.into_iter().map(|change| async move {
             (change.node, change.event, self.submit(change.command).await)
         });
@@ -550,7 +560,7 @@ mod tests {
     fn the_task_after_the_one_that_made_a_change_is_next() {
         let order = |first| Task::in_turn(first).map(|(_, task)| task);
         assert_eq!(order(0).collect::<Vec<_>>(), Task::ALL);
-        // A stream of members to register leaves expiry its turn.
+        // A stream of member registrations does not starve expiry.
         let members = Task::in_turn(0).find(|(_, task)| *task == Task::Members);
         let (position, _) = members.unwrap();
         assert_eq!(order(position + 1).next(), Some(Task::Expiry));

@@ -16,7 +16,8 @@ const TOMBSTONE_AGE: Duration = Duration::from_secs(15 * 60);
 /// Time between two searches for old tombstones, so that one command removes many.
 const TOMBSTONE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Size of the keys after which a command ends no more lock delays. One session can hold more than fits into a log entry.
+/// Approximate limit on the total key size in one command that ends lock delays. One session can hold more keys than fit into a
+/// log entry.
 const DELAYED_KEYS_BYTES_MAX: usize = 256 << 10;
 
 /// Expiry times during one leadership.
@@ -89,7 +90,7 @@ impl Expiry {
     }
 
     fn ended_delays(&mut self, store: &Store, now: Instant) -> Option<Vec<DelayedKey>> {
-        // Few: only keys whose sessions ended within the last seconds.
+        // Rebuilding the map is cheap: it holds only keys whose sessions ended within the last seconds.
         let mut known = std::mem::take(&mut self.delays);
         for (key, lasts) in store.lock_delays() {
             let end = known.remove(&key).unwrap_or(now + lasts);
@@ -229,7 +230,7 @@ mod tests {
         assert_eq!(expiry.next_command(&store, soon, age), None);
     }
 
-    /// So one row cannot hold up the expiry of the others.
+    /// This keeps one deleted row from blocking the expiry of the others.
     #[test]
     fn expiry_is_accepted_for_rows_that_are_gone() {
         let mut store = store_with_lock_delays(&["a"]);

@@ -1,7 +1,8 @@
-//! Keeps commands out of the log at which an older server would stop. Every proposal of the leader passes this gate.
+//! Keeps commands out of the log that would stop an older server. Every proposal of the leader passes this gate.
 //!
-//! A live server has the features that it announces. A Raft peer that is down may return with the previous release, so it
-//! holds up the new features, unless gossip remembers that it had them. It holds up no others: upgrades skip no release.
+//! A live server has the features that it announces. A Raft peer that is down may return with the previous release, so it blocks
+//! the features that are new in this release, unless gossip remembers that it had them. It does not block older features, because
+//! upgrades never skip a release.
 
 use std::sync::Arc;
 
@@ -51,7 +52,7 @@ impl FeatureGate {
         }
     }
 
-    /// Whether all servers have a feature. Tasks wait for that, instead of being refused.
+    /// Whether all servers have a feature. Tasks check this first, so that their commands are not refused.
     pub fn supports(&self, feature: Feature) -> bool {
         !self.0.load().contains(&feature)
     }
@@ -67,7 +68,7 @@ impl FeatureGate {
         command: Bytes,
         precondition: Option<Box<Precondition>>,
     ) -> Result<impl Future<Output = Result<Outcome, Error>> + use<'a>, Error> {
-        // Mostly nothing is missing, and the command need not be decoded.
+        // Usually no feature is missing, and the command need not be decoded.
         if !self.0.load().is_empty() {
             self.check(&shared.load(), &command)?;
         }
@@ -78,7 +79,7 @@ impl FeatureGate {
         let stamped =
             Stamped::decode_shared(command).map_err(|error| Error::Refused(error.to_string()))?;
         match stamped.command.feature() {
-            // A server that cannot read the state anyway must not hold up the others.
+            // If the state already uses the feature, an older server cannot read it anyway and must not block the others.
             Some(feature) if !self.supports(feature) && !store.uses(feature) => {
                 Err(Error::Refused(format!(
                     "a server in this cluster runs a version without the feature {}, and would stop at this command: upgrade it first",

@@ -1,7 +1,7 @@
-//! Finds out what the history of the cluster's servers does not tell yet. Pure.
+//! Computes the entries that are missing from the history of the cluster's servers. Does no I/O.
 //!
-//! The leader compares the history with the Raft configuration and with gossip. So the next leader records what the
-//! former one could not write any more. The history is for people: it never decides who belongs to the cluster.
+//! The leader compares the history with the Raft configuration and with gossip, so a new leader records the events that the
+//! former leader could not write. The history is informational: it never decides which servers belong to the cluster.
 
 mod runs;
 
@@ -18,11 +18,12 @@ use agent_raft::{PeerNode, RaftId, Status};
 use agent_state::{HistoryEntry, HistoryEvent, Query, Store};
 use agent_types::repair::{REPAIR_TAG, Repair};
 
-/// Most entries that wait to be written. Without older servers, one waits for a few milliseconds.
+/// Maximum number of entries that wait to be written. Unless older servers block the feature, an entry waits only a few
+/// milliseconds.
 const PENDING_MAX: usize = 100;
 
-/// Age up to which a repair is recorded. A server announces its last one until it restarts, and by then the history may
-/// have dropped the entry.
+/// Maximum age of a repair that is still recorded. A server announces its last repair until it restarts, and by then the history
+/// may have dropped the entry.
 const REPAIR_AGE_MAX_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// What the leader knows when it looks for new entries.
@@ -41,12 +42,12 @@ pub(super) struct Observed<'a> {
     pub(super) unix_ms: u64,
 }
 
-/// What the leader knew when it began to change a server's place in the Raft configuration.
+/// Why the leader began to promote or remove a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reason {
-    /// It promoted the server. Last log index of the leader and of that server.
+    /// The server was promoted. Holds the last log index of the leader and of that server.
     CaughtUp { leader: u64, server: u64 },
-    /// It removed the server.
+    /// The server was removed.
     Removal(RemovalReason),
 }
 
@@ -76,17 +77,17 @@ impl HistoryRecorder {
         self.reasons.insert(id, reason);
     }
 
-    /// Looks for changes that the history does not tell yet.
+    /// Queues entries for changes that are not in the history yet.
     pub(super) fn observe(&mut self, observed: &Observed<'_>) {
         let Observed { status, store, .. } = observed;
         let began_at = *self.began_at.get_or_insert(status.last_index);
-        // Until the state includes what the former leader wrote, its entries seem to be missing.
+        // Until the state includes the former leader's writes, that leader's entries would appear to be missing.
         if status.joint || !status.membership_committed || store.last_index() < began_at {
             return;
         }
         let written = store.history();
-        // Only a cluster's first leader, which writes its ID, begins a history. In a cluster of an older release, the first
-        // entry would end the way back to that release.
+        // Only a cluster's first leader, which writes the cluster ID, starts a history. In a cluster of an older release, the
+        // first entry would prevent a downgrade to that release.
         if written.is_empty() && store.changed_index(&Query::ClusterId) <= began_at {
             self.pending.clear();
             self.reasons.clear();
@@ -110,7 +111,7 @@ impl HistoryRecorder {
         }
     }
 
-    /// Takes the next entry to write. One that cannot be written is found again by [`Self::observe`].
+    /// Takes the next entry to write. If the write fails, [`Self::observe`] finds the entry again.
     pub(super) fn next(&mut self) -> Option<HistoryEntry> {
         self.pending.pop_front().map(Arc::unwrap_or_clone)
     }
@@ -133,7 +134,7 @@ impl HistoryRecorder {
             .or_else(|| observed.change_of_run(history))
     }
 
-    /// A server that was added, or became a voter.
+    /// The entry for a server that was added or became a voter.
     fn arrival(
         &self,
         observed: &Observed<'_>,
@@ -192,7 +193,7 @@ impl HistoryRecorder {
         format!("last log index {leader} on {own}, {server} on {name}")
     }
 
-    /// A server that is not in the Raft configuration any more.
+    /// The entry for a server that is no longer in the Raft configuration.
     fn departure(
         &self,
         observed: &Observed<'_>,
@@ -209,7 +210,7 @@ impl HistoryRecorder {
                 HistoryEvent::Removed,
                 format!("{name} was removed: {reason}"),
             ),
-            // By hand, or by a former leader.
+            // The server was removed manually, or by a former leader.
             _ => (HistoryEvent::Removed, format!("{name} was removed")),
         };
         let voters = observed.voters();
@@ -251,7 +252,7 @@ impl Observed<'_> {
         names.join(", ")
     }
 
-    /// Who formed the cluster, and how.
+    /// The entry that says which server formed the cluster, and with which flag.
     fn formation(&self) -> Option<HistoryEntry> {
         let Status {
             id, peers, voters, ..
@@ -259,7 +260,7 @@ impl Observed<'_> {
         let (event, id, flag) = if self.bootstrap {
             (HistoryEvent::FormedAlone, id, "-bootstrap".to_owned())
         } else {
-            // The first server in this order asks the others: `bootstrap::decide`.
+            // The first server in this order is the initiator; see `bootstrap::decide`.
             let order = |peer: &PeerNode| {
                 let member = self.members.iter().find(|member| member.id == peer.node_id);
                 member.map_or((true, peer.node_id), |member| formation_order(member))
@@ -274,7 +275,8 @@ impl Observed<'_> {
         Some(self.entry(event, *id, name, text, evidence))
     }
 
-    /// This server, if it is another leader than the last one in the history. A cluster's first server leads it.
+    /// The entry for this server's leadership, unless the history already names it as the last leader. A server that formed the
+    /// cluster alone counts as its first leader.
     fn leadership(&self, history: &[Arc<HistoryEntry>]) -> Option<HistoryEntry> {
         let leads = |entry: &&Arc<HistoryEntry>| {
             matches!(
@@ -298,7 +300,7 @@ impl Observed<'_> {
         Some(self.entry(HistoryEvent::Leader, id, name, text, evidence))
     }
 
-    /// A repair that a voter announces in gossip.
+    /// The entry for a repair that a voter announces in gossip.
     fn repair(&self, history: &[Arc<HistoryEntry>]) -> Option<HistoryEntry> {
         self.members.iter().find_map(|member| {
             let tag = member.tags.get(REPAIR_TAG)?;
@@ -319,7 +321,7 @@ impl Observed<'_> {
         })
     }
 
-    /// The end of the manual bootstrap, if no server runs with `-bootstrap` any more.
+    /// The entry for the end of the manual bootstrap, if no server runs with `-bootstrap` any more.
     fn end_of_bootstrap(&self, history: &[Arc<HistoryEntry>]) -> Option<HistoryEntry> {
         let formed = history.first()?;
         let is_recorded = |entry: &Arc<HistoryEntry>| entry.event == HistoryEvent::BootstrapEnded;
@@ -335,7 +337,7 @@ impl Observed<'_> {
             let mut members = self.members.iter();
             members.any(|member| member.id == peer.node_id && !has_flag(member))
         };
-        // One that has failed may come back with the flag.
+        // A failed server may come back with the flag.
         let may_have_flag =
             |member: &Arc<Member>| has_flag(member) && member.status != agent_gossip::Status::Left;
         if !self.status.peers.values().all(is_known_without_flag)

@@ -18,9 +18,9 @@ use agent_state::Autopilot;
 pub struct Policy {
     /// Whether failed servers are removed when the cluster then tolerates more further failures.
     pub cleanup_dead_servers: bool,
-    /// Fewest voters that the removal of failed servers may leave; 0 for no minimum.
+    /// Minimum number of voters that must remain after failed servers are removed; 0 for no minimum.
     pub min_quorum: u32,
-    /// Most log entries that a learner may trail by and still be promoted. Consul's default: 250.
+    /// Maximum number of log entries that a learner may trail by and still be promoted. Consul's default: 250.
     pub max_trailing_logs: u64,
 }
 
@@ -48,7 +48,7 @@ pub struct View<'a> {
     pub members: &'a [std::sync::Arc<Member>],
     /// The servers of the Raft configuration.
     pub peers: &'a BTreeMap<RaftId, PeerNode>,
-    /// The voters among them.
+    /// The voters among `peers`.
     pub voters: &'a BTreeSet<RaftId>,
     /// Whether the configuration is joint, because a former leader did not finish a change.
     pub joint: bool,
@@ -62,7 +62,7 @@ pub struct View<'a> {
     pub pruned: &'a BTreeSet<RaftId>,
     /// Learners that have not been healthy for long enough to become voters.
     pub unstable: &'a BTreeSet<RaftId>,
-    /// Servers whose last change was refused. They wait for the next attempt, and the others do not wait for them.
+    /// Servers whose last change was refused. They are skipped until their backoff ends.
     pub paused: &'a BTreeSet<RaftId>,
 }
 
@@ -106,32 +106,32 @@ pub enum Change {
     FinishJoint,
     /// Remove a server.
     Remove {
-        /// Its Raft id.
+        /// The server's Raft id.
         id: RaftId,
-        /// Its current peer record.
+        /// The server's current peer record.
         node: PeerNode,
-        /// Why.
+        /// Why the server is removed.
         reason: RemovalReason,
     },
     /// Update the address, name or node id of a server.
     SetAddress {
-        /// Its Raft id.
+        /// The server's Raft id.
         id: RaftId,
-        /// Its new peer record.
+        /// The server's new peer record.
         node: PeerNode,
     },
     /// Add a server without a vote.
     AddLearner {
-        /// Its Raft id.
+        /// The server's Raft id.
         id: RaftId,
-        /// Its new peer record.
+        /// The server's new peer record.
         node: PeerNode,
     },
     /// Make a learner a voter.
     Promote {
-        /// Its Raft id.
+        /// The server's Raft id.
         id: RaftId,
-        /// Its current peer record.
+        /// The server's current peer record.
         node: PeerNode,
     },
 }
@@ -139,13 +139,13 @@ pub enum Change {
 /// Why a server is removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RemovalReason {
-    /// It has left, or is leaving.
+    /// The server has left, or is leaving.
     Left,
-    /// The same node, or one with the same name, has returned with an empty `raft/` folder and therefore a new Raft id.
+    /// The same node, or one with the same name, has returned with an empty `raft/` directory and therefore a new Raft id.
     Replaced,
-    /// Its node runs as a client now.
+    /// The server's node now runs as a client.
     Client,
-    /// It has failed, and the cluster tolerates more failures without it.
+    /// The server has failed, and the cluster tolerates more failures without it.
     Failed,
 }
 
@@ -238,7 +238,7 @@ fn removal_of_left(view: &View<'_>, servers: &[Server<'_>]) -> Option<Change> {
         })
 }
 
-/// Whether a peer's node was started again without `-server`, whatever has become of it since.
+/// Whether a peer's node was restarted without `-server`, regardless of its current gossip status.
 fn runs_as_client(view: &View<'_>, peer: &PeerNode) -> bool {
     let member = view.members.iter().find(|m| m.id == peer.node_id);
     member.is_some_and(|member| member.tags.get("role") == Some("node"))
@@ -306,7 +306,7 @@ fn removal_of_failed(view: &View<'_>, servers: &[Server<'_>], policy: &Policy) -
         .peers
         .keys()
         .copied()
-        // A server that is back with another node id has a failed member, too.
+        // Skip live servers: one that is back with another node id also has a failed member under its old id.
         .filter(|id| !is_alive(view, servers, *id))
         .filter(|id| {
             servers
@@ -322,9 +322,11 @@ fn removal_of_failed(view: &View<'_>, servers: &[Server<'_>], policy: &Policy) -
             reason: RemovalReason::Failed,
         })
     };
+
     if let Some(change) = remove_one_of(&failed_learners) {
         return Some(change);
     }
+
     let voters = view.voters.len();
     let alive = voters - failed_voters.len();
     let floor = policy.min_quorum as usize;
@@ -353,8 +355,8 @@ fn new_address(view: &View<'_>, servers: &[Server<'_>]) -> Option<Change> {
         })
 }
 
-/// Whether a server has the Raft id of another one that is alive, because its `raft/` folder is a copy. If both were
-/// accepted, their records would replace each other for ever.
+/// Whether a server has the Raft id of another live server, because its `raft/` directory is a copy. If both were accepted, their
+/// records would replace each other forever.
 fn is_copy(server: &Server<'_>, known: &PeerNode, servers: &[Server<'_>]) -> bool {
     server.member.id != known.node_id
         && servers.iter().any(|other| {
@@ -376,7 +378,8 @@ fn promotion(view: &View<'_>, servers: &[Server<'_>], policy: &Policy) -> Option
             let ready = view.caught_up(s.raft_id, policy)
                 && !view.silent.contains(&s.raft_id)
                 && !view.unstable.contains(&s.raft_id);
-            // It has answered an append, so it belongs to this cluster. Its gossip tag may follow a moment later.
+            // A caught-up learner has answered an append, so it belongs to this cluster even if its gossip tag has not arrived
+            // yet.
             (ready && s.cluster.is_none_or(|id| id == view.cluster)).then(|| Change::Promote {
                 id: s.raft_id,
                 node: node.clone(),

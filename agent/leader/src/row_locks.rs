@@ -1,4 +1,4 @@
-//! Keeps the authorization of a write true until the write is applied (safety rule 23).
+//! Keeps the authorization of a write valid until the write is applied (safety rule 23).
 //!
 //! The leader authorizes a write against its applied state, which lacks the writes in flight. So each write first locks
 //! its [`RowUses`]: exclusively where it changes the owner of a row, and shared where it only relies on that owner.
@@ -33,7 +33,8 @@ struct Guards {
 }
 
 impl RowLocks {
-    /// Waits until the state shows the owners that a command will meet; `None` if the command depends on no row.
+    /// Locks the rows that a command uses, so that their owners cannot change before it is applied. `None` if the command depends
+    /// on no row.
     ///
     /// # Errors
     /// If this server is not the leader. Nothing was proposed then.
@@ -63,7 +64,7 @@ impl RowLocks {
         }
     }
 
-    /// All writes lock in the order of the keys, which rules out a deadlock.
+    /// Acquires the locks in key order, as all writes do, which rules out a deadlock.
     async fn acquire(&self, uses: &RowUses) -> Guards {
         let mut guards = Guards::default();
         for (lock, row_use) in self.locks_of(uses) {

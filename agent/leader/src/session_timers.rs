@@ -12,8 +12,8 @@ use uuid::Uuid;
 use agent_state::{Session, SessionTable, Store};
 use agent_types::duration;
 
-/// A session expires after this many TTLs without a renewal. The API promises "not before one TTL", and a renewal on
-/// its way must not lose against a fast leader.
+/// A session expires after this many TTLs without a renewal. The API promises "not before one TTL", and a renewal that is in
+/// flight must not lose the race against the expiry.
 const TTL_FACTOR: u32 = 2;
 
 /// Session timers, shared by the leader's duties, which expire sessions, and by renewals.
@@ -39,10 +39,10 @@ impl SessionTimers {
         *self.lock() = Some(Timers::default());
     }
 
-    /// Starts all TTLs again after a time without a quorum, in which nobody could renew a session.
+    /// Restarts all TTLs after a loss of quorum, during which clients could not renew their sessions.
     pub fn restart(&self) {
         if let Some(timers) = &mut *self.lock() {
-            // Their deletion may be under way.
+            // Expired sessions stay expired, because their deletion may already be in progress.
             let expired = std::mem::take(&mut timers.expired);
             *timers = Timers {
                 expired,
@@ -125,7 +125,7 @@ impl Timers {
             }
         }
         self.expired.retain(|id| store.session(id).is_some());
-        // One that was created, renewed and deleted between two synchronizations.
+        // Drop the timers of sessions that were created, renewed and deleted between two synchronizations.
         while let Some((deadline, id)) = self.queue.first().copied()
             && deadline <= now
             && store.session(&id).is_none()
@@ -232,7 +232,7 @@ mod tests {
         assert_eq!(fixture.expired(2 * TTL), None);
         assert_eq!(fixture.expired(3 * TTL), Some(session.id));
         assert!(!fixture.timers.renew(&session, fixture.start + 3 * TTL));
-        // Also before the first synchronization.
+        // A new session can be renewed even before the timers have been synchronized with the state.
         let fresh = fixture.session(2, "10s");
         assert!(fixture.timers.renew(&fresh, fixture.start + 3 * TTL));
     }
@@ -297,7 +297,7 @@ mod tests {
         assert_eq!(fixture.expired(5 * TTL), None);
         assert!(fixture.timers.renew(&session, fixture.start + 5 * TTL));
         assert_eq!(fixture.expired(7 * TTL), Some(session.id));
-        // It may be deleted already.
+        // An expired session cannot be renewed after a restart, because it may be deleted already.
         fixture.timers.restart();
         assert!(!fixture.timers.renew(&session, fixture.start + 7 * TTL));
     }

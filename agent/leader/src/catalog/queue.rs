@@ -1,7 +1,7 @@
 //! Decides which nodes the leader compares with gossip next. Pure.
 //!
-//! Those are the members that have changed, and a slice of all others in each second: the catalog can change without
-//! gossip. In a small datacenter that slice is everything.
+//! The leader compares the members that have changed, and every second also a slice of all other nodes, because the catalog can
+//! change without gossip. In a small datacenter, one slice covers all nodes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use super::{NodeChange, change_of};
 use agent_gossip::{Event, MemberList, interval_factor};
 use agent_state::Store;
 
-/// Members, and nodes of the catalog, in one slice. 20,000 take 40 s, and Consul compares all once a minute.
+/// Number of members, and of catalog nodes, in one slice. A pass over 20,000 takes 40 s; Consul compares all once a minute.
 pub(super) const SLICE: usize = 512;
 const SLICE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Most changes that are proposed together.
+/// Maximum number of changes that are proposed together.
 const CHANGES_MAX: usize = 64;
 
 /// How long a new leader waits for nodes that gossip has not found yet; longer if there are more than a slice. Members
@@ -27,12 +27,13 @@ pub(super) const RETURN_TIME: Duration = Duration::from_secs(30);
 /// The nodes that are to be compared, by name in lower case.
 pub struct Queue {
     due: BTreeSet<String>,
-    /// The last names of the last slices: of members, and of the catalog's nodes.
+    /// The last name of the previous slice: one cursor for members, and one for catalog nodes.
     cursors: [String; 2],
     next_slice: Instant,
     elected: Instant,
-    /// Those of `due` that gossip has removed. Any other node without a member may be alive: gossip knows few members after
-    /// a restart of all servers. Without a wait, its sessions would end, and its services be gone until it returns.
+    /// The names in `due` that gossip has reaped. Any other node without a member may still be alive, because gossip knows few
+    /// members after a restart of all servers. Removing such a node at once would end its sessions and drop its services until it
+    /// returns.
     reaped: BTreeSet<String>,
     /// The member list at the last [`Queue::add_changed`].
     added: MemberList,
@@ -62,7 +63,8 @@ impl Queue {
         self.due.insert(name);
     }
 
-    /// Adds the members that have changed since the last call, because events were lost. A mass start loses them many times.
+    /// Adds the members that have changed since the last call. Used when events were lost, which happens many times in a mass
+    /// start.
     pub fn add_changed(&mut self, members: &MemberList) {
         let before = std::mem::replace(&mut self.added, members.clone());
         let changed = members
@@ -77,8 +79,8 @@ impl Queue {
         !self.due.is_empty()
     }
 
-    /// The next changes that make the catalog match gossip, each of another node. Nodes for which `is_paused` returns true
-    /// wait for their slice.
+    /// The next changes that make the catalog match gossip, at most one per node. Nodes for which `is_paused` returns true are
+    /// skipped until their next slice.
     pub fn next_changes(
         &mut self,
         members: &MemberList,
@@ -93,6 +95,7 @@ impl Queue {
             self.add_slice(members, store);
             self.next_slice = now + SLICE_INTERVAL;
         }
+
         let may_return = now < self.elected + RETURN_TIME * interval_factor(nodes, SLICE);
         let mut changes = Vec::new();
         let mut removals = Vec::new();
@@ -113,7 +116,8 @@ impl Queue {
                 break;
             }
         }
-        // A member with a new name takes its node along, if that is still there.
+
+        // Removals go last, so that a renamed member can take over its old node before that is removed.
         changes.append(&mut removals);
         // Some nodes need several steps.
         self.due.extend(changes.iter().map(|one| one.node.clone()));

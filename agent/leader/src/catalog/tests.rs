@@ -24,7 +24,7 @@ fn member(n: u8, role: &str, status: Status) -> Arc<Member> {
     })
 }
 
-/// The same member with another node id, as after the loss of its data folder.
+/// The same member with another node id, as after the loss of its data directory.
 fn with_id(member: &Arc<Member>, id: u128) -> Arc<Member> {
     Arc::new(Member {
         id: Uuid::from_u128(id),
@@ -285,7 +285,7 @@ fn a_new_leader_waits_for_nodes_that_gossip_has_not_found_yet() {
     let mut queue = Queue::new(&members, elected);
     assert_eq!(due(&mut queue, elected), [""; 0]);
     assert_eq!(due(&mut queue, elected + RETURN_TIME), ["n2"]);
-    // One that was there is really gone.
+    // A node that gossip has reaped is removed without the wait.
     let mut queue = Queue::new(&members, elected);
     queue.add(&Event::Reaped(client));
     assert_eq!(due(&mut queue, elected), ["n2"]);
@@ -306,7 +306,7 @@ fn of_many_members_the_changed_ones_are_compared_at_once_and_the_others_in_slice
     let all = || (0..count).map(|number| numbered(number, Status::Alive));
     let mut members: MemberList = all().collect();
     let mut queue = Queue::new(&members, start);
-    // The numbers of changes and of batches.
+    // Returns the number of changes and the number of batches.
     let work = |queue: &mut Queue, members: &MemberList, store: &mut Store, second| {
         let now = start + std::time::Duration::from_secs(second);
         let mut done = (0, 0);
@@ -329,7 +329,7 @@ fn of_many_members_the_changed_ones_are_compared_at_once_and_the_others_in_slice
         (count, count / 64)
     );
 
-    // Lost events add no member that is unchanged.
+    // Catching up after lost events does not queue unchanged members.
     queue.add_changed(&members);
     assert!(!queue.has_more());
     members = members

@@ -13,8 +13,8 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::backoff::Subject;
 use agent_raft::Error;
 
-/// Time after which a change counts as refused, so that the other servers get their turn. A snapshot that takes longer
-/// goes on, and the next attempt uses it.
+/// Time after which a change counts as refused, so that changes for other servers can proceed. A snapshot that takes longer
+/// continues, and the next attempt uses it.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// At most one change of the Raft configuration. It is aborted when the leadership ends.
@@ -51,7 +51,7 @@ impl ServerChange {
         self.0.is_some()
     }
 
-    /// Waits until [`Self::take_result`] has a result; without a change, for ever.
+    /// Waits until [`Self::take_result`] has a result. Never returns if no change is running.
     pub(super) async fn finished(&mut self) {
         let Some(running) = &mut self.0 else {
             return pending().await;
@@ -63,7 +63,7 @@ impl ServerChange {
         }
     }
 
-    /// Removes a finished change, and returns what it was about and its result.
+    /// Removes a finished change, and returns its subject and result.
     pub(super) fn take_result(&mut self) -> Option<(Subject, Result<(), Error>)> {
         self.finished().now_or_never()?;
         let running = self.0.take()?;

@@ -1,5 +1,5 @@
-//! What the leader writes into the state of a new cluster: id, autopilot configuration, management token, virtual IPs,
-//! config entries, certificate authority. Also the start of checks that follow sessions.
+//! Initializes the state of a new cluster: cluster id, autopilot configuration, management token, virtual IPs, config entries and
+//! CA. Also enables checks that follow sessions.
 
 use std::time::Duration;
 
@@ -36,6 +36,7 @@ impl Duties {
             self.propose(Subject::ClusterId, command, state).await?;
             return Ok(true);
         }
+
         if !has_autopilot && !state.backoff.is_paused(&Subject::Autopilot, now) {
             let command = Command::SetAutopilot {
                 config: Box::new(self.autopilot.clone()),
@@ -44,7 +45,9 @@ impl Duties {
             self.propose(Subject::Autopilot, command, state).await?;
             return Ok(true);
         }
-        // If this datacenter becomes a secondary, its own CA or this record shows that its config entries are no copies.
+
+        // If this datacenter later becomes a secondary, either its own CA or this record shows that its config entries were not
+        // replicated.
         if !self.is_secondary
             && !self.connect.enabled
             && self.shared.load().primary().is_none()
@@ -111,16 +114,18 @@ impl Duties {
             self.propose(Subject::VirtualIps, command, state).await?;
             return Ok(true);
         }
+
         if now >= state.proxy_search_at {
             state.proxy_search_at = now + PROXY_SEARCH_INTERVAL;
             let is_supported = self.features.supports(Feature::RetainedIps);
-            // Only on demand, because servers of 0.4.0 cannot take over the state afterwards.
+            // Enabled only on demand, because servers of 0.4.0 cannot read the state afterwards.
             if self.shared.load().needs_retained_virtual_ips() && is_supported {
                 let command = Command::Virtual(VirtualIpCommand::Retain);
                 self.propose(Subject::VirtualIps, command, state).await?;
                 return Ok(true);
             }
         }
+
         if let Some((position, subject)) = self.next_bootstrap_entry(state, now) {
             let entry = &self.entries[position];
             if self.write_bootstrap_entry(entry, subject, state).await? {
@@ -128,6 +133,7 @@ impl Duties {
             }
             return Ok(true);
         }
+
         if state.backoff.is_paused(&Subject::CertificateAuthority, now) {
             return Ok(false);
         }
@@ -148,9 +154,9 @@ impl Duties {
         Ok(true)
     }
 
-    /// Lets checks follow sessions, once there is one that does. Returns whether it tried to.
+    /// Enables checks that follow sessions, once such a check exists. Returns whether it tried to.
     ///
-    /// Not earlier, because servers of 0.1.0 cannot take over the state afterwards.
+    /// This is not done earlier, because servers of 0.1.0 cannot read the state afterwards.
     pub(super) async fn begin_session_checks(
         &self,
         state: &mut LeadershipState,
@@ -165,8 +171,8 @@ impl Duties {
         Ok(true)
     }
 
-    /// The position of the next config entry of `config_entries.bootstrap`. One that conflicts with others does not
-    /// hold them up, and is tried again, because a later one may resolve the conflict.
+    /// The position of the next config entry of `config_entries.bootstrap`. An entry that conflicts does not block the others,
+    /// and is retried, because a later entry may resolve the conflict.
     fn next_bootstrap_entry(
         &self,
         state: &LeadershipState,

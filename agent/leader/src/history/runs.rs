@@ -10,7 +10,7 @@ use agent_types::restart::{STOPPED_TAG, is_tag_in_time};
 use agent_types::version::RELEASE_TAG;
 
 impl Observed<'_> {
-    /// The entry about a voter whose process is further than the history says.
+    /// The entry for a voter whose process has restarted, stopped or failed since its last history entry.
     pub(super) fn change_of_run(&self, history: &[Arc<HistoryEntry>]) -> Option<HistoryEntry> {
         let mut voters = self.status.voters.iter();
         voters.find_map(|&id| self.change_of_voter(id, history))
@@ -20,7 +20,7 @@ impl Observed<'_> {
         let peer = self.status.peers.get(&id)?;
         let mut members = self.members.iter();
         let member = members.find(|member| member.id == peer.node_id)?;
-        // With new data, the process is not this voter any more.
+        // A process with another Raft id has new data, and is no longer this voter.
         let raft_id = member.tags.get("raft_id");
         if raft_id.is_some_and(|tag| tag.parse() != Ok(id)) {
             return None;

@@ -15,7 +15,7 @@ fn node(id: RaftId) -> PeerNode {
     }
 }
 
-/// A leader, and what it sees.
+/// A leader with its Raft status, gossip members and state.
 struct Leader {
     status: Status,
     members: Vec<Arc<Member>>,
@@ -233,7 +233,7 @@ fn the_next_leader_records_what_the_former_one_could_not() {
     leader.status.voters = BTreeSet::from([1, 2]);
     leader.status.matched = BTreeMap::from([(1, 9)]);
     leader.hand_over(2);
-    // It has not applied the whole log yet.
+    // The new leader has not applied the whole log yet.
     leader.status.last_index += 1;
     assert_eq!(leader.write(), [""; 0]);
     leader.store.advance(leader.status.last_index);
@@ -262,10 +262,10 @@ fn changes_are_recorded_when_they_are_committed() {
     assert_eq!(leader.write(), ["s2 joined"]);
 }
 
-/// Its first entry would end the way back to the release that formed the cluster.
+/// The first history entry would prevent a downgrade to the release that formed the cluster.
 #[test]
 fn a_cluster_that_was_formed_without_a_history_never_gets_one() {
-    // By an older release: it has its id when this leadership begins.
+    // An older release formed the cluster, so it already has its id when this leadership begins.
     let mut leader = Leader::of_new_cluster(&[1], true);
     leader.apply(Command::SetClusterId(CLUSTER));
     assert_eq!(leader.write(), [""; 0]);

@@ -59,7 +59,8 @@ impl Model {
         (0..state.len()).map(member).collect()
     }
 
-    /// Every view that lacks the cluster tags. A tag only keeps a server from acting.
+    /// Every possible view without cluster tags. Views with tags need no exploring, because a tag only keeps a server from
+    /// acting.
     fn stale_views(&self, own: usize) -> Vec<View> {
         let servers = self.modes.len();
         let view = |subset: usize| {
@@ -136,7 +137,7 @@ impl Model {
         seen
     }
 
-    /// The state in which the servers come to rest once each knows all others.
+    /// The final state that the servers reach once each knows all others.
     fn settle(&self, mut state: State) -> State {
         for _ in 0..100 {
             let view = self.current_view(&state);
@@ -196,7 +197,8 @@ fn empty_servers_form_no_cluster_beside_an_expected_server_with_data() {
     }
 }
 
-/// The limit of `-bootstrap-expect`, in Consul too. It also shows that the search finds a second cluster.
+/// This is a known limitation of `-bootstrap-expect`, in Consul too. The test also shows that the search can find a second
+/// cluster.
 #[test]
 fn twice_the_expected_servers_can_form_two_clusters() {
     let modes = [expects(2), Bootstrap::Never].repeat(2);
