@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_on_which_writes_are_stuck_are_unhealthy() {
+    fn servers_that_stall_writes_are_unhealthy() {
         let (mut status, members) = three_servers();
         (status.last_index, status.matched) = (101, BTreeMap::from([(2, 100), (3, 100)]));
         for (stage, expected) in [

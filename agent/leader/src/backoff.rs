@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_change_is_tried_once_a_minute_in_the_end() {
+    fn refused_change_backs_off_to_once_a_minute() {
         let count = attempts_in_an_hour(|backoff, now| {
             backoff.refused(member(), "taken", now);
         });
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_is_undone_again_and_again_is_made_once_a_minute_in_the_end() {
+    fn repeatedly_undone_change_backs_off_to_once_a_minute() {
         let mut reports = 0;
         let count = attempts_in_an_hour(|backoff, now| {
             reports += usize::from(backoff.made(member(), now));

@@ -557,7 +557,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_task_after_the_one_that_made_a_change_is_next() {
+    fn tasks_run_round_robin() {
         let order = |first| Task::in_turn(first).map(|(_, task)| task);
         assert_eq!(order(0).collect::<Vec<_>>(), Task::ALL);
         // A stream of member registrations does not starve expiry.

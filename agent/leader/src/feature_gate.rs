@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_is_down_holds_up_only_new_features_that_it_has_not_announced() {
+    fn down_peer_blocks_only_new_features_that_it_has_not_announced() {
         let mut raft = agent_raft::Status::of_leader(1, 1, 1);
         raft.peers.insert(2, PeerNode::default());
         let passes = |members: &[Arc<Member>], step| {

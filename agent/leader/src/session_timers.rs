@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn exactly_the_sessions_that_exist_expire_however_many_have_come_and_gone() {
+    fn only_existing_sessions_expire_after_many_creations_and_deletions() {
         let mut fixture = Fixture::new();
         let mut living = BTreeSet::new();
         for step in 0..3000_u128 {
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_without_a_quorum_ends_no_session() {
+    fn sessions_do_not_expire_during_a_loss_of_quorum() {
         let mut fixture = Fixture::new();
         let session = fixture.session(1, "10s");
         assert_eq!(fixture.expired(Duration::ZERO), None);

@@ -292,7 +292,7 @@ fn a_new_leader_waits_for_nodes_that_gossip_has_not_found_yet() {
 }
 
 #[test]
-fn of_many_members_the_changed_ones_are_compared_at_once_and_the_others_in_slices() {
+fn changed_members_are_compared_at_once_and_the_others_in_slices() {
     let numbered = |number: usize, status| {
         Arc::new(Member {
             name: format!("n{number:04}"),
@@ -350,7 +350,7 @@ fn of_many_members_the_changed_ones_are_compared_at_once_and_the_others_in_slice
 }
 
 #[test]
-fn more_names_than_a_slice_are_compared_in_turn_although_each_list_is_shorter() {
+fn members_and_nodes_that_together_exceed_a_slice_take_two_calls() {
     let named = |letter: char| {
         (0..SLICE - 1).map(move |number| {
             Arc::new(Member {
@@ -398,7 +398,7 @@ fn client_keeps_its_own_service_with_the_id_of_the_servers() {
 }
 
 #[test]
-fn only_a_serf_check_of_the_node_gets_it_reaped() {
+fn only_nodes_with_a_node_level_serf_check_are_reaped() {
     for (service_id, remaining) in [("web", 1), ("", 0)] {
         let Command::Register(mut rows) = external("db1", None) else {
             panic!()

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_change_that_never_ends_is_refused_after_a_while_and_blocks_nobody_until_then() {
+    async fn hanging_change_runs_in_the_background_and_is_refused_after_the_timeout() {
         let mut change = ServerChange::default();
         assert!(change.take_result().is_none() && !change.is_running());
         change.start(Subject::JointConfiguration, pending());

@@ -164,7 +164,7 @@ impl Leader {
 }
 
 #[test]
-fn a_manual_bootstrap_is_told_step_by_step() {
+fn manual_bootstrap_is_recorded_step_by_step() {
     let mut leader = Leader::with_cluster_id(&[1], true);
     assert_eq!(leader.write(), ["s1 formed the cluster with -bootstrap"]);
     assert_eq!(
@@ -225,7 +225,7 @@ fn servers_that_expected_each_other_are_voters_from_the_start() {
 }
 
 #[test]
-fn the_next_leader_records_what_the_former_one_could_not() {
+fn new_leader_records_the_entries_that_the_former_leader_missed() {
     let mut leader = Leader::with_cluster_id(&[1], true);
     leader.write();
     leader.join(2);
@@ -335,7 +335,7 @@ fn releases_restarts_and_failures_are_recorded_once() {
 }
 
 #[test]
-fn a_stopped_server_fails_only_when_its_time_is_up() {
+fn stopped_server_is_recorded_as_failed_only_after_the_restart_window() {
     let mut leader = Leader::with_cluster_id(&[1, 2], false);
     leader.write();
     let member = leader.start(2, 1, "0.7.0");

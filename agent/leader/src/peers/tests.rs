@@ -110,7 +110,7 @@ fn nothing_changes_when_the_raft_configuration_matches_gossip() {
 }
 
 #[test]
-fn a_leaving_voter_stays_while_one_that_the_others_need_does_not_respond() {
+fn leaving_voter_is_not_removed_while_a_voter_needed_for_quorum_is_silent() {
     let mut cluster = Cluster::of(3);
     cluster.status(2, Status::Leaving).silent.insert(3);
     assert_eq!(cluster.next(), None);
@@ -327,7 +327,7 @@ fn a_changed_server_address_is_updated() {
 }
 
 #[test]
-fn a_server_with_a_copied_raft_folder_does_not_replace_the_original() {
+fn server_with_a_copied_raft_directory_does_not_replace_the_original() {
     let mut cluster = Cluster::of(3);
     cluster.gossip(4, 2, Some(CLUSTER));
     assert_eq!(cluster.next(), None);
