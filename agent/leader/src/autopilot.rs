@@ -40,7 +40,8 @@ impl Stability {
                     && !status.stalled_peers.contains(id);
                 let (healthy, since) = self.since.entry(*id).or_insert((server.healthy, unix_ms));
                 if *healthy != server.healthy {
-                    (*healthy, *since) = (server.healthy, unix_ms);
+                    *healthy = server.healthy;
+                    *since = unix_ms;
                 }
                 server.stable_since_ms = *since;
                 server
@@ -214,7 +215,8 @@ mod tests {
     #[test]
     fn servers_that_stall_writes_are_unhealthy() {
         let (mut status, members) = three_servers();
-        (status.last_index, status.matched) = (101, BTreeMap::from([(2, 100), (3, 100)]));
+        status.last_index = 101;
+        status.matched = BTreeMap::from([(2, 100), (3, 100)]);
         for (stage, expected) in [
             (Stage::Commit, [true, false, false]),
             (Stage::Sync, [false, true, true]),

@@ -263,12 +263,11 @@ fn node_row(member: &Member, datacenter: &str, known: Option<&Node>) -> Node {
 }
 
 fn service_row(member: &Member) -> Option<Service> {
-    let server = member.tags.get("role").is_some_and(|role| role == CONSUL);
-    let port = member
-        .tags
-        .get("port")
-        .and_then(|port| port.parse().ok())
-        .filter(|_| server)?;
+    if member.tags.get("role") != Some(CONSUL) {
+        return None;
+    }
+
+    let port = member.tags.get("port")?.parse().ok()?;
     let meta = [
         ("non_voter", "false"),
         ("raft_version", "3"),

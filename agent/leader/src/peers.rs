@@ -371,10 +371,11 @@ fn promotion(view: &View<'_>, servers: &[Server<'_>], policy: &Policy) -> Option
         .iter()
         .filter(|s| s.member.status == Status::Alive && !view.paused.contains(&s.raft_id))
         .find_map(|s| {
-            let node = view
-                .peers
-                .get(&s.raft_id)
-                .filter(|_| !view.voters.contains(&s.raft_id))?;
+            if view.voters.contains(&s.raft_id) {
+                return None;
+            }
+
+            let node = view.peers.get(&s.raft_id)?;
             let ready = view.caught_up(s.raft_id, policy)
                 && !view.silent.contains(&s.raft_id)
                 && !view.unstable.contains(&s.raft_id);

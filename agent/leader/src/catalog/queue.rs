@@ -120,7 +120,8 @@ impl Queue {
         // Removals go last, so that a renamed member can take over its old node before that is removed.
         changes.append(&mut removals);
         // Some nodes need several steps.
-        self.due.extend(changes.iter().map(|one| one.node.clone()));
+        self.due
+            .extend(changes.iter().map(|change| change.node.clone()));
         changes
     }
 

@@ -234,11 +234,11 @@ fn a_member_takes_its_name_over_from_a_node_without_gossip_health() {
 
 #[test]
 fn two_members_can_swap_their_names() {
-    let one = member(1, "node", Status::Alive);
-    let two = member(2, "node", Status::Alive);
+    let first = member(1, "node", Status::Alive);
+    let second = member(2, "node", Status::Alive);
     let mut store = Store::default();
-    settle(&mut store, &[one.clone(), two.clone()]);
-    settle(&mut store, &[with_id(&one, 2), with_id(&two, 1)]);
+    settle(&mut store, &[first.clone(), second.clone()]);
+    settle(&mut store, &[with_id(&first, 2), with_id(&second, 1)]);
     assert_eq!(
         (node_id(&store, "N1"), node_id(&store, "N2")),
         (Some(2), Some(1))
