@@ -13,10 +13,10 @@ use crate::table::Line;
 use crate::wire::{Request, Response};
 use crate::world::{FAILED, FOLLOWER, GOSSIP_KEY, LAX_CLIENTS, LEADER, REMOTE, World, datacenter};
 
-/// How long an xDS stream is read if it may stay silent.
+/// How long to read an xDS stream that may never respond.
 pub(crate) const SHORT_WAIT: Duration = Duration::from_millis(200);
 
-/// One copy of `objects.txt`.
+/// One instantiation of the objects in `objects.txt`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Set {
     pub(crate) team: &'static str,
@@ -58,7 +58,7 @@ pub(crate) struct Checker {
     constants: BTreeMap<&'static str, String>,
     /// Markers that the second team has written into its own objects.
     known: BTreeSet<String>,
-    /// The accepted writes, to explain a changed row.
+    /// The accepted writes, which are used to explain a changed row in a report.
     writes: Vec<String>,
     fresh_markers: usize,
     fresh_numbers: usize,
@@ -124,7 +124,8 @@ impl Checker {
                 format!("{writer}{}-{:06}", set.number, self.fresh_markers)
             }
             '%' => {
-                // Odd, so that no size in bytes equals it, and a duration has no final zero to drop.
+                // Use an odd number, so that no size in bytes equals it, and a duration has no trailing zero that formatting
+                // would drop.
                 let number = if writer == FIRST_TEAM {
                     self.fresh_numbers += 1;
                     2 * self.fresh_numbers + 1
@@ -176,7 +177,7 @@ impl Checker {
     pub(crate) fn creation(&mut self, line: &Line, set: Set) -> Request {
         let text = line.expand(|sign, name| {
             let value = self.value(sign, name, set, set.team);
-            // Of the constants, only keys and certificates are markers, by one line of their PEM.
+            // Among the constants, only keys and certificates are markers. The marker is one line of their PEM.
             let marker = if sign == '$' {
                 value.split("\\n").nth(2)
             } else {
@@ -203,7 +204,7 @@ impl Checker {
         }
     }
 
-    /// A request about a set of objects, to any agent.
+    /// Builds a request about a set of objects, addressed to `agent`.
     pub(crate) fn request(&mut self, line: &Line, set: Set, agent: &str) -> Request {
         let text = line.expand(|sign, name| self.value(sign, name, set, SECOND_TEAM));
         let mut request = self.world.request(agent, &line.method, &text);
@@ -218,7 +219,8 @@ impl Checker {
 
     /// Sends a request with a token of the second team, and checks its status and markers.
     pub(crate) fn attempt(&mut self, line: &Line, set: Set, agent: &str, token: &Token) {
-        // The second team may administer its own clients. Their files let anybody do so, except to stop them or read their logs.
+        // The second team may administer its own clients. Their configuration allows that without a token, except for stopping
+        // them and reading their logs.
         let is_closed = token.name == "none"
             && ["/v1/agent/leave", "/v1/agent/monitor"]
                 .iter()

@@ -1,4 +1,4 @@
-//! Finds the fields that hold a marker in none of the first team's objects.
+//! Finds the fields that do not contain a marker in any of the first team's objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::model::Markers;
 use crate::world::FAILED;
 
-/// The fields of these rows and of the schemas of config entries that have neither a marker nor a line in `unmarked.txt`.
+/// Returns the fields of these rows and of the config entry schemas that have neither a marker nor a line in `unmarked.txt`.
 pub(crate) fn unmarked(rows: &BTreeSet<(String, String)>, markers: &Markers) -> Vec<String> {
     let mut fields: BTreeMap<String, bool> = field_paths()
         .into_iter()
@@ -22,7 +22,8 @@ pub(crate) fn unmarked(rows: &BTreeSet<(String, String)>, markers: &Markers) -> 
             "internal/ui/nodes" => "node",
             path => path,
         };
-        // The history holds copies of other rows, and the cluster has written the killed client's rows and those without markers.
+        // Skip the history, which only holds copies of other rows. Also skip rows that the cluster itself wrote: those of the
+        // killed client and those without markers.
         if !kind.starts_with("history/") && row["Node"] != FAILED && !markers.find(text).is_empty()
         {
             visit(kind, &row, markers, &mut fields);

@@ -1,10 +1,11 @@
 //! Checks on real processes that one team can neither see nor change the objects of another.
 //!
-//! The first team's objects (`objects.txt`) are full of markers. The second team sends requests to every route
-//! (`requests.txt`), and `model.rs` says which markers each of its tokens may see. None of them may change a row.
+//! The first team's objects (`objects.txt`) contain unique marker values. The second team sends requests to every route
+//! (`requests.txt`), and `model.rs` defines which markers each of its tokens may see. None of those tokens may change a row of
+//! the first team.
 //!
-//! `SEEDS` seeds run (default 1), from `FIRST_SEED` on; `SEED=N` runs one. A seed fixes settings, tokens and requests, but
-//! not their timing. `AGENT=PATH` checks another binary.
+//! The test runs `SEEDS` seeds (default 1), starting at `FIRST_SEED`. `SEED=N` runs a single seed. A seed fixes settings, tokens
+//! and requests, but not their timing. `AGENT=PATH` checks another binary.
 
 mod checker;
 mod fields;
@@ -24,7 +25,7 @@ use model::{FIRST_TEAM, SECOND_TEAM, Token};
 use table::{Line, OBJECTS, REQUESTS};
 use world::{CLIENT, FOLLOWER, LAX_CLIENTS, LEADER, MANAGEMENT, OWNER, REMOTE, RUNNING};
 
-/// No request of the second team names these objects, so none of their names can be an echo.
+/// No request of the second team names these objects, so a response cannot contain their names by echoing the request.
 const UNNAMED: Set = first_team(0, CLIENT);
 const ON_CLIENT: Set = first_team(1, CLIENT);
 const IN_DC2: Set = first_team(2, REMOTE);
@@ -32,7 +33,7 @@ const IN_DC2: Set = first_team(2, REMOTE);
 const CONTESTED: Set = first_team(3, LEADER);
 const TARGETS: [Set; 3] = [ON_CLIENT, IN_DC2, CONTESTED];
 
-/// How long a contested write stays uncommitted. A request that arrives later is checked all the same.
+/// How long a contested write stays uncommitted. A request that arrives later is still checked.
 const RACE_WINDOW: Duration = Duration::from_millis(100);
 
 const DRAWN_REQUESTS: usize = 250;
@@ -80,7 +81,7 @@ fn run(seed: u64) -> usize {
     checker.send_every_request();
     checker.compare_rows();
     checker.send_drawn_requests();
-    // A client with a fault may never deliver what this waits for.
+    // Skip this after a violation, because a faulty client may never deliver the writes that `settle` waits for.
     if checker.violations.is_empty() {
         checker.world.settle(&RUNNING);
     }
@@ -107,7 +108,7 @@ impl Checker {
             .clone()
     }
 
-    /// Mostly a token of the second team, because its requests get furthest.
+    /// Picks a random token, preferring those of the second team, whose requests pass the most checks.
     fn draw_token(&mut self) -> Token {
         let token = self.random.pick(&self.tokens);
         if token.is_of_team() {
@@ -159,7 +160,7 @@ impl Checker {
             thread::scope(|scope| {
                 self.world.agents[FOLLOWER].signal(Signal::STOP);
                 let owner = scope.spawn(|| creation.send(OWNER));
-                // The owner goes first, because anybody may take an ID that is still free.
+                // Send the owner's write first, because any token may take an ID that is still free.
                 eventually("the write is in the log", || {
                     (rivals.is_empty()
                         || owner.is_finished()
@@ -188,7 +189,7 @@ impl Checker {
         }
     }
 
-    /// Records the first team's rows. They must hold all its markers, and nothing that the second team has sent.
+    /// Records the first team's rows. They must contain all its markers, and nothing that the second team has sent.
     fn record_rows(&mut self) {
         self.world.settle(&[LEADER, REMOTE, CLIENT]);
         self.world.wait_for(
@@ -201,11 +202,12 @@ impl Checker {
             "/v1/acl/tokens",
             &self.names[&(CONTESTED, "accessoruuid".to_owned())],
         );
+
         self.rows = self.world.rows();
         let mut found = BTreeMap::new();
         for row in self.rows.clone() {
             found.extend(self.markers.find(&row.1));
-            // Policies and tokens name the second team.
+            // Skip ACL rows, because policies and tokens legitimately name the second team.
             if !row.0.contains("acl/")
                 && (row.1.contains(SECOND_TEAM) || row.1.contains(&FIRST_TEAM.to_uppercase()))
             {
@@ -234,7 +236,7 @@ impl Checker {
         }
     }
 
-    /// Sends a request with a token that may make it, which shows that the request is well-formed.
+    /// Control case: sends a request with an authorized token, to prove that the request is well-formed.
     fn control(&mut self, line: &Line, set: Set, secret: &str) -> String {
         let mut request = self.request(line, set, set.agent_for(line));
         request.xds_wait = DEADLINE;
@@ -263,6 +265,7 @@ impl Checker {
             "/v1/coordinate/nodes",
             &self.names[&(UNNAMED, "spare".to_owned())],
         );
+
         let mut found = BTreeMap::new();
         for line in REQUESTS
             .iter()
@@ -304,7 +307,7 @@ impl Checker {
                 self.attempt(line, set, set.agent_for(line), &self.token(name));
             }
 
-            // A client forwards most requests, so one of the two is enough for those.
+            // A client forwards most requests to a server, so one of the two lax clients is enough to test those.
             let is_forwarded = !["/v1/agent/", "/v1/event/"]
                 .iter()
                 .any(|prefix| line.template.starts_with(prefix));
@@ -314,7 +317,7 @@ impl Checker {
                 .filter(|agent| !is_forwarded || *agent == drawn)
             {
                 let line = &line.with_parameter("cached");
-                // The owner fills the client's caches.
+                // Fill the client's caches with the owner's token first.
                 if line.is_read() && !line.is_local() && line.names().next().is_some() {
                     self.request(line, ON_CLIENT, agent).send(OWNER);
                 }
@@ -328,7 +331,7 @@ impl Checker {
         }
     }
 
-    /// Sends requests and objects with drawn parameters, in which each name belongs to either team, to any agent.
+    /// Sends random requests and objects with random parameters to any agent. Each name in them may belong to either team.
     fn send_drawn_requests(&mut self) {
         let operations: Vec<_> = REQUESTS
             .iter()
@@ -343,6 +346,7 @@ impl Checker {
             .iter()
             .filter_map(|line| line.option.strip_prefix('>'))
             .collect();
+
         for _ in 0..DRAWN_REQUESTS {
             let lines =
                 *self
@@ -354,7 +358,7 @@ impl Checker {
             };
             for _ in 0..self.random.below(4) {
                 if line.method == "TXN" {
-                    // Mostly the team's own objects, because one refused operation ends the transaction.
+                    // Mostly use the second team's own objects, because one denied operation aborts the transaction.
                     let other = self
                         .random
                         .pick(&operations)
@@ -383,7 +387,8 @@ impl Checker {
         }
     }
 
-    /// A proxy that denies by default lists the allowed sources, and any other lists the denied ones.
+    /// Checks that proxies of the lax clients deny by default. Such a proxy lists the allowed sources, while a default-allow
+    /// proxy lists the denied ones.
     fn proxies_deny_by_default(&mut self) {
         let intentions = r#"/v1/config {"Kind":"service-intentions","Name":"jade-guarded",
             "Sources":[{"Name":"friend","Action":"allow"},{"Name":"stranger","Action":"deny"}]}"#;
@@ -408,7 +413,7 @@ impl Checker {
         }
     }
 
-    /// Makes the writes that were refused. Those that involve both teams need the management token.
+    /// Control case: makes the denied writes with an authorized token. Writes that involve both teams need the management token.
     fn owner_makes_every_change(&mut self) {
         self.create(UNNAMED.neighbour());
         let (leave, lines) = REQUESTS.split_last().expect("requests");

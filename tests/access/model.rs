@@ -1,4 +1,4 @@
-//! What each token may see and do, and who owns a row. It shares no code with the agent.
+//! A model of what each token may see and do, and of which team owns a row. It shares no code with the agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ pub(crate) const FIRST_TEAM: &str = "ruby";
 /// The prefix of the second team's names.
 pub(crate) const SECOND_TEAM: &str = "jade";
 
-/// A check's status as a marker, in JSON: only checks of the first team's services have it.
+/// A check status, in JSON, that serves as a marker because only checks of the first team's services have it.
 pub(crate) const MARKED_STATUS: &str = r#""warning""#;
 
 /// The output of an alias check whose registration may not read its target. As in Consul, it still has the target's status.
@@ -22,10 +22,10 @@ const NAMED: [&str; 7] = [
 ];
 const GLOBAL: [&str; 5] = ["acl", "operator", "mesh", "keyring", "peering"];
 
-/// What a route shows beyond the permission of an object, as in Consul: a part of the request, the permission that
-/// suffices, and the name of the markers.
+/// Markers that a route discloses without the object's own permission, as in Consul. Each entry has a substring of the request,
+/// the permission that suffices, and the marker name.
 const DISCLOSURES: &[(&str, &str, &str)] = &[
-    // Whoever knows the name of a prepared query may execute it, and learns its service and its DNS TTL.
+    // Anyone who knows the name of a prepared query may execute it, which reveals its service and its DNS TTL.
     ("/execute", "any", "db"),
     ("/execute", "any", "dnstime"),
     ("/GetEnvoyBootstrapParams", "service:read", "nodeuuid"),
@@ -36,7 +36,7 @@ const DISCLOSURES: &[(&str, &str, &str)] = &[
     ("/v1/operator/top", "operator:read", "accessoruuid"),
 ];
 
-/// Routes whose permission a client checks by its own file. They return constants, or count what the token may read.
+/// Routes that a client authorizes by its own ACL configuration. They return constants, or count only what the token may read.
 pub(crate) const CHECKED_BY_CLIENT: [&str; 6] = [
     "/v1/internal/ui/syntax/",
     "/v1/internal/ui/catalog-overview",
@@ -46,17 +46,17 @@ pub(crate) const CHECKED_BY_CLIENT: [&str; 6] = [
     "/v1/peering",
 ];
 
-/// A token that may write nothing of the first team.
+/// A token without write access to any object of the first team.
 #[derive(Clone)]
 pub(crate) struct Token {
     pub(crate) name: &'static str,
     pub(crate) secret: String,
-    /// The resources of which it may read everything.
+    /// The resource types for which the token may read every object.
     pub(crate) reads: Vec<&'static str>,
 }
 
 impl Token {
-    /// The tokens of a run. Those that start with "team" may write the second team's objects.
+    /// Generates the tokens of a run. Tokens whose name starts with "team" may write the second team's objects.
     pub(crate) fn draw(random: &mut Random) -> Vec<Self> {
         let all = [&NAMED[..], &GLOBAL].concat();
         let (some, others) = all.iter().partition(|_| random.below(2) == 0);
@@ -102,7 +102,7 @@ impl Token {
         }
     }
 
-    /// Whether the token has a permission of the tables for the first team's objects.
+    /// Whether the token has a permission, as named in the tables, for the first team's objects.
     ///
     /// `public` ignores the token. `any` needs a valid token or none. `secret` needs a credential other than a token.
     /// Requests with `-` may be accepted or refused.
@@ -152,14 +152,14 @@ fn rules(resources: &[&str], prefix: &str, access: &str) -> String {
     resources.iter().map(rule).collect()
 }
 
-/// Whether a row belongs to the second team. All other rows must stay as they are.
+/// Whether a row belongs to the second team. All other rows must not change.
 pub(crate) fn is_of_second_team(row: &Value) -> bool {
     let text = |pointer: &str| {
         row.pointer(pointer)?
             .as_str()
             .filter(|text| !text.is_empty())
     };
-    // A reserved ID belongs to the node or instance that it describes.
+    // A reserved check ID belongs to the node or service instance that it describes.
     let id = text("/CheckID").unwrap_or_default();
     let owner = match id.split_once(':') {
         _ if matches!(id, "serfHealth" | "_node_maintenance") => text("/Node"),
@@ -183,9 +183,9 @@ pub(crate) fn is_of_second_team(row: &Value) -> bool {
 /// A value that only the first team's objects contain.
 #[derive(Default)]
 pub(crate) struct Marker {
-    /// Its name in the tables; empty for `~` and `%`.
+    /// The marker's name in the tables; empty for `~` and `%`.
     pub(crate) name: String,
-    /// The permissions of the objects that contain it. Each of them reveals it.
+    /// The permissions for the objects that contain the marker. Any one of them allows a token to see it.
     pub(crate) permissions: BTreeSet<String>,
 }
 
@@ -194,7 +194,7 @@ pub(crate) struct Markers {
     pub(crate) all: BTreeMap<String, Marker>,
     /// The value for each spelling. No spelling is a prefix of another.
     spellings: BTreeMap<Vec<u8>, String>,
-    /// Whether a spelling starts with two given bytes. It spares most lookups.
+    /// Whether any spelling starts with two given bytes. This filter avoids most lookups.
     starts: Vec<[bool; 256]>,
 }
 
@@ -212,7 +212,7 @@ impl Markers {
 
         let marker = self.all.entry(value.to_owned()).or_default();
         name.clone_into(&mut marker.name);
-        // A secret is hidden from those who may only read the object.
+        // A secret is hidden from tokens that may only read the object.
         marker.permissions.insert(
             if name.starts_with("secret") {
                 "acl:write"

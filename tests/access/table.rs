@@ -47,7 +47,7 @@ impl Line {
         matches!(self.method.as_str(), "GET" | "DNS" | "XDS" | "GRPC")
     }
 
-    /// Whether the request concerns the agent that receives it, and not the cluster.
+    /// Whether the request concerns the agent that receives it, rather than the cluster.
     pub(crate) fn is_local(&self) -> bool {
         let has_prefix = |prefix: &str| self.template.starts_with(prefix);
         (has_prefix("/v1/agent/") && !has_prefix("/v1/agent/connect/")) || has_prefix("/debug/")
@@ -182,7 +182,7 @@ fn every_route_has_a_request() {
 
 #[test]
 fn every_kind_of_config_entry_has_an_object() {
-    // The leader writes the bound gateways.
+    // Skip `bound-api-gateway`, which only the leader writes.
     for kind in kind_names().filter(|kind| *kind != "bound-api-gateway") {
         let start = format!(r#"/v1/config {{"Kind":"{kind}""#);
         assert!(

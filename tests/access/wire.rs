@@ -1,4 +1,4 @@
-//! Sends a request over HTTP, DNS or gRPC, and returns all that comes back as text.
+//! Sends a request over HTTP, DNS or gRPC, and returns the whole response as text.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -14,13 +14,13 @@ use tests::{Connection, DEADLINE, resolve_at};
 
 pub(crate) const DNS_QUERY: &str = "/hashicorp.consul.dns.DNSService/Query";
 
-/// An endless response, of which the first report is read.
+/// A streaming endpoint. Only its first report is read.
 const METRICS_STREAM: &str = "/v1/agent/metrics/stream";
 
-/// An endless response, of which only the status is read. It may stay silent, and `agent:read` grants the whole log.
+/// A streaming endpoint. Only its status is read, because it may send nothing, and `agent:read` grants access to the whole log.
 const LOG_STREAM: &str = "/v1/agent/monitor";
 
-/// The xDS resources that a proxy asks for, in Envoy's order.
+/// The xDS resource types that a proxy subscribes to, in Envoy's order.
 const XDS_TYPES: [&str; 3] = [
     "cluster.v3.Cluster",
     "endpoint.v3.ClusterLoadAssignment",
@@ -34,14 +34,15 @@ pub(crate) struct Request {
     /// The path and the body.
     pub(crate) text: String,
     pub(crate) datacenter: &'static str,
-    /// How long an xDS stream is read. The stream of an unknown proxy stays silent.
+    /// How long to read an xDS stream. The stream of an unknown proxy never responds.
     pub(crate) xds_wait: Duration,
 }
 
 /// A response in any protocol.
 #[derive(Default)]
 pub(crate) struct Response {
-    /// As in HTTP. An empty DNS answer is 404, a gRPC error other than a refusal is 500 plus its code, and silence is 0.
+    /// An HTTP status. An empty DNS answer maps to 404, a gRPC error other than a denial to 500 plus its code, and no response to
+    /// 0.
     pub(crate) status: u16,
     pub(crate) headers: String,
     pub(crate) body: String,
@@ -108,7 +109,7 @@ impl Request {
         })
     }
 
-    /// Asks over gRPC with the token, and then over UDP, which has no token.
+    /// Sends a DNS query over gRPC with the token, and then over UDP, which carries no token.
     fn dns(&self, secret: &str, name: &str, kind: &str) -> anyhow::Result<Response> {
         let name = name
             .parse::<Ipv4Addr>()
@@ -117,7 +118,7 @@ impl Request {
         let mut query = Message::query();
         query.add_query(Query::query(name.clone(), kind.parse()?));
         let mut request = query.to_vec()?.encode_to_vec();
-        // The protocol is TCP.
+        // Set the request's protocol field to TCP.
         prost::encoding::int32::encode(2, &1, &mut request);
 
         let (mut response, reply) = self.grpc(secret, DNS_QUERY, request)?;
@@ -131,7 +132,8 @@ impl Request {
         Ok(response)
     }
 
-    /// Returns the response and its last message. Of a stream, it reads one message, or one for each of [`XDS_TYPES`].
+    /// Calls a gRPC method, and returns the response and its last message. From a stream it reads one message, or for xDS one for
+    /// each of [`XDS_TYPES`].
     fn grpc(
         &self,
         secret: &str,
@@ -216,7 +218,7 @@ fn type_url(name: &str) -> String {
     format!("type.googleapis.com/envoy.config.{name}")
 }
 
-/// Accepts a response, and subscribes to the next type. Endpoints have the names of their clusters.
+/// Builds the requests that acknowledge a response and subscribe to the next type. Endpoints have the names of their clusters.
 fn xds_replies(response: DeltaDiscoveryResponse, next: &str) -> [DeltaDiscoveryRequest; 2] {
     let names = response
         .resources

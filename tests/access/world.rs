@@ -105,7 +105,8 @@ impl World {
         world.agents.remove(FAILED);
         world.wait_for(LEADER, "/v1/status/peers", ",");
         world.wait_for(LEADER, &format!("/v1/health/node/{FAILED}"), "critical");
-        // A keyring request fails on an agent that still takes the killed client for alive.
+        // Wait until all agents see the failure, because a keyring request fails on an agent that considers the killed client
+        // alive.
         for name in RUNNING.into_iter().filter(|name| *name != REMOTE) {
             world.wait_for(name, "/v1/agent/members", r#""Status":4"#);
         }
@@ -224,7 +225,8 @@ impl World {
             .to_owned()
     }
 
-    /// Waits until what these agents have accepted has reached the servers, by sending a service and an event after it.
+    /// Waits until all writes that these agents have accepted have reached the servers. It sends a service and an event as
+    /// barriers.
     pub(crate) fn settle(&self, agents: &[&str]) {
         let index = self.last_log_index();
         for agent in agents {
@@ -241,7 +243,7 @@ impl World {
         }
     }
 
-    /// The rows that do not belong to the second team, each after the agent and path that list it.
+    /// The rows that do not belong to the second team, each paired with the agent and path that list it.
     pub(crate) fn rows(&self) -> BTreeSet<(String, String)> {
         let local = "agent/services agent/checks";
         let stored = "kv/?recurse history/kv/ruby?recurse internal/ui/nodes session/list query event/list acl/auth-methods acl/binding-rules \
@@ -286,7 +288,8 @@ impl World {
                         "acl/auth-methods" => {
                             row = self.details(agent, "auth-method", &row["Name"])
                         }
-                        // An agent adds the virtual IP and central defaults when it gets them. The catalog has the same proxies.
+                        // Skip proxies, because an agent adds their virtual IP and central defaults asynchronously. The catalog
+                        // has the same proxies.
                         "agent/services" if row["Kind"] == "connect-proxy" => continue,
                         // Agents update their own coordinates.
                         "coordinate/nodes"
@@ -314,7 +317,7 @@ impl World {
         rows
     }
 
-    /// Reads an ACL object of which lists have only a summary.
+    /// Reads the full ACL object, of which the list endpoint returns only a summary.
     fn details(&self, agent: &str, kind: &str, id: &Value) -> Value {
         self.manage(
             agent,
