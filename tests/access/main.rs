@@ -47,7 +47,7 @@ const fn first_team(number: u8, home: &'static str) -> Set {
 }
 
 #[test]
-fn one_team_neither_sees_nor_changes_the_objects_of_another() {
+fn one_team_can_neither_read_nor_change_the_objects_of_another() {
     let number = |name: &str| Some(std::env::var(name).ok()?.parse::<u64>().expect("a number"));
     let (first, count) = match number("SEED") {
         Some(seed) => (seed, 1),
