@@ -183,7 +183,9 @@ impl Checker {
             } else {
                 Some(value.as_str())
             };
-            if let Some(marker) = marker.filter(|_| set.team == FIRST_TEAM) {
+            if set.team == FIRST_TEAM
+                && let Some(marker) = marker
+            {
                 self.markers.add(name, marker, &line.permission);
             }
             value

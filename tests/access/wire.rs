@@ -160,7 +160,8 @@ impl Request {
             send(request);
 
             let (head, mut body) = reply.await?.into_parts();
-            let mut next_types = XDS_TYPES[1..].iter().filter(|_| is_xds);
+            let later_types: &[&str] = if is_xds { &XDS_TYPES[1..] } else { &[] };
+            let mut next_types = later_types.iter();
             let mut buffer = Vec::new();
             while !head.headers.contains_key("grpc-status")
                 && let Some(data) = body.data().await
@@ -226,7 +227,11 @@ fn xds_replies(response: DeltaDiscoveryResponse, next: &str) -> [DeltaDiscoveryR
         .map(|resource| resource.name.clone());
     let subscription = DeltaDiscoveryRequest {
         type_url: type_url(next),
-        resource_names_subscribe: names.filter(|_| next == XDS_TYPES[1]).collect(),
+        resource_names_subscribe: if next == XDS_TYPES[1] {
+            names.collect()
+        } else {
+            Vec::new()
+        },
         ..Default::default()
     };
     let acceptance = DeltaDiscoveryRequest {
