@@ -25,11 +25,11 @@ pub(crate) struct Clients {
 
 /// Outcome of a request.
 enum Outcome {
-    /// It was answered.
+    /// The server answered the request.
     Answer(Reply),
     /// The server reported that it did nothing.
     Refused,
-    /// It may or may not have had an effect.
+    /// The request may or may not have had an effect.
     Unknown,
 }
 
@@ -133,7 +133,7 @@ impl Clients {
         self.record(&pending, outcome, |_| Op::Delete);
     }
 
-    /// Reads a key, and writes it only if nobody has written it since.
+    /// Reads a key, and then writes it with check-and-set.
     fn swap(&self, server: Http, key: &str) {
         let Some(found) = self.read(server, key, "consistent") else {
             return;

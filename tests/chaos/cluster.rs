@@ -10,22 +10,22 @@ use super::faults::Effect;
 use super::probes::Probes;
 use super::{SERVERS, net};
 
-/// Disk size of the last server: enough for its log and snapshots, and some space.
+/// Disk size of the last server: enough for its log and snapshots, with some headroom.
 const DISK_MEBIBYTES: u32 = 192;
 
 /// Frequent log compaction, so that the log of large values fits on the small disk.
 const CONFIG: &str = r#"{"raft_snapshot_threshold": 200, "raft_trailing_logs": 50}"#;
 
-/// Time for a leader to begin a transfer. Its end is not waited for.
+/// Time allowed for the leader to begin a transfer. The test does not wait for the transfer to finish.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The servers with their disks and flags.
 pub(crate) struct TestCluster {
-    /// By server, with the effect that it stands for. Dropped before the agents.
+    /// Injected disk delays by server, each with the effect that it implements. Dropped before the agents.
     slow_disks: BTreeMap<usize, (Effect, SlowDisk)>,
     pub(crate) agents: Vec<Agent>,
     pub(crate) probes: Arc<[Probes]>,
-    /// What is wrong now.
+    /// The effects that are currently active.
     pub(crate) effects: BTreeSet<Effect>,
     disk: SmallDisk,
     flags: Vec<String>,
@@ -41,6 +41,7 @@ impl TestCluster {
             .expect("a folder");
         let config = folder.path().join("config.json");
         std::fs::write(&config, CONFIG).expect("a writable folder");
+
         let mut agents: Vec<Agent> = (1..=SERVERS)
             .map(|number| {
                 let name = net::namespace(number);
@@ -51,11 +52,13 @@ impl TestCluster {
             })
             .collect();
         let disk = SmallDisk::mount(&agents[SERVERS - 1].data, DISK_MEBIBYTES);
+
         let mut flags = vec!["-server".to_owned(), "-config-file".to_owned()];
         flags.push(config.display().to_string());
         for number in 1..=SERVERS {
             flags.extend(["-retry-join".to_owned(), net::address(number).to_string()]);
         }
+
         agents[0].start(&["-server", "-bootstrap"]);
         agents[0].wait_for_line("consul: cluster leadership acquired");
         let mut cluster = Self {
@@ -70,11 +73,12 @@ impl TestCluster {
             flags,
             _folder: folder,
         };
+
         for number in 2..=SERVERS {
             cluster.start(number);
         }
         cluster.wait_for_voters();
-        // The manual's last step: no server runs with the flag.
+        // As the manual's last step, restart the first server without `-bootstrap`.
         cluster.agents[0].kill();
         cluster.start(1);
         cluster.wait_for_voters();
@@ -99,12 +103,12 @@ impl TestCluster {
         }
     }
 
-    /// Begins and ends effects, so that exactly these hold.
+    /// Starts and ends effects, so that exactly these are active.
     pub(crate) fn set_effects(&mut self, effects: BTreeSet<Effect>) {
         let before = std::mem::replace(&mut self.effects, effects.clone());
         self.slow_disks
             .retain(|server, (effect, _)| Some(*effect) == disk_effect(&effects, *server));
-        // In reverse, so that a server starts when its disk and its links work.
+        // End effects in reverse order, so that a server restarts only after its disk and its links work again.
         for ended in Vec::from_iter(before.difference(&effects))
             .into_iter()
             .rev()
@@ -117,6 +121,7 @@ impl TestCluster {
                 Effect::DiskSlow(..) | Effect::DiskStalled(_) => {}
             }
         }
+
         for server in 1..=SERVERS {
             let is_running = self.is_running(server);
             if is_running {
@@ -124,6 +129,7 @@ impl TestCluster {
             }
             self.probes[server - 1].set_running(is_running);
         }
+
         for begun in Vec::from_iter(effects.difference(&before))
             .into_iter()
             .rev()
@@ -167,7 +173,7 @@ impl TestCluster {
             });
     }
 
-    /// Asks the leader to hand over, if there is one.
+    /// Asks the leader, if there is one, to transfer leadership.
     pub(crate) fn transfer_leadership(&self) {
         if let Some(server) = (1..=SERVERS).find(|server| self.is_running(*server)) {
             let http = self.agents[server - 1].http();
@@ -225,7 +231,7 @@ impl TestCluster {
     }
 }
 
-/// The worst delay of a server's disk; `None` if there is none, or no process to delay.
+/// The most severe delay effect on a server's disk. `None` if there is none, or if the server is killed.
 fn disk_effect(effects: &BTreeSet<Effect>, server: usize) -> Option<Effect> {
     let is_delay =
         |effect: &Effect| matches!(effect, Effect::DiskSlow(..) | Effect::DiskStalled(_));

@@ -1,4 +1,4 @@
-//! The faults of a round, drawn from the seed. Pure. Servers are numbered from 1.
+//! Generates the faults of a round from the seed, without I/O. Servers are numbered from 1.
 
 use std::time::Duration;
 
@@ -6,13 +6,13 @@ use tests::Random;
 
 use super::SERVERS;
 
-/// Most faults that overlap.
+/// Maximum number of overlapping faults.
 const FAULTS_MAX: u64 = 3;
 
-/// Longest delay of a sync on a slow disk: more than an election timeout.
+/// Maximum delay of a sync on a slow disk: more than an election timeout.
 const DELAY_MAX: Duration = Duration::from_millis(700);
 
-/// What is wrong with one machine or one link.
+/// A failure of one machine or one link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Effect {
     /// Killed with SIGKILL.
@@ -23,14 +23,14 @@ pub(crate) enum Effect {
     Cut(usize, usize),
     /// The last server's disk is full.
     DiskFull,
-    /// Each sync takes this long.
+    /// Each sync of the server takes this long.
     DiskSlow(usize, Duration),
     /// The disk does not respond.
     DiskStalled(usize),
 }
 
 impl Effect {
-    /// Whether it is a fault of this server, or of one of its links.
+    /// Whether this effect applies to the server or to one of its links.
     pub(crate) fn concerns(self, server: usize) -> bool {
         match self {
             Self::Killed(one) | Self::Frozen(one) => one == server,
@@ -45,15 +45,15 @@ impl Effect {
 #[derive(Debug)]
 pub(crate) struct Fault {
     pub(crate) effects: Vec<Effect>,
-    /// Whether the leader is then asked to hand over, so that votes meet the fault.
+    /// Whether a leadership transfer follows, so that an election happens during the fault.
     pub(crate) with_transfer: bool,
 }
 
-/// Faults that begin one after the other, and last together.
+/// Faults that start one after the other and then overlap.
 #[derive(Debug)]
 pub(crate) struct Round {
     pub(crate) faults: Vec<Fault>,
-    /// The server whose faults go on until the others have taken writes.
+    /// The server whose faults continue until the other servers have accepted writes.
     pub(crate) minority: Option<usize>,
 }
 
@@ -93,6 +93,7 @@ impl Fault {
             9 | 10 => each(&|server| Effect::DiskSlow(server, delay)),
             _ => each(&Effect::DiskStalled),
         };
+
         let delays_votes = matches!(effects[0], Effect::DiskSlow(..) | Effect::DiskStalled(_));
         Self {
             with_transfer: delays_votes && random.below(2) == 0,

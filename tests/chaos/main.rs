@@ -1,9 +1,9 @@
 //! Fault injection on real servers in network namespaces, while clients read and write.
 //!
-//! In each round, up to three faults overlap: servers are killed, frozen or cut off in one or both directions, or their
-//! disks are full, slow or stalled, also during a transfer of leadership. Then the faults end, at once or first for a
-//! majority. Writes must resume, and `agent status` must end without a problem. All the while, no liveness probe may fail,
-//! and ready must mean writable. The results of the clients must be linearizable, and all servers must end with one state.
+//! In each round, up to three faults overlap: servers are killed, frozen or partitioned in one or both directions, or their disks
+//! are full, slow or stalled, also during a leadership transfer. Then the faults end, either all at once or first for a majority.
+//! Writes must resume, and `agent status` must eventually report no problem. Throughout, no liveness probe may fail, and a ready
+//! server must accept writes. The clients' results must be linearizable, and all servers must end with the same state.
 //!
 //! `ROUNDS` is the number of rounds (default 3), and `FAULT_SECONDS` how long their faults last (default: up to 3 s).
 //! `SEED` chooses the faults, but not their exact times. Needs `ip`, `strace`, and root or user namespaces.
@@ -31,20 +31,21 @@ const SERVERS: usize = 3;
 
 const CLIENTS: u64 = 6;
 
-/// Longest time from the start of one fault to that of the next.
+/// Maximum time between the starts of two faults.
 const FAULT_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// Longest time for which faults last by default. It may or may not be enough for an election.
+/// Default maximum duration of the faults. A fault may or may not last long enough for an election.
 const SHORT_FAULT_TIME_MAX: Duration = Duration::from_secs(3);
 
 fn main() {
     if std::env::args().any(|argument| argument == "--list") {
-        // As libtest does: it is not ignored.
+        // Answer `--list` like libtest does for a test that is not ignored.
         if !std::env::args().any(|argument| argument == "--ignored") {
             println!("chaos: test");
         }
         return;
     }
+
     if std::env::var_os(IN_NAMESPACE_VARIABLE).is_none() {
         let program = std::env::current_exe().expect("this program has a path");
         let mut command = Command::new("unshare");
@@ -58,14 +59,17 @@ fn main() {
             .exec();
         panic!("cannot run unshare (Debian: util-linux): {error}");
     }
-    // A private /run/netns, because the names of namespaces are files there.
+
+    // Mount a private /run, because the names of network namespaces are files in /run/netns.
     let _names = SmallDisk::mount("/run".as_ref(), 1);
     tests::checker_self_test();
     net::create(SERVERS);
+
     let number = |name| Some(std::env::var(name).ok()?.parse().expect("a number"));
     let rounds = number("ROUNDS").unwrap_or(3);
     let fault_time = number("FAULT_SECONDS").map(Duration::from_secs);
     let mut random = Random::new(seed());
+
     let mut cluster = TestCluster::form();
     let clients = Clients::new(cluster.agents.iter().map(Agent::http).collect());
     let probes = Arc::clone(&cluster.probes);
@@ -88,7 +92,7 @@ fn main() {
         for number in 1..=rounds {
             let round = Round::draw(&mut random);
             println!("round {number}: {round:?}");
-            // Drawn in any case, so that a seed has the same faults at any length.
+            // Draw this even if `FAULT_SECONDS` is set, so that a seed produces the same faults for any duration.
             let short = random.time_up_to(SHORT_FAULT_TIME_MAX);
             inject(&mut cluster, &round, &mut random);
             holds("the probes pass", fault_time.unwrap_or(short), || {
@@ -99,13 +103,14 @@ fn main() {
         }
         drop(stop);
     });
+
     cluster.check_probes().expect("the probes pass");
     cluster.check_servers_are_equal();
     clients.registers().check();
     println!("{} operations answered, linearizable", clients.answered());
 }
 
-/// Begins the faults of a round, one after the other.
+/// Starts the faults of a round, one after the other.
 fn inject(cluster: &mut TestCluster, round: &Round, random: &mut Random) {
     for fault in &round.faults {
         let effects = cluster.effects.iter().chain(&fault.effects);
@@ -118,7 +123,8 @@ fn inject(cluster: &mut TestCluster, round: &Round, random: &mut Random) {
     }
 }
 
-/// Ends the faults, first those of a majority if the round says so. Whoever reaches the leader must take writes.
+/// Ends the faults, first those of a majority if the round has a minority. Every server that can reach the leader must accept
+/// writes.
 fn heal(cluster: &mut TestCluster, round: &Round) {
     for minority in round.minority.map(Some).into_iter().chain([None]) {
         let mut effects = cluster.effects.clone();
@@ -126,7 +132,7 @@ fn heal(cluster: &mut TestCluster, round: &Round) {
         cluster.set_effects(effects);
         let healed = Instant::now();
         let majority = (1..=SERVERS).filter(|server| Some(*server) != minority);
-        // The minority may go on leading, and a server that it is cut off from has nobody to forward to.
+        // The minority server may still be the leader, and a server that is partitioned from it cannot forward writes.
         let (cut_off, linked): (Vec<_>, Vec<_>) = majority.partition(|server| {
             let mut effects = cluster.effects.iter();
             effects.any(|effect| effect.concerns(*server))

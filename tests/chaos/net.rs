@@ -80,7 +80,7 @@ fn connect(one: usize, other: usize) {
     }
 }
 
-/// Cuts the direction from `from` to `to`, by a neighbour entry with a hardware address that does not exist.
+/// Drops traffic from `from` to `to` by adding a neighbour entry with a nonexistent MAC address.
 pub(crate) fn cut(from: usize, to: usize) {
     ip(&format!(
         "{}neigh replace {} lladdr {UNUSED_MAC} dev {} nud permanent",

@@ -1,4 +1,4 @@
-//! What a kubelet and a load balancer would see of one server, during and after the faults.
+//! Probes one server as a kubelet and a load balancer would, during and after the faults.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
@@ -12,13 +12,14 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause between two probes.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// Longest time for which a server may be ready while every write through it fails. It needs a few seconds to notice.
+/// Maximum time for which a server may report ready while every write through it fails. It needs a few seconds to detect a
+/// failure.
 const READY_WITHOUT_WRITES_MAX: Duration = Duration::from_secs(30);
 
 /// The probes of one server.
 pub(crate) struct Probes {
     server: Http,
-    /// Counts the changes between running and killed or frozen. Even while the server runs.
+    /// Number of transitions between running and killed or frozen. The value is even while the server runs.
     changes: AtomicU64,
     violations: Mutex<Vec<String>>,
 }
@@ -39,7 +40,7 @@ impl Probes {
         }
     }
 
-    /// Checks that a server that runs passes every liveness probe.
+    /// Checks that a running server passes every liveness probe.
     pub(crate) fn check_liveness(&self, goes_on: impl Fn() -> bool) {
         while goes_on() {
             let before = self.changes.load(Ordering::SeqCst);
@@ -52,7 +53,7 @@ impl Probes {
         }
     }
 
-    /// Checks that ready means writable.
+    /// Checks that a server that reports ready accepts writes.
     pub(crate) fn check_readiness(&self, goes_on: impl Fn() -> bool) {
         let mut failing_since = None;
         while goes_on() {
@@ -77,7 +78,7 @@ impl Probes {
         self.request("PUT", "/v1/kv/probe")
     }
 
-    /// What the checks have found.
+    /// The violations that the checks have found.
     pub(crate) fn violations(&self) -> MutexGuard<'_, Vec<String>> {
         self.violations.lock().expect("no probe panics")
     }
