@@ -233,13 +233,15 @@ impl TestCluster {
 
 /// The most severe delay effect on a server's disk. `None` if there is none, or if the server is killed.
 fn disk_effect(effects: &BTreeSet<Effect>, server: usize) -> Option<Effect> {
+    if effects.contains(&Effect::Killed(server)) {
+        return None;
+    }
+
     let is_delay =
         |effect: &Effect| matches!(effect, Effect::DiskSlow(..) | Effect::DiskStalled(_));
     let own = effects
         .iter()
         .copied()
         .filter(|effect| effect.concerns(server));
-    own.filter(is_delay)
-        .max()
-        .filter(|_| !effects.contains(&Effect::Killed(server)))
+    own.filter(is_delay).max()
 }

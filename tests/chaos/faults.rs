@@ -33,8 +33,8 @@ impl Effect {
     /// Whether this effect applies to the server or to one of its links.
     pub(crate) fn concerns(self, server: usize) -> bool {
         match self {
-            Self::Killed(one) | Self::Frozen(one) => one == server,
-            Self::DiskSlow(one, _) | Self::DiskStalled(one) => one == server,
+            Self::Killed(target) | Self::Frozen(target) => target == server,
+            Self::DiskSlow(target, _) | Self::DiskStalled(target) => target == server,
             Self::Cut(from, to) => from == server || to == server,
             Self::DiskFull => server == SERVERS,
         }
@@ -69,17 +69,17 @@ impl Round {
 
 impl Fault {
     fn draw(random: &mut Random) -> Self {
-        let one = any_server(random);
-        let next = 1 + one % SERVERS;
-        let last = 1 + (one + 1) % SERVERS;
+        let first = any_server(random);
+        let next = 1 + first % SERVERS;
+        let last = 1 + (first + 1) % SERVERS;
         let some = match random.below(4) {
-            0 => vec![one, next, last],
-            1 => vec![one, next],
-            _ => vec![one],
+            0 => vec![first, next, last],
+            1 => vec![first, next],
+            _ => vec![first],
         };
         let each = |effect: &dyn Fn(usize) -> Effect| some.iter().copied().map(effect).collect();
-        let outbound = [Effect::Cut(one, next), Effect::Cut(one, last)];
-        let inbound = [Effect::Cut(next, one), Effect::Cut(last, one)];
+        let outbound = [Effect::Cut(first, next), Effect::Cut(first, last)];
+        let inbound = [Effect::Cut(next, first), Effect::Cut(last, first)];
         let delay = random.time_up_to(DELAY_MAX);
         let effects: Vec<Effect> = match random.below(14) {
             0 | 1 => each(&Effect::Killed),
@@ -87,7 +87,7 @@ impl Fault {
             3 => [outbound, inbound].concat(),
             4 => outbound.into(),
             5 => inbound.into(),
-            6 => vec![Effect::Cut(one, next), Effect::Cut(next, one)],
+            6 => vec![Effect::Cut(first, next), Effect::Cut(next, first)],
             7 => vec![Effect::DiskFull],
             8 => vec![Effect::DiskFull, Effect::Killed(SERVERS)],
             9 | 10 => each(&|server| Effect::DiskSlow(server, delay)),

@@ -144,7 +144,9 @@ fn heal(cluster: &mut TestCluster, round: &Round) {
         for group in groups {
             let what = format!("one of {group:?} takes writes with {:?}", cluster.effects);
             eventually(&what, || {
-                let writes = group.iter().map(|one| cluster.probes[one - 1].write());
+                let writes = group
+                    .iter()
+                    .map(|server| cluster.probes[server - 1].write());
                 writes.reduce(Result::or).expect("no group is empty")
             });
         }

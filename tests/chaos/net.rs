@@ -44,32 +44,32 @@ pub(crate) fn create(servers: usize) {
             address(number)
         ));
     }
-    for one in 0..=servers {
-        for other in one + 1..=servers {
-            connect(one, other);
+    for first in 0..=servers {
+        for other in first + 1..=servers {
+            connect(first, other);
         }
     }
 }
 
-fn connect(one: usize, other: usize) {
-    let there = match one {
+fn connect(first: usize, other: usize) {
+    let there = match first {
         0 => String::new(),
         number => format!(" netns {}", namespace(number)),
     };
     ip(&format!(
         "link add name {}{there} type veth peer name {} netns {}",
-        link(one, other),
-        link(other, one),
+        link(first, other),
+        link(other, first),
         namespace(other)
     ));
-    for (from, to) in [(one, other), (other, one)] {
+    for (from, to) in [(first, other), (other, first)] {
         ip(&format!(
             "{}link set {} up",
             netns_option(from),
             link(from, to)
         ));
     }
-    for (from, to) in [(one, other), (other, one)] {
+    for (from, to) in [(first, other), (other, first)] {
         ip(&format!(
             "{}route add {}/32 dev {} src {}",
             netns_option(from),

@@ -46,7 +46,7 @@ impl Probes {
             let before = self.changes.load(Ordering::SeqCst);
             let result = self.request("GET", "/v1/agent/version");
             let has_run = before.is_multiple_of(2) && before == self.changes.load(Ordering::SeqCst);
-            if let (true, Err(why)) = (has_run, result) {
+            if has_run && let Err(why) = result {
                 self.violations().push(format!("not live: {why}"));
             }
             std::thread::sleep(INTERVAL);
